@@ -52,6 +52,10 @@ func (b events) OnPeerDown(name string) {
 	}
 }
 
+func (b events) OnRevived(name string, group entry.GroupID) {
+	b.life.Spawn(func() { b.member.WatchReturned(name, group) })
+}
+
 // OnAlarm blocks or unblocks publishers. A memory alarm also delays new declarations.
 func (b events) OnAlarm(alarm apitypes.Alarm) {
 	memory := alarm.Has(apitypes.MemoryAlarm)

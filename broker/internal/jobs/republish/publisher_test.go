@@ -66,7 +66,8 @@ func TestALostGroupStoresNothingAndAnotherGroupsErrorHidesNoResult(t *testing.T)
 	if err := errors.Join(j.Submit(t.Context(), 1), j.Submit(t.Context(), 2)); err != nil {
 		t.Fatal(err)
 	}
-	j.config.Gateways.Get(2).GiveUp()
+	j.config.Gateways.Get(2).MarkGone()
+	j.config.Gateways.Get(2).EndGone()
 	if err := j.Flush(t.Context()); !errors.Is(err, raftgroup.ErrStopping) || !slices.Equal(j.codes, []queue.Code{queue.NoQueue}) {
 		t.Errorf("got %v and the error %v, want [no-queue] and %v", j.codes, err, raftgroup.ErrStopping)
 	}
@@ -78,7 +79,8 @@ func TestACancelledJobWithdrawsItsSubmissions(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := j.Flush(ctx)
-	j.config.Gateways.Get(1).GiveUp() // This answers every submission that the gateway still has.
+	j.config.Gateways.Get(1).MarkGone() // This answers every submission that the gateway still has.
+	j.config.Gateways.Get(1).EndGone()
 	if !errors.Is(err, context.Canceled) || len(j.answers) > 0 {
 		t.Errorf("got the error %v and %d answers, want %v and none", err, len(j.answers), context.Canceled)
 	}
@@ -101,7 +103,8 @@ func TestACancelledJobThatDrainsLearnsItsResults(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := j.Flush(ctx)
-	j.config.Gateways.Get(1).GiveUp()
+	j.config.Gateways.Get(1).MarkGone()
+	j.config.Gateways.Get(1).EndGone()
 	j.Drain(t.Context())
 	if !errors.Is(err, context.Canceled) || !slices.Equal(j.codes, []queue.Code{queue.NoQueue}) {
 		t.Errorf("got %v and the error %v, want [no-queue] and %v", j.codes, err, context.Canceled)

@@ -43,8 +43,7 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 		}
 		switch gone := removed || m.isGone(name, &waited); {
 		case !gone:
-		case !m.Metadata.HasMemoryQueues(group):
-			m.Gateways.Get(group).GiveUp()
+		case m.Metadata.GiveUpIfEmpty(group):
 			return
 		case term != 0:
 			ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
@@ -54,6 +53,14 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 		if base.Sleep(m.Life.Context(), raftgroup.TickInterval) != nil {
 			return
 		}
+	}
+}
+
+// WatchReturned is like DeleteMemoryQueues, for a broker that is back, but that this one has not reached yet. It may
+// be lost once more before that. It first gets the whole grace, because the stop that it has announced is an earlier one.
+func (m *Member) WatchReturned(name string, group entry.GroupID) {
+	if base.Sleep(m.Life.Context(), m.MemoryQueueGrace) == nil {
+		m.DeleteMemoryQueues(name, group)
 	}
 }
 

@@ -297,10 +297,26 @@ func (m *Store) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boo
 	return nil
 }
 
-// HasMemoryQueues reports whether queues of a broker's group of in-memory queues are registered.
-func (m *Store) HasMemoryQueues(group entry.GroupID) (has bool) {
-	m.View(func(s *topology.State) { has = s.QueuesIn(group) > 0 })
-	return has
+// GiveUpIfEmpty ends the requests to a lost broker's group of in-memory queues, unless one of them is still registered.
+func (m *Store) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
+	client := m.Gateways.Get(group)
+	m.View(func(s *topology.State) {
+		isEmpty = s.QueuesIn(group) == 0
+		if isEmpty {
+			client.MarkGone()
+		}
+	})
+	client.EndGone()
+	return isEmpty
+}
+
+// revive undoes GiveUpIfEmpty for the groups of new queues. REQUIRES: the topology's write lock is held.
+func (m *Store) revive(added []*topology.Queue) {
+	for _, q := range added {
+		if client := m.Gateways.Get(q.Group); client != nil && client.Revive() {
+			m.Observer.OnRevived(q.Broker, q.Group)
+		}
+	}
 }
 
 // autoDeleteTimeout is how long an auto-delete queue's last consumer waits for the queue's deletion.

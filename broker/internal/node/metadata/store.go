@@ -63,6 +63,8 @@ type Observer interface {
 	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
 	// The argument "relocations" is the value of Store.Relocations after the change.
 	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
+	// OnRevived is called when a broker that this one has given up has a new in-memory queue. It must not read the topology.
+	OnRevived(broker string, group entry.GroupID)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
 	OnMembers(*topology.Members)

@@ -41,7 +41,8 @@ func TestAMessageIsKeptIfItsTargetIsLostWithItsBroker(t *testing.T) {
 
 		done := u.reject(source)
 		synctest.Wait()
-		lost.GiveUp()
+		lost.MarkGone()
+		lost.EndGone()
 		<-done
 		u.expect(1, source, 0, 1)
 	})

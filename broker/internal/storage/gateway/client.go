@@ -60,6 +60,7 @@ type Remote interface {
 // may be called from any goroutine.
 type Client struct {
 	Config
+	gone atomic.Bool // set by MarkGone; can be true only in the state "disconnected"
 
 	mu struct {
 		sync.Mutex
@@ -68,7 +69,6 @@ type Client struct {
 		leader     string
 		term       uint64
 		state      clientState
-		gone       bool                // set by Client.GiveUp; can be true only in the state "disconnected"
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
 		waiting    []*Message          // messages that wait for room on the link, and held acks
 		held       heldAcks

@@ -148,7 +148,7 @@ func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueC
 		if err == nil {
 			err = m.Counts(counts[start:end])
 		}
-		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After Client.GiveUp, the group's queues count as empty.
+		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After Client.MarkGone, the group's queues count as empty.
 			return nil, err
 		}
 	}
@@ -197,7 +197,7 @@ func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 
 // Purge removes the ready messages of a queue and returns their number.
 //
-// Errors: queue.ErrNoQueue after a call of Client.GiveUp; RemoteError; ctx.Err().
+// Errors: queue.ErrNoQueue after a call of Client.MarkGone; RemoteError; ctx.Err().
 func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewPurge(q))
 	return m.removed(), err

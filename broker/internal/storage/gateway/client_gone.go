@@ -10,28 +10,29 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// GiveUp is called after the group's only replica was lost with its broker, and the group's queues were
-// removed from the registry. Pending requests complete as if the queues were deleted. New requests
-// complete in the same way until a broker with the lost broker's name is reachable again.
-func (c *Client) GiveUp() {
-	c.mu.Lock()
-	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If the Client is connected, the lost broker is back.
-	c.mu.Unlock()
-	c.endGone()
-}
-
-// IsGone reports whether the group is currently given up: see Client.GiveUp.
-func (c *Client) IsGone() bool {
+// MarkGone is called after the group's only replica was lost with its broker, and the group's queues were
+// removed from the registry. From the next Tick on, requests complete as if the queues were deleted. That ends with
+// Revive, or when a broker with the lost broker's name is reachable again.
+//
+// REQUIRES: the caller holds the topology's read lock, under which it has seen that the group has no queues.
+func (c *Client) MarkGone() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.gone
+	c.gone.Store(c.mu.err == nil && c.mu.state == disconnected) // If the Client is connected, the lost broker is back.
 }
 
-// endGone completes the pending requests to a group that was given up. Submissions succeed, just
+// Revive undoes MarkGone, and reports whether the group was gone. Call it before a new queue of the group becomes
+// visible: its broker may be back, and reach only the others. The queue's messages must not count as done then.
+func (c *Client) Revive() (wasGone bool) { return c.gone.Swap(false) }
+
+// IsGone reports whether the group is currently given up: see Client.MarkGone.
+func (c *Client) IsGone() bool { return c.gone.Load() }
+
+// EndGone completes the pending requests to a group that was given up. Submissions succeed, just
 // like publishes and acks for a deleted queue.
-func (c *Client) endGone() {
+func (c *Client) EndGone() {
 	c.mu.Lock()
-	if !c.mu.gone {
+	if !c.IsGone() {
 		c.mu.Unlock()
 		return
 	}

@@ -24,7 +24,8 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	}}
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, to, func(error) {})
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: 1})
-	u.GiveUp() // This has no effect: the broker is still connected.
+	u.MarkGone() // This has no effect: the broker is still connected.
+	u.EndGone()
 	if u.IsGone() {
 		t.Error("IsGone is true for a group that has a leader")
 	}
@@ -36,7 +37,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 		expect := func(what string, want error) func(error) {
 			return func(err error) {
 				if !errors.Is(err, want) {
-					t.Errorf("%s GiveUp: %s returned %v, want %v", round, what, err, want)
+					t.Errorf("%s MarkGone: %s returned %v, want %v", round, what, err, want)
 				}
 				tell(what)()
 			}
@@ -51,7 +52,8 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	ask("before")
 	u.Tick() // A detach doesn't wait for an unreachable leader.
 	u.expect(nil, "cancel")
-	u.GiveUp()
+	u.MarkGone()
+	u.EndGone()
 	u.expect(nil, "publish", "consume", "get", "dead letters", "cancelled, unseen: true")
 	ask("after")
 	u.Tick()
@@ -113,4 +115,17 @@ func TestWithdrawnSubmissionIsNotSentToTheNextLeader(t *testing.T) {
 	u.hand("kept", replicate.QuorumMajority)
 	u.ledBy("b2", 1)
 	u.expect([]uint64{2})
+}
+
+func TestASubmissionToARevivedGroupWaitsForItsBroker(t *testing.T) {
+	u := newClientUnderTest(t, 1)
+	u.MarkGone()
+	if !u.Revive() || u.Revive() {
+		t.Error("want only the first Revive to find the group gone")
+	}
+	u.hand("publish", replicate.QuorumMajority)
+	u.Tick()
+	u.expect(nil)
+	u.ledBy("b2", 1)
+	u.expect([]uint64{1})
 }

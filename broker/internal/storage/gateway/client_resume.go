@@ -56,7 +56,7 @@ func (c *Client) LinkRestored(broker string) {
 
 // Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
 // time. If this process was paused, Tick checks that the session has survived. Tick also fails
-// overdue publishes with ErrPublishTimeout. If GiveUp was called, Tick completes the pending
+// overdue publishes with ErrPublishTimeout. If MarkGone was called, Tick completes the pending
 // requests. The result says whether the Client is idle. An idle Client needs only one Tick per
 // second, until the Client calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
@@ -75,14 +75,14 @@ func (c *Client) Tick() (idle bool) {
 		}
 		c.resume()
 	}
-	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeDetachAndCloseCalls()
+	timedOut, gone, ends := c.takeTimedOut(now), c.IsGone(), c.takeDetachAndCloseCalls()
 	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused)
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(NewReply(nil))
 	}
 	if gone {
-		c.endGone()
+		c.EndGone()
 	}
 	for _, s := range timedOut {
 		s.complete(raftgroup.Outcome{Err: raftgroup.ErrPublishTimeout})
@@ -131,7 +131,9 @@ func (c *Client) resume() {
 	c.mu.greetings++
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
 	c.toLeader(NewHello(c.Session, c.mu.greetings))
-	c.mu.gone = c.mu.gone && c.mu.state == disconnected
+	if c.mu.state != disconnected {
+		c.Revive()
+	}
 	c.sendConsumers()
 	for _, s := range c.mu.unconfirmed {
 		if s != nil {

@@ -37,7 +37,7 @@
 //	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
 //	deliveries, results and answers arrive          client_receive.go: Client.Receive
 //	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
-//	an in-memory group is lost with its broker      client_gone.go: Client.GiveUp
+//	an in-memory group is lost with its broker      client_gone.go: Client.MarkGone
 //	deliveries are checked after a pause            ownership.go: Client.OwnershipOf
 //
 // On the leader:
