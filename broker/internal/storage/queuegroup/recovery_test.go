@@ -256,6 +256,7 @@ func TestUntrustedSessionIsLoggedOnlyAfterResume(t *testing.T) {
 	u.run()
 	b2.CloseChannel(holder, func() {})
 	b2.expect("")
+	b1.expect("")
 	b1.settle(false, 1)
 	u.expectLeft(0, 0)
 }
