@@ -35,7 +35,10 @@ func (c *clock) now(last int64) int64 {
 	if !c.known {
 		c.set(max(last, c.wall().UnixNano()))
 	}
-	return max(last, c.ahead+c.sinceStart())
+	elapsed := c.sinceStart()
+	// An estimate that lags behind the last entry must jump, not wait. The mirrors' clocks would run on meanwhile.
+	c.ahead = max(c.ahead, last-elapsed)
+	return c.ahead + elapsed
 }
 
 // set updates the clock from the time of a fresh entry. Every entry arrives a little late, so the

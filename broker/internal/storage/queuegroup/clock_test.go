@@ -61,3 +61,20 @@ func TestAMirrorTakesOverWithTheTimeOfTheLastLeader(t *testing.T) {
 		t.Errorf("the group's time has advanced by %v since the last entry, want 1 s", passed)
 	}
 }
+
+// Regression: the leader's time stood still until its estimate had caught up, so its successor released delays early.
+func TestAMirrorsClockDoesNotPassThatOfALeaderWithALateEstimate(t *testing.T) {
+	at := time.Unix(1000, 0)
+	read := func() time.Time { return at }
+	leader, mirror := newClock(read, read), newClock(read, read)
+	last := at.UnixNano()
+	leader.follow(1, last-int64(time.Second))
+	for range 2 {
+		last = leader.now(last)
+		mirror.follow(2, last)
+		at = at.Add(time.Minute)
+	}
+	if ahead := time.Duration(mirror.now(last) - leader.now(last)); ahead != 0 {
+		t.Errorf("the mirror's clock is %v ahead of the leader's, want 0", ahead)
+	}
+}
