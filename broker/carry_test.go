@@ -17,7 +17,6 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -76,7 +75,6 @@ func TestRelocationAndBackupTakeWaitingMessagesAlong(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	b := c.Brokers["b1"]
-	c.Eventually("the format level to rise", func() bool { return b.Metadata().FormatLevel() >= topology.DelayControlLevel })
 	t.Run("all features together", func(t *testing.T) { carryAllFeatures(t, c) })
 	t.Run("a queue with x-expires", func(t *testing.T) { expireAfterDelay(t, b) })
 	t.Run("one delivery time", func(t *testing.T) { carryOneDeliveryTime(t, c) })

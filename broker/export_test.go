@@ -153,6 +153,9 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 			t.Fatal(err)
 		}
 	}
+	if err := b.metadata.AwaitFormatLevel(t.Context(), topology.FormatLevel); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
 		b.life.Cancel()
 		b.life.Wait()

@@ -35,8 +35,6 @@ func runLateStepTest(t *testing.T, test func(lateStepTest)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := broker.StartInMemory(t, 1)
-		_, err := b.Metadata().Change(t.Context(), topology.AppendRaiseFormatLevel(nil, topology.FenceLevel))
-		bt.Must(t, err)
 		test(lateStepTest{b, t})
 	})
 }

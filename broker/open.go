@@ -79,7 +79,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 func (b *Broker) newLink(source *certificates.Source) *membership.Link {
 	c := b.config.link(source)
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
-	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 }
+	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
 	return membership.NewLink(b.config.dataDirectory(), c)
 }
 

@@ -43,6 +43,11 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := retryOnTimeout(func() error { return b.metadata.CatchUp(ctx) }); err != nil {
 		return err
 	}
+	b.life.SetNotReady("the brokers have yet to agree on the format level")
+	if err := retryOnTimeout(func() error { return b.metadata.ReachLowestLevel(ctx) }); err != nil {
+		return err
+	}
+	b.life.Run(b.relocator.Run)
 	if b.config.mayGrow() {
 		if err := b.member.PrepareGrowth(ctx, b.config.Copies, b.config.Groups); err != nil {
 			return err

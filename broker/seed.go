@@ -124,25 +124,27 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 	if err := b.declareEventExchange(ctx); err != nil { // The definitions may bind to it.
 		return err
 	}
-	// file.Then runs only after the definitions are applied, because they may replace guest's default
-	// password, or define the administrator that takes over from guest.
-	file.Then = func(ctx context.Context) error {
-		if err := b.metadata.DropLockedGuest(ctx); err != nil {
-			return err
-		}
-		if c.RemoteGuest {
-			b.logins.AdmitRemoteGuest()
-		}
-		return nil
+	if c.LoadDefinitions != "" {
+		b.life.SetNotReady("definitions are being applied")
+		err = retryOnTimeout(func() error { return b.newDefinitions().Load(ctx, file) })
 	}
-	return retryOnTimeout(func() error {
-		if c.LoadDefinitions == "" {
-			return file.Then(ctx)
-		}
-		err := b.newDefinitions().Load(ctx, b.life, file)
-		if errors.Is(err, ErrDefinitions) {
-			return setting.AboutFlag("load-definitions", err)
-		}
+	if errors.Is(err, ErrDefinitions) {
+		return setting.AboutFlag("load-definitions", err)
+	}
+	if err != nil {
 		return err
-	})
+	}
+	return retryOnTimeout(func() error { return b.settleGuest(ctx) })
+}
+
+// settleGuest removes a locked guest, or admits a remote one. It must follow the definitions, because they may
+// replace guest's default password, or define the administrator that takes over from guest.
+func (b *Broker) settleGuest(ctx context.Context) error {
+	if err := b.metadata.DropLockedGuest(ctx); err != nil {
+		return err
+	}
+	if b.config.RemoteGuest {
+		b.logins.AdmitRemoteGuest()
+	}
+	return nil
 }

@@ -99,9 +99,6 @@ type simDeaths struct {
 
 // simDeath records how one message was dead-lettered.
 type simDeath struct {
-	// This field is true if all brokers were assigning sequence numbers to deaths when the message was
-	// published. The dead letter must arrive exactly once and in order only if the field is true.
-	promised   bool
 	rejections []simTurn
 	turns      []simTurn // the message's positions in the series of events whose order its dead letter must keep
 	at         time.Duration
@@ -139,19 +136,6 @@ func (d *simDeaths) next() int {
 	return d.events
 }
 
-// numbersDeaths reports whether all serving brokers assign sequence numbers to deaths. A broker does
-// so once it knows that the format level is at least 2.
-func (s *simulation) numbersDeaths() (all bool) {
-	for _, b := range s.brokers {
-		if p := b.process; p != nil && p.broker.deadLetters.IsTopologyReady() {
-			if all = p.broker.metadata.FormatLevel() >= 2; !all {
-				break
-			}
-		}
-	}
-	return all
-}
-
 // The method "die" records the deaths that a group has committed.
 func (m *simModel) die(q *simQueue, op *queue.Op) {
 	for _, r := range op.Ranges {
@@ -184,12 +168,12 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 		}
 		death.letters = append(death.letters, op.Death)
 	}
-	if death.arrived > 0 && death.promised {
+	if death.arrived > 0 {
 		m.s.fatalf("%s is dead-lettered twice, want once", content)
 	}
 	death.arrived = m.deaths.next()
 	for _, turn := range death.turns {
-		excused := !death.promised || (turn.order == simRemovals && m.s.now >= death.at+simMovePatience)
+		excused := turn.order == simRemovals && m.s.now >= death.at+simMovePatience
 		if turn.event < m.deaths.reached[turn.order] && !excused {
 			m.s.fatalf("the dead letter of %s arrived after a later dead letter, want the order of %s", content, turn.order)
 		}

@@ -53,7 +53,7 @@ func (c *simRepeater) configure(p *simProcess) {
 		}
 		c.configured = c.configured && info.Settings.Deduplication.Size > 0
 	}
-	if c.configured || p.broker.metadata.FormatLevel() < topology.FeatureLevel || !c.s.chance(10) {
+	if c.configured || !c.s.chance(10) {
 		return
 	}
 	ops, err := topology.AppendPutPolicy(raftgroup.TakeOps(), &topology.Policy{

@@ -20,7 +20,7 @@ func TestSimulatedDelayedMessagesSurviveFaults(t *testing.T) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			inBubble(t, seed, plan, func(s *simulation) {
 				for _, b := range s.brokers {
-					b.upgraded = true // Delays need the newest format level.
+					b.upgraded = true
 				}
 				c := &simDelayer{s: s}
 				s.after(0, c.publish)

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -52,7 +51,7 @@ func (c *simDelayer) publish() {
 	}
 	s.after(s.idle()+s.between(0, 30*time.Millisecond), c.publish)
 	p := s.brokers[s.random.IntN(len(s.brokers))].process
-	if !s.populated || p == nil || !p.ready || p.paused || p.stopping || p.broker.metadata.FormatLevel() < topology.FeatureLevel {
+	if !s.populated || p == nil || !p.ready || p.paused || p.stopping {
 		return
 	}
 	c.published++

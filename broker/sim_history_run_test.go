@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -67,7 +66,7 @@ func (c *simRecentHistory) begin() {
 func (c *simRecentHistory) awaitServing() {
 	c.s.until(time.Minute, "all brokers serve", func() string {
 		for _, b := range c.s.brokers {
-			if p := b.process; p == nil || !p.ready || p.broker.metadata.FormatLevel() < topology.FeatureLevel {
+			if p := b.process; p == nil || !p.ready {
 				return b.name + " is not ready"
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // start begins a process.
@@ -71,7 +72,7 @@ func (p *simProcess) run(l *simLoop) {
 }
 
 // upgrade makes a broker able to read the newer data formats. Once all brokers can read them, the
-// cluster writes those formats and stores its member list in the topology.
+// cluster writes those formats.
 func (b *simBroker) upgrade() {
 	b.upgraded = true
 	b.s.tell("upgrade %s", b.name)
@@ -91,7 +92,7 @@ func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 		b.s.fatalf("%s sent the unparsable message %q: %v", b.name, payload, err)
 	}
 	a := m.Applied()
-	a.FormatLevel = 0
+	a.FormatLevel = topology.LowestLevel
 	return gateway.NewApplied(a).Append([]byte{gateway.ToGateway})
 }
 
@@ -99,7 +100,6 @@ func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 func (p *simProcess) beside() {
 	b := p.broker
 	b.life.Run(b.deadLetters.Run)
-	b.life.Run(b.relocator.Run)
 	b.life.Spawn(b.member.Follow)
 	if p.s.shovels != nil {
 		b.links = p.s.shovels.startEngine(p)

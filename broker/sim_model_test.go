@@ -266,7 +266,6 @@ func (m *simModel) enqueue(at simPlace, rank int, content string) {
 	}
 	q.order[publisher] = n
 	m.enqueued[content]++
-	m.deaths.of(content).promised = m.s.numbersDeaths()
 	m.where[content] = simEntry{at.group, uint64(len(m.groups[at.group].log))}
 }
 
@@ -370,9 +369,6 @@ func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery
 	publisher, number, _ := strings.Cut(message.content, "/")
 	if m.s.isDead(d.Queue) { // All dead letters count as coming from one publisher.
 		death := m.deaths.of(message.content)
-		if !death.promised {
-			return
-		}
 		publisher, number = simDead, strconv.Itoa(death.arrived)
 	}
 	if m.unordered(publisher) {

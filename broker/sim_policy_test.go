@@ -15,9 +15,6 @@ import (
 
 // changePolicy sets or clears a policy that limits the first queue's length, as an operator would.
 func (s *simulation) changePolicy(by *simProcess) {
-	if by.broker.metadata.FormatLevel() < 1 {
-		return
-	}
 	s.counts.policies++
 	limit := s.chance(2)
 	s.tell("%s changes the length policy, set: %v", by.of.name, limit)
@@ -44,9 +41,6 @@ const simMaxQueues = 2
 // declareMore tries to register another queue in the vhost "full", even if the vhost has reached
 // its queue limit.
 func (s *simulation) declareMore(by *simProcess) {
-	if by.broker.metadata.FormatLevel() < 1 {
-		return
-	}
 	s.counts.policies++
 	id := entry.QueueID(1<<40 + s.counts.policies)
 	s.tell("%s registers queue %d", by.of.name, id)
@@ -82,7 +76,7 @@ func (s *simulation) obeys() string {
 				info, there := group.State().Queue(id)
 				var record *topology.Queue
 				b.process.broker.metadata.View(func(state *topology.State) { record = state.QueueByID(id) })
-				if there && record != nil && !reflect.DeepEqual(info.Settings.Configured(queueargs.Defaults{}.Settings(record, b.process.broker.metadata.FormatLevel())), info.Settings) {
+				if there && record != nil && !reflect.DeepEqual(info.Settings.Configured(queueargs.Defaults{}.Settings(record)), info.Settings) {
 					return fmt.Sprintf("queue %d of group %d at %s has settings %+v, want the settings from the topology", id, g, b.name, info.Settings)
 				}
 			}

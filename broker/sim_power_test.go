@@ -73,7 +73,7 @@ func (r *simPower) begin() {
 	s.after(0, b.start)
 	s.until(time.Minute, "the broker serves", func() string {
 		p := b.process
-		return map[bool]string{true: "it is not ready"}[p == nil || !p.ready || p.broker.metadata.FormatLevel() < topology.FeatureLevel]
+		return map[bool]string{true: "it is not ready"}[p == nil || !p.ready]
 	})
 	go func() {
 		for i, arguments := range []amqp.Table{{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q1"}, {}} {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -41,9 +40,6 @@ func TestNoLeaseOutlastsAnElectionWithoutTimeout(t *testing.T) {
 // renewing the leader's lease, until it loses the leader too.
 func (s *simulation) playLostLeader() {
 	old := s.leader(1).process
-	if level := old.broker.metadata.FormatLevel(); level < topology.ReadLeaseLevel {
-		s.fatalf("the format level is %d, want %d", level, topology.ReadLeaseLevel)
-	}
 	term := s.model.groups[1].newest
 	ch := old.makeChannel()
 	s.clients = append(s.clients, ch)

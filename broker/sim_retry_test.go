@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -37,7 +36,6 @@ func (s *simulation) retrying(arguments amqp.Table) {
 // only that timer causes timeouts.
 func (ch *simChannel) reason(id entry.MessageID) queue.Reason {
 	switch s := ch.p.s; {
-	case ch.p.broker.metadata.FormatLevel() < topology.FeatureLevel:
 	case s.plan.retries && s.chance(2):
 		return queue.Nacked
 	case id%3 == 0 && ch.timeouts == nil:

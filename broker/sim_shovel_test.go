@@ -71,7 +71,7 @@ func (v *simShovels) put(by *simProcess, name, value string) {
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 2*time.Second)
 		defer cancel()
-		_, _ = by.broker.metadata.Change(ctx, topology.AppendPutOwnedParameter(nil, p, topology.LinkLevel))
+		_, _ = by.broker.metadata.Change(ctx, topology.AppendPutOwnedParameter(nil, p))
 	}()
 }
 

@@ -104,7 +104,7 @@ func (r *simStreams) begin() {
 	}
 	s.until(time.Minute, "all brokers serve", func() string {
 		for _, b := range s.brokers {
-			if p := b.process; p == nil || !p.ready || p.broker.metadata.FormatLevel() < topology.StreamLevel {
+			if p := b.process; p == nil || !p.ready {
 				return b.name + " is not ready"
 			}
 		}

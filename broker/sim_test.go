@@ -380,7 +380,7 @@ func (s *simulation) declare() {
 			return
 		}
 		p := s.brokers[i%len(s.brokers)].process
-		if p == nil || !p.ready || ((s.plan.keyed || s.plan.retries || s.plan.consumerTimeout > 0) && p.broker.metadata.FormatLevel() < topology.FeatureLevel) {
+		if p == nil || !p.ready {
 			i++
 			continue
 		}

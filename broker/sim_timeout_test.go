@@ -66,9 +66,6 @@ func newSimTimeouts(ch *simChannel) *simTimeouts {
 
 func (t *simTimeouts) Now() time.Time { return simStart.Add(t.ch.p.s.now) }
 func (t *simTimeouts) Running() bool  { return !t.ch.closed }
-func (t *simTimeouts) Enforces() bool {
-	return t.ch.p.broker.metadata.FormatLevel() >= topology.FeatureLevel
-}
 
 func (t *simTimeouts) AfterFunc(d time.Duration, f func()) func() bool {
 	pending := true

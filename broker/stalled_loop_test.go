@@ -13,6 +13,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -116,12 +117,12 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 	c.moveQueue(leader, "q", other)
 }
 
-// Regression: below format level 5, a late broker confirmed a message that the newly bound queue missed.
-func TestALateBrokerSeesANewBindingAtALowFormatLevel(t *testing.T) {
+// Regression: a late broker confirmed a message that the newly bound queue missed.
+func TestALateBrokerSeesANewBindingWhileAFounderIsAbsent(t *testing.T) {
 	bt.Long(t)
 	t.Parallel()
 	c := newCluster(t, 5, func(c *broker.Config) { c.Groups = 1 })
-	c.Start("b1", "b2", "b3", "b4") // The level stays at 0 until b5 has been seen.
+	c.Start("b1", "b2", "b3", "b4")
 	leader := c.PreferredLeader(entry.Topology)
 	late := c.Others(leader, "b5")[0]
 	binder := bt.NewClient(t, c.Brokers[leader])
@@ -146,7 +147,7 @@ func TestALateBrokerSeesANewBindingAtALowFormatLevel(t *testing.T) {
 		t.Fatal("the publish got a nack, want an ack")
 	}
 	binder.ExpectQueue("new", "late")
-	if level := c.Brokers[late].Metadata().FormatLevel(); level != 0 {
-		t.Errorf("the format level is %d, want 0", level)
+	if level := c.Brokers[late].Metadata().FormatLevel(); level != topology.LowestLevel {
+		t.Errorf("the format level is %d, want %d", level, topology.LowestLevel)
 	}
 }

@@ -125,7 +125,6 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
 	b.life.Run(b.deadLetters.Run)
-	b.life.Run(b.relocator.Run)
 	b.links = b.startLinks()
 	b.operations.Open(b.components())
 	if err := b.awaitReady(ctx); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	// ErrNoProbes is returned by Config.Probe below the format level chunks.GapLevel.
+	// ErrNoProbes is returned by Config.Probe below format level 5.
 	ErrNoProbes = errors.New("streamfiles: the cluster's format level has no gaps")
 
 	errGap = errors.New("no copy that answers has some of its chunks")

@@ -8,7 +8,7 @@ import (
 )
 
 // SettleAnnotated is like Settle for one delivery, but first adds annotations to the message. It ignores an unknown tag.
-// REQUIRES: the format level is topology.AnnotationsLevel or more, and the channel has no transactions and reads no stream.
+// REQUIRES: the channel has no transactions and reads no stream.
 func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) {
 	d, known := ch.unacked.take(tag)
 	if !known {

@@ -107,7 +107,7 @@ func (s *channelQueue) deadLetters() bool {
 // reasonOfNacks returns the reason that the log records for a nack. The reason matters only with
 // delayed retry.
 func (s *channelQueue) reasonOfNacks() queue.Reason {
-	if retry := queueargs.Retry(s.queue); retry.Enabled() && s.channel.conn.service.metadata.FormatLevel() >= topology.FeatureLevel {
+	if retry := queueargs.Retry(s.queue); retry.Enabled() {
 		return queue.Nacked
 	}
 	return queue.Failed

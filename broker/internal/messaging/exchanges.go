@@ -48,7 +48,7 @@ func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	}
 	// RabbitMQ checks the type first. After this error, a federation link declares a fanout exchange instead.
-	if !topology.IsKnownKind(m.Type) || topology.CheckExchangeLevel(c.service.metadata.FormatLevel(), wanted) != nil {
+	if !topology.IsKnownKind(m.Type) {
 		return topology.UnknownExchangeKind(m.Type)
 	}
 	err := c.access.firstRefusal(always(topology.CheckNotDefaultExchange(m.Name)),

@@ -27,13 +27,9 @@ func identitiesFor(arguments amqp.Table) *identities {
 	return new(identities)
 }
 
-// identifies reports whether this broker can promise that no two messages have the same identity.
-// An identity could repeat in two cases. A group that doesn't sync its log may lose committed entries,
-// and reuse their message ids within the same gateway session. And below the format level
-// topology.LinkLevel, a queue that is recreated after a crash starts again at message id 1.
-func (s *Service) identifies(state *topology.State) bool {
-	return s.config.SyncsAlways && state.FormatLevel() >= topology.LinkLevel
-}
+// identifies reports whether this broker can promise that no two messages have the same identity. A group that
+// doesn't sync its log may lose committed entries, and reuse their message ids within the same gateway session.
+func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
 // follow brings the fields up to date with the topology. Once a queue has begun to leave a group,
 // that group's deliveries get no identity. The reason is that a late publish to the old group takes an
@@ -49,7 +45,7 @@ func (ids *identities) follow(to *consumer) {
 	ids.version, ids.known, ids.lostBrokers = version, true, 0
 	service.metadata.View(func(s *topology.State) {
 		q := s.QueueByID(to.queue.ID)
-		ids.available = service.identifies(s) && q != nil && (q.Epoch != 0 || (q.Group == to.channelQueue.buffer.id && q.Next == 0))
+		ids.available = service.identifies() && q != nil && (q.Epoch != 0 || (q.Group == to.channelQueue.buffer.id && q.Next == 0))
 		if members := s.Members(); members != nil {
 			for i := range members.Brokers {
 				if members.Brokers[i].Lost {

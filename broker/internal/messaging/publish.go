@@ -185,7 +185,7 @@ func (ch *Channel) takeProperties(properties amqp.RawProperties, sections []byte
 	if sections != nil {
 		properties = c.publisher.withSections(properties, sections)
 	}
-	properties = c.service.withBCC(properties, bcc)
+	properties = withBCC(properties, bcc)
 	in.size, in.got = size, 0
 	if size == 0 {
 		return ch.enqueue(properties, nil)

@@ -62,16 +62,12 @@ func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 		return ops
 	}
 	user := p.client.user
-	level := p.service.metadata.FormatLevel()
-	if level < 1 {
-		user = "" // At format level 0, a producer's identity does not include the user.
-	}
 	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.localLink {
 		user = queue.MoveUser
 	}
 	if p.isTracked(o) {
 		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
-	} else if o.Checksum != 0 && level >= topology.ChecksumLevel {
+	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}
 	if r.movable > 1 && (t.arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {

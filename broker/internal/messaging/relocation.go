@@ -138,7 +138,7 @@ func (s *consumer) spec() queue.Consumer {
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
 		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
-		OfLink:       c.link && c.service.metadata.FormatLevel() >= topology.ReleaseLevel,
+		OfLink:       c.link,
 		NeedsDurable: c.link || s.identities != nil,
 		Pulls:        s.channel.link != nil && s.stream == nil,
 	}

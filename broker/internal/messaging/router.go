@@ -175,7 +175,7 @@ func (rt *router) make(exchange []byte, m topology.Message) (*route, error) {
 		return r, nil
 	}
 	r.fanout = uint64(len(rt.queues))
-	if rt.passed != nil && rt.service.metadata.FormatLevel() >= topology.FeatureLevel {
+	if rt.passed != nil {
 		r.deduplicated = queueargs.DeduplicatedOp(rt.passed, len(rt.queues))
 	}
 	for _, q := range rt.queues {

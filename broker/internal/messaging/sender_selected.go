@@ -22,10 +22,9 @@ func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties
 }
 
 // withBCC returns the properties as the log stores them: with the BCC keys, which are used for
-// routing if the message is dead-lettered. It omits the keys while any broker of the cluster runs
-// version 0.2.0, because such a broker would send the keys to consumers.
-func (s *Service) withBCC(properties []byte, bcc []string) []byte {
-	if len(bcc) == 0 || s.metadata.FormatLevel() < 2 {
+// routing if the message is dead-lettered.
+func withBCC(properties []byte, bcc []string) []byte {
+	if len(bcc) == 0 {
 		return properties
 	}
 	return entry.WithBCC(properties, entry.EncodeKeys(bcc))

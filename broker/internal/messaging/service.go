@@ -140,9 +140,6 @@ func (s *Service) newConsumerID() queue.ConsumerID {
 	return queue.ConsumerID(s.config.Unique(s.consumers.Add(1)))
 }
 
-// FormatLevel returns the cluster's format level.
-func (s *Service) FormatLevel() uint64 { return s.metadata.FormatLevel() }
-
 // Slots returns the slots that all connections share. A protocol needs them for work outside a connection.
 func (s *Service) Slots() *slots.Slots { return s.slots }
 
@@ -166,18 +163,10 @@ func (s *Service) Greeting() (g Greeting) {
 		if members := state.Members(); members != nil {
 			g.ClusterID = fmt.Sprintf("%016x", members.Cluster)
 		}
-		// Below LinkLevel, a queue's arrival in a new group is not recorded, so a link's retry could be lost: see appendProducer.
-		if state.FormatLevel() < topology.LinkLevel {
-			return
-		}
-		// Checksums are welcome below topology.ChecksumLevel too, because a link may stay connected while the level rises.
-		g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability, entry.LinkChecksumCapability)
-		if s.identifies(state) {
-			g.ForLinks = append(g.ForLinks, entry.IdentityCapability)
-		}
-		if state.FormatLevel() >= topology.ReleaseLevel {
-			g.ForLinks = append(g.ForLinks, entry.LinkReturnsCapability)
-		}
 	})
+	g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability, entry.LinkChecksumCapability, entry.LinkReturnsCapability)
+	if s.identifies() {
+		g.ForLinks = append(g.ForLinks, entry.IdentityCapability)
+	}
 	return g
 }

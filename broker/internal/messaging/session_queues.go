@@ -2,10 +2,8 @@ package messaging
 
 import (
 	"context"
-	"errors"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // The methods of this file delete the queues of MQTT sessions that have ended. They need no connection, because the
@@ -20,14 +18,6 @@ func (s *Service) DeleteSessionQueue(ctx context.Context, q *topology.Queue) err
 
 // DeleteSharedQueue deletes the queue of a shared subscription, unless that has just got a new member.
 func (s *Service) DeleteSharedQueue(ctx context.Context, q *topology.Queue) error {
-	if s.metadata.FormatLevel() >= topology.SharedQueueLevel {
-		_, err := s.metadata.Change(ctx, topology.AppendDeleteSharedQueue(nil, q))
-		return err
-	}
-	// Beside release 0.4.0, only its consumer shows a new member.
-	_, err := s.metadata.DeleteQueue(ctx, q, true, false)
-	if e, is := errors.AsType[*amqp.Error](err); is && e.Code == amqp.CodePreconditionFailed {
-		return nil
-	}
+	_, err := s.metadata.Change(ctx, topology.AppendDeleteSharedQueue(nil, q))
 	return err
 }

@@ -96,7 +96,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	if !r.chunks {
 		r.marks = streams.MarksFor(m.Arguments)
 		var err error
-		if r.bookmark, err = streams.BookmarkFor(q, m.Arguments, ch.conn.service.FormatLevel()); err != nil {
+		if r.bookmark, err = streams.BookmarkFor(q, m.Arguments); err != nil {
 			return nil, err
 		}
 	}

@@ -56,7 +56,7 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 		if !s.reachesMajority(ctx, q.Group) {
 			return s.noMajority(q)
 		}
-		if p.Name == "" || s.FormatLevel() < topology.StreamEpochLevel {
+		if p.Name == "" {
 			return nil
 		}
 		p.claim = rand.Uint64() | 1
@@ -87,7 +87,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 		quorum = quorums.OfNamedProducer(q)
 	}
 	b.prepare(true, quorum, false, size+publishOverhead)
-	keepsValues := p.claim != 0 || (p.Name == "" && hasValue(entries) && c.service.FormatLevel() >= chunks.ValuesLevel)
+	keepsValues := p.claim != 0 || (p.Name == "" && hasValue(entries))
 	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
 	} else {
@@ -112,12 +112,7 @@ func hasValue(entries []chunks.Published) bool {
 // REQUIRES: the name has at most queue.MaxStreamName bytes.
 func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64, turn KnownTurn) {
 	b := ch.conn.submitter.buffer(q.Group)
-	// The epoch may come from a leader that has learned of the level before this broker.
-	if turn.Epoch > 0 || ch.conn.service.FormatLevel() >= topology.StreamEpochLevel {
-		b.addOp(func(ops []byte) []byte { return queue.AppendStoreInTurn(ops, q.ID, name, offset, turn) })
-	} else {
-		b.addOp(func(ops []byte) []byte { return queue.AppendStoreOffset(ops, q.ID, name, offset) })
-	}
+	b.addOp(func(ops []byte) []byte { return queue.AppendStoreInTurn(ops, q.ID, name, offset, turn) })
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -97,10 +96,6 @@ func (v *supervisor) Running() bool { return v.life.isRunning() }
 
 func (v *supervisor) Timeout(from *channelQueue) time.Duration {
 	return from.timeout(v.service.currentRecord(from.queue))
-}
-
-func (v *supervisor) Enforces() bool {
-	return v.service.metadata.FormatLevel() >= topology.FeatureLevel
 }
 
 func (v *supervisor) OnOverdue() { v.attendSoon() }

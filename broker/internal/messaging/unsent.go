@@ -1,9 +1,6 @@
 package messaging
 
-import (
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
-)
+import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 
 // A closing channel holds more messages than its client has seen. The others wait in the outbox, behind
 // a shared prefetch, or for the window of AMQP 1.0. If their return counted against the delivery limit, a
@@ -19,7 +16,7 @@ func (ch *Channel) ReleaseAtClose() { ch.releases = true }
 
 // failedDeliveries returns the argument of Group.EndChannel for each of the channel's groups. It costs O(unacked).
 func (ch *Channel) failedDeliveries() map[*groupBuffer]gateway.Failed {
-	if len(ch.groups) == 0 || ch.conn.service.metadata.FormatLevel() < topology.ReleaseLevel {
+	if len(ch.groups) == 0 {
 		return nil
 	}
 	failed := make(map[*groupBuffer]gateway.Failed, len(ch.groups))

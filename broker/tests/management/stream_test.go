@@ -6,18 +6,23 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 const streamBody = `{"durable":true,"arguments":{"x-queue-type":"stream"}}`
 
-func TestStreamsWaitForTheFormatLevel(t *testing.T) {
+func TestANewClusterHasStreamsWhileAFounderIsMissing(t *testing.T) {
 	t.Parallel()
 	c := bt.NewCluster(t, 3)
-	c.Start("b1", "b2") // The level rises once every broker has announced its release.
+	c.Start("b1", "b2")
 	b := c.Brokers["b1"]
-	const reason = "streams need release 0.4.0"
-	bt.ExpectAnswer(t, b, bt.Guest, "PUT", "queues/%2f/s", streamBody, 400, reason)
-	bt.ExpectAnswer(t, b, bt.Guest, "POST", "definitions/%2f", `{"queues":[{"name":"s",`+streamBody[1:]+`]}`, 409, reason)
+	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/s", streamBody, 201)
+	if level := c.Status("b1").FormatLevel; level != topology.LowestLevel {
+		t.Errorf("the format level is %d, want %d until all founders have started", level, topology.LowestLevel)
+	}
+	c.Start("b3")
+	bt.AwaitFormed(t, c.Brokers["b3"])
+	bt.Request(t, c.Brokers["b3"], bt.Guest, "GET", "queues/%2f/s", "", 200)
 }
 
 func TestAStreamStaysInItsGroup(t *testing.T) {

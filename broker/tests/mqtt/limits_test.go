@@ -237,15 +237,3 @@ func TestAcknowledgementsNeedAMajority(t *testing.T) {
 	}
 	clients[4].ExpectEnd() // mqtt.js would give up after a CONNACK.
 }
-
-// The cluster can't know the release of a broker that has never started.
-func TestMQTTWaitsForTheFormatLevel(t *testing.T) {
-	t.Parallel()
-	c := &cluster{Cluster: bt.NewCluster(t, 3, listen), t: t}
-	c.Start("b1", "b2")
-	c.at(1).expectRefusal(4, "clean=1", "0x3")
-	c.at(2).expectRefusal(5, "clean=1", "0x88")
-	c.Start("b3")
-	bt.AwaitFormed(t, c.Brokers["b1"])
-	c.at(1).clean()
-}

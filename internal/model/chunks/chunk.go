@@ -158,7 +158,7 @@ func (b *Builder) Add(e Entry, value Value, filterBytes int) {
 	b.addValue(value, filterBytes)
 }
 
-// AddAndKeep is like Add, and also keeps the value for Chunk.Values. It needs ValuesLevel.
+// AddAndKeep is like Add, and also keeps the value for Chunk.Values.
 func (b *Builder) AddAndKeep(e Entry, value Value, filterBytes int) {
 	b.begin(e.Records(), value)
 	b.data = append(b.data, e...)

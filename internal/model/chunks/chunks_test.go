@@ -193,9 +193,6 @@ func TestAChunkKeepsFilterValues(t *testing.T) {
 			t.Errorf("entry %d has the value %q, want %q", i, got, want)
 		}
 	}
-	if !(&Part{Chunks: append(sample(), c...)}).KeepsValues() || (&Part{Chunks: sample()}).KeepsValues() {
-		t.Error("want only a part with such a chunk to need the format level")
-	}
 	c[len(c)-1]++
 	if _, _, err := Cut(c); !errors.Is(err, ErrChecksum) {
 		t.Errorf("a changed value got %v, want %v", err, ErrChecksum)

@@ -2,9 +2,6 @@ package chunks
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// GapLevel is the format level from which replicas answer a Probe, and may have gaps.
-const GapLevel = 5
-
 // Edge is the beginning of a chunk, or the end of a segment.
 type Edge struct {
 	Place
@@ -18,7 +15,7 @@ type Gap struct {
 }
 
 // Lost returns a chunk without entries, which takes the offsets of messages that a backup could not save. It is
-// stored and copied like any chunk, but a reader gets an error. It needs GapLevel. REQUIRES: records > 0.
+// stored and copied like any chunk, but a reader gets an error. REQUIRES: records > 0.
 func Lost(first uint64, records uint32, millis int64) Chunk {
 	b := Builder{data: make([]byte, HeaderSize), records: records}
 	return b.Seal(first, millis)

@@ -7,9 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// ValuesLevel is the format level from which a chunk keeps the filter values of the stream protocol. That
-// protocol gives a value beside its message, and a shovel can't get it back from the Bloom filter.
-const ValuesLevel = 5
+// A chunk keeps the filter values of the stream protocol. That protocol gives a value beside its message, and a
+// shovel can't get it back from the Bloom filter.
 
 // keptValues collects a chunk's values.
 type keptValues struct {
@@ -43,16 +42,4 @@ func (v *Values) Next() Value {
 	}
 	v.entry++
 	return v.value
-}
-
-// KeepsValues reports whether one of the part's chunks needs ValuesLevel.
-func (p *Part) KeepsValues() bool {
-	for rest := p.Chunks; len(rest) > 0; {
-		var c Chunk
-		c, rest = Split(rest)
-		if c.valuesSize() > 0 {
-			return true
-		}
-	}
-	return false
 }

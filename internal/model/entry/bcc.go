@@ -25,7 +25,7 @@ func (k Keys) Strings() (list []string) {
 }
 
 // WithBCC encodes properties and BCC keys as a content's properties field. If there are no keys, it
-// returns the properties unchanged. REQUIRES: the format level is 2 or more if there are keys.
+// returns the properties unchanged.
 func WithBCC(properties []byte, bcc Keys) []byte {
 	if len(bcc) == 0 {
 		return properties

@@ -15,7 +15,7 @@ type Origin struct {
 }
 
 // WithOrigin puts an origin in front of a content's properties field. It returns the field unchanged if the
-// origin is zero. REQUIRES: the format level is 5 or more unless the origin is zero.
+// origin is zero.
 func WithOrigin(field []byte, o Origin) []byte {
 	if o == (Origin{}) {
 		return field

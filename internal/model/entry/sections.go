@@ -4,7 +4,7 @@ package entry
 const sectionsMark = "\x00\x03"
 
 // WithSections encodes properties and Content.Sections. Call it before WithBCC. If there are no sections,
-// it returns the properties unchanged. REQUIRES: the format level is 4 or more if there are sections.
+// it returns the properties unchanged.
 func WithSections(properties, sections []byte) []byte {
 	if len(sections) == 0 {
 		return properties

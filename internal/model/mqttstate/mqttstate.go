@@ -47,7 +47,7 @@ type Session struct {
 }
 
 // Login describes a session's latest connection, for operators. It is zero if that began below
-// topology.MQTTControlLevel, or if the session comes from a backup.
+// format level 5, or if the session comes from a backup.
 type Login struct {
 	User    string
 	Address string // the client's IP address
@@ -62,8 +62,8 @@ const (
 	WillPart
 	SubscriptionsPart
 	FlightsPart
-	LoginPart // only from topology.MQTTControlLevel on
-	AllParts  = 1<<iota - 1
+	LoginPart
+	AllParts = 1<<iota - 1
 )
 
 // Change sets some parts of a session.

@@ -139,7 +139,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	fx.noteQueue(q)
 	// The broker that declared the queue may not have seen all policies, or the current format level.
 	// So configure the queue again.
-	if s.hadPolicies || (q.Type == "quorum" && s.formatLevel >= FeatureLevel) {
+	if s.hadPolicies || q.Type == "quorum" {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}

@@ -7,9 +7,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// JournalLevel is the format level from which a submission may name its author, and the state has a journal.
-const JournalLevel = 5
-
 // The values of Author.Via that are no client's protocol.
 const (
 	ViaHTTP        = "HTTP"
@@ -52,7 +49,7 @@ func RequesterOf(ctx context.Context) Requester {
 }
 
 // AppendAuthor names the author of the whole submission, whose changes then enter the journal. The op has no
-// result, and may stand anywhere. REQUIRES: JournalLevel.
+// result, and may stand anywhere.
 func AppendAuthor(dst []byte, a Author) []byte { return a.append(append(dst, byte(opAuthor))) }
 
 func (a Author) append(dst []byte) []byte {

@@ -54,7 +54,7 @@ func (d *driver) clientOp(r *rand.Rand) []byte {
 	history := d.state.Exchange("/", exchange).HistoryQueue()
 	switch r.IntN(16) {
 	case 0, 1, 2:
-		e := Exchange{Vhost: "/", Name: exchange, Kind: anyOf(r, ExchangeKinds(FeatureLevel)...), AutoDelete: r.IntN(3) == 0}
+		e := Exchange{Vhost: "/", Name: exchange, Kind: anyOf(r, ExchangeKinds()...), AutoDelete: r.IntN(3) == 0}
 		e.Arguments = amqp.Table{DelayedTypeArgument: "topic", "alternate-exchange": anyOf(r, "", "x1", "x2", "amq.topic")}
 		return d.must(AppendDeclareExchange(nil, &e))
 	case 3, 4, 5:

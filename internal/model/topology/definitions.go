@@ -14,7 +14,7 @@ func (o noteDefinitions) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendNoteDefinitions appends an op that records the hash of a definitions file. This op follows the
-// ops that apply the file. It needs format level 1.
+// ops that apply the file.
 func AppendNoteDefinitions(dst []byte, hash string) []byte {
 	return varint.AppendBytes(append(dst, byte(opNoteDefinitions)), hash)
 }

@@ -2,7 +2,6 @@ package topology
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -67,31 +66,12 @@ func (e *Exchange) Delays() bool {
 // IsKnownKind reports whether this release has the exchange type.
 func IsKnownKind(name string) bool { return kinds[name] != noKind || name == DelayedKind }
 
-// kindLevel returns the format level from which all brokers know an exchange type.
-func kindLevel(name string) uint64 {
-	if !IsKnownKind(name) || slices.Contains([]string{"direct", "fanout", "topic", "headers"}, name) {
-		return 0
-	}
-	return FeatureLevel
-}
-
-// ExchangeKinds lists the types that clients can use at a format level, sorted by name. It omits
+// ExchangeKinds lists the types that clients can use, sorted by name. It omits
 // UpstreamExchangeKind, which only federation links use.
-func ExchangeKinds(level uint64) []string {
+func ExchangeKinds() []string {
 	names := append(slices.Collect(maps.Keys(kinds)), DelayedKind)
 	slices.Sort(names)
-	return slices.DeleteFunc(names, func(name string) bool { return name == UpstreamExchangeKind || level < kindLevel(name) })
-}
-
-// CheckExchangeLevel returns an error for the first exchange whose type needs a higher format level
-// than the given one.
-func CheckExchangeLevel(level uint64, list ...*Exchange) error {
-	for _, x := range list {
-		if level < kindLevel(x.Kind) {
-			return fmt.Errorf("exchange %q in vhost %q: brokers of earlier releases don't know the type %s: upgrade all brokers first", x.Name, x.Vhost, x.Kind)
-		}
-	}
-	return nil
+	return slices.DeleteFunc(names, func(name string) bool { return name == UpstreamExchangeKind })
 }
 
 // CheckNewExchange validates a new exchange. It returns 406 for an unknown kind, for an invalid

@@ -70,16 +70,9 @@ func TestDelayedAndDeduplicationExchangesOnlyRoute(t *testing.T) {
 	}
 }
 
-func TestAddedTypesNeedTheirFormatLevel(t *testing.T) {
-	old, all := ExchangeKinds(2), ExchangeKinds(3)
-	if got := strings.Join(old, " "); got != "direct fanout headers topic" || len(all) != 11 {
-		t.Errorf("level 2 has the types %s, and level 3 has %v; want AMQP's four, and seven more", got, all)
-	}
-	for _, name := range all {
-		x := &Exchange{Kind: name}
-		if (CheckExchangeLevel(2, x) == nil) != slices.Contains(old, name) || CheckExchangeLevel(3, x) != nil {
-			t.Errorf("%s: level 2 returns %v, and level 3 returns %v; want an error only for an added type at level 2", name, CheckExchangeLevel(2, x), CheckExchangeLevel(3, x))
-		}
+func TestClientsSeeAllTypesButThatOfUpstreams(t *testing.T) {
+	if all := ExchangeKinds(); len(all) != 11 || slices.Contains(all, UpstreamExchangeKind) {
+		t.Errorf("the types are %v; want AMQP's four, and seven more", all)
 	}
 }
 

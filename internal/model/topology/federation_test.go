@@ -34,12 +34,9 @@ func TestAnUpstreamExchangeDropsWhatMayNotTravel(t *testing.T) {
 	}
 }
 
-func TestAnUpstreamExchangeNeedsMaxHopsAndItsFormatLevel(t *testing.T) {
+func TestAnUpstreamExchangeNeedsMaxHops(t *testing.T) {
 	x := &Exchange{Vhost: "/", Name: "x", Kind: UpstreamExchangeKind}
 	if refusal := CheckNewExchange(x); refusal == nil || refusal.Connection {
 		t.Errorf("without x-max-hops the answer is %v, want a channel error", refusal)
-	}
-	if before, at := CheckExchangeLevel(LinkLevel-1, x), CheckExchangeLevel(LinkLevel, x); before == nil || at != nil {
-		t.Errorf("the error is %v below LinkLevel and %v at LinkLevel, want an error only below LinkLevel", before, at)
 	}
 }

@@ -8,10 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// FenceLevel is the format level from which a submission may have fences, and from which the repair
-// epoch rises. Below this level no fence is written, so a late submission takes effect.
-const FenceLevel = 5
-
 // ErrFenced is returned to a writer whose fence no longer holds.
 var ErrFenced = errors.New("another broker has taken over")
 
@@ -72,10 +68,10 @@ func (s *State) Holds(f Fence) bool {
 	return true
 }
 
-// AppendFence appends a fence, if the given format level allows that. A fence that holds has no result.
+// AppendFence appends a fence, unless it is the zero value. A fence that holds has no result.
 // Otherwise its result is Fenced, and the rest of the submission is skipped and has no results.
-func AppendFence(dst []byte, f Fence, level uint64) []byte {
-	if f.kind == 0 || level < FenceLevel {
+func AppendFence(dst []byte, f Fence) []byte {
+	if f.kind == 0 {
 		return dst
 	}
 	dst = binary.AppendUvarint(append(dst, byte(opFence), byte(f.kind)), f.epoch)
@@ -139,5 +135,5 @@ func (o raiseRepairEpoch) append(dst []byte) []byte {
 	return binary.AppendUvarint(append(dst, byte(opRaiseRepairEpoch)), o.epoch)
 }
 
-// AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far. REQUIRES: FenceLevel.
+// AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far.
 func AppendRaiseRepairEpoch(dst []byte) []byte { return raiseRepairEpoch{}.append(dst) }

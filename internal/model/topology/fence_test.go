@@ -18,7 +18,7 @@ func submitTo(t *testing.T, s *State, ops []byte) []OpResult {
 
 func expectFence(t *testing.T, s *State, what string, f Fence, want Code) {
 	t.Helper()
-	results := submitTo(t, s, AppendPutVhost(AppendFence(nil, f, FenceLevel), Vhost{Name: what}))
+	results := submitTo(t, s, AppendPutVhost(AppendFence(nil, f), Vhost{Name: what}))
 	if _, written := s.Vhost(what); len(results) != 1 || results[0].Code != want || written != (want == OK) {
 		t.Errorf("%s: got the results %v, and the write took effect: %t; want only the result %v", what, results, written, want)
 	}
@@ -77,12 +77,6 @@ func TestAFenceSeesEachChangeOfAVhostsQueuesOnDisk(t *testing.T) {
 	} {
 		_, unchanged := d.state.QueuesOnDisk("/")
 		c.change()
-		expectCode(t, c.what, d.do(AppendPutVhost(AppendFence(nil, unchanged, FenceLevel), Vhost{Name: "other"})), c.want)
-	}
-}
-
-func TestNoFenceIsWrittenBelowItsLevel(t *testing.T) {
-	if ops := AppendFence(nil, TermFence(1), FenceLevel-1); len(ops) > 0 {
-		t.Errorf("got the ops %x, want none", ops)
+		expectCode(t, c.what, d.do(AppendPutVhost(AppendFence(nil, unchanged), Vhost{Name: "other"})), c.want)
 	}
 }

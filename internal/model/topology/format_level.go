@@ -34,7 +34,7 @@ import (
 //	    the ops from queue.Die through queue.Depart, and the record of dead letters in queue.Adopt
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
-//	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
+//	    policies with target-group-size or a negative delivery-limit
 //	    Member.Announced: each broker writes its own address into the member list
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
@@ -71,11 +71,11 @@ import (
 //	    fences in submissions, and the repair epoch (fence.go)
 //	    the authors of submissions, and the journal (journal.go)
 //	    the op queue.DeleteOwn
-//	    filter values in chunks (chunks.ValuesLevel)
+//	    filter values in chunks
 //	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations
 //	    Member.Zone (zone.go)
 //	    the positions of shovels in streams, in parameters of RecordComponent
-//	    static shovels, in parameters of RecordComponent without a vhost (StaticShovelLevel)
+//	    static shovels, in parameters of RecordComponent without a vhost
 //	    traces: their parameters and hidden streams (trace.go)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
@@ -84,10 +84,10 @@ import (
 //	    limits on MQTT's state in a submission (mqtt_limits.go)
 //	    turns of the writers of retained messages (retained_turns.go)
 //	    the form of the routing keys of MQTT's topics (topic_keys.go)
-//	    the user in an MQTT will (WillUserLevel)
-//	    offers to be quiet in the backbone's hellos, and its alerts (QuietLevel)
-//	    the login in an MQTT session, and AppendDeleteRetained (MQTTControlLevel)
-//	    gaps in streams: probes in gateway.MsgFetch, and lost chunks (chunks.GapLevel)
+//	    the user in an MQTT will
+//	    offers to be quiet in the backbone's hellos, and its alerts
+//	    the login in an MQTT session, and AppendDeleteRetained
+//	    gaps in streams: probes in gateway.MsgFetch, and lost chunks
 //	6   release 0.6.0:
 //	    shadows that overrule the small files of a data directory (ShadowLevel)
 //	    the op queue.SettleRelocated (LateAckLevel)
@@ -95,49 +95,14 @@ import (
 //	    the history of terms in a checkpoint (TermHistoryLevel)
 const FormatLevel = 6
 
-// FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
-// deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
-const FeatureLevel = 3
-
-// DelayControlLevel is the format level from which delayed messages can be cancelled and released,
-// and keep their order when their queue is relocated or restored.
-const DelayControlLevel = 4
-
-// ReleaseLevel is the format level from which the messages that a link returns don't count as delivered.
-const ReleaseLevel = 4
-
-// ReadLeaseLevel is the format level from which a leader may answer under its read lease. Every broker
-// then waits for former leases after it has won an election.
-const ReadLeaseLevel = 4
-
-// AMQP10Level is the format level from which clients may speak AMQP 1.0.
-const AMQP10Level = 4
-
-// AnnotationsLevel is the format level from which a queue keeps the annotations of its consumers.
-const AnnotationsLevel = 5
-
-// LatecomersLevel is the format level from which a backup takes in the messages that arrive while it
-// captures the groups.
-const LatecomersLevel = 5
+// LowestLevel is the lowest format level that this release writes. It is the level of the last release.
+//
+// A broker raises its cluster to this level before it serves clients, so no code for clients asks for a level up to
+// this one. Only the code that applies an entry does, because an old entry keeps its meaning.
+const LowestLevel = 5
 
 // HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
 const HoldEpochLevel = 5
-
-// ChecksumLevel is the format level from which a group keeps the checksums of the links' messages.
-const ChecksumLevel = 5
-
-// QuietLevel is the format level from which two brokers may agree on fewer keepalives.
-const QuietLevel = 5
-
-// RefreshLevel is the format level from which the topology's leader tells its read index.
-const RefreshLevel = 5
-
-// CatchUpLevel is the format level from which a broker reports the harm that a catch-up does to its confirms.
-const CatchUpLevel = 5
-
-// KeptLetterLevel is the format level from which a queue with the strategy at-least-once keeps a dead message
-// until all its targets have it.
-const KeptLetterLevel = 5
 
 // ShadowLevel is the format level from which the shadows of a data directory's small files count.
 const ShadowLevel = 6
@@ -150,6 +115,10 @@ const LateAckLevel = 6
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
+
+// IsBelowLowestLevel reports whether an older release may still have to read the cluster's data. Work that begins
+// before its broker is ready must write nothing meanwhile.
+func (s *State) IsBelowLowestLevel() bool { return s.formatLevel < LowestLevel }
 
 type raiseFormatLevel struct{ level uint64 }
 

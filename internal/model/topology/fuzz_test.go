@@ -30,11 +30,11 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendPutParameter(AppendPutParameter(b, Parameter{Name: "g", Value: "1"}), Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}"})
 	b = AppendNoteDefinitions(AppendPutUser(b, User{Name: "m", PasswordHash: MD5.hash([]byte("salt"), "p"), Hashing: MD5}), "hash")
 	b = AppendRaiseSessionEpoch(b, "u", 1)
-	b = AppendPutOwnedParameter(b, Parameter{"v", "shovel", "owned", "{}", "u"}, LinkLevel)
+	b = AppendPutOwnedParameter(b, Parameter{"v", "shovel", "owned", "{}", "u"})
 	b = AppendAdoptParameter(b, Parameter{"v", "shovel", "s", "{}", "m"})
 	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 0, "b", true), "b", true)
 	move := Parameter{Vhost: "v", Component: RecordComponent, Name: "m", Value: "1", Owner: "u"}
-	b = AppendSwapRecord(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
+	b = AppendSwapRecord(AppendPutOwnedParameter(b, move), move, "2")
 	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
 	b = AppendMQTTLimits(b, mqttstate.Limits{Retained: 1 << 20, Sessions: 1 << 20, Queues: 1 << 20})

@@ -6,9 +6,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// HolderLevel is the format level from which an op can depend on the holder of an MQTT session.
-const HolderLevel = 5
-
 // ifHolder applies an op only while an MQTT session has the given holder. A holder's id never returns, so this
 // stops a connection that was replaced, however late its op arrives.
 type ifHolder struct {
@@ -20,7 +17,6 @@ type ifHolder struct {
 
 // AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
 // or an op of retained_turns.go. The result is InUse unless the session exists and has that holder.
-// REQUIRES: the format level is at least HolderLevel.
 func AppendIfHolder(dst []byte, vhost, client string, holder uint64) []byte {
 	return binary.AppendUvarint(appendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// arrivalLevel is the format level from which a relocation sets Queue.Arrival.
+const arrivalLevel = 3
+
 // Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the
 // following steps. Each step is a compare-and-swap on Home and on the hold's epoch.
 //
@@ -94,7 +97,7 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 		return OpResult{Code: Invalid, Name: old.Name}
 	}
 	q.Group, q.Next, q.Former = to.Group, to.Next, to.Former
-	if q.Group != old.Group && s.formatLevel >= LinkLevel {
+	if q.Group != old.Group && s.formatLevel >= arrivalLevel {
 		q.Arrival = s.applied
 	}
 	s.replace(old, q)
@@ -139,7 +142,7 @@ func AppendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
 
 // AppendRelocationStep changes a queue's Home with a compare-and-swap on the Home and on Queue.Epoch.
 // If to.Next is set, the step is a hold, and the index of its entry becomes the queue's epoch. So a step
-// of an earlier hold is refused, however late it comes. The op needs HoldEpochLevel.
+// of an earlier hold is refused, however late it comes.
 func AppendRelocationStep(dst []byte, id entry.QueueID, epoch uint64, from, to Home) []byte {
 	return binary.AppendUvarint(appendHomes(append(dst, byte(opRelocationStep)), id, from, to), epoch)
 }

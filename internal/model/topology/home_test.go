@@ -67,15 +67,15 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 }
 
 // Queue.Arrival is the index of the entry that last changed the queue's group. Older releases can't
-// read its checkpoint record, so that record must not exist below the format level LinkLevel.
-func TestAQueuesArrivalIsRecordedFromLinkLevelOn(t *testing.T) {
+// read its checkpoint record, so that record must not exist below the format level arrivalLevel.
+func TestAQueuesArrivalIsRecordedFromLevel3On(t *testing.T) {
 	d := newDriver(t)
 	q := d.queue("q")
 	away := settledIn(q.Group + 1)
 	if moved := d.do(AppendRelocateQueue(nil, q.ID, q.Home(), away)).Queue; moved.Arrival != 0 {
-		t.Errorf("the arrival below LinkLevel is %d, want 0", moved.Arrival)
+		t.Errorf("the arrival below level 3 is %d, want 0", moved.Arrival)
 	}
-	d.do(AppendRaiseFormatLevel(nil, LinkLevel))
+	d.do(AppendRaiseFormatLevel(nil, arrivalLevel))
 	back := Home{Group: q.Group, Former: away.Group}
 	d.do(AppendRelocateQueue(nil, q.ID, away, back))
 	want := d.state.Applied()

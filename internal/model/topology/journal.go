@@ -56,7 +56,7 @@ type Journal struct {
 }
 
 // AppendJournalEntry records a change that no other op shows. An entry without an id gets the next one, and the
-// present time. REQUIRES: JournalLevel.
+// present time.
 func AppendJournalEntry(dst []byte, e JournalEntry) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(opJournal), byte(e.Shelf)), e.ID)
 	dst = binary.AppendUvarint(dst, uint64(e.Time))

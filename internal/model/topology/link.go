@@ -10,14 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// LinkLevel is the format level from which the topology records the owners of parameters and the
-// assignments of links. Below this level no link runs.
-const LinkLevel = 3
-
-// StaticShovelLevel is the format level from which parameters of RecordComponent may lack a vhost. They
-// hold static shovels and their positions. Like moves, they appear in no list, export or backup.
-const StaticShovelLevel = 5
-
 // These are the kinds of links.
 const (
 	ShovelLink    = "shovel"
@@ -108,7 +100,7 @@ func (o assignLink) apply(s *State, _ *Effects) OpResult {
 
 // AppendAssignLink gives a link a new assignment with a new number. If broker is "", it deletes the
 // assignment instead. The argument replaces is the number of the current assignment, or 0 for none.
-// If that number is outdated, nothing changes, and the result is Exists. REQUIRES: LinkLevel.
+// If that number is outdated, nothing changes, and the result is Exists.
 func AppendAssignLink(dst []byte, id LinkID, replaces uint64, broker string, revoked bool) []byte {
 	return assignLink{id, replaces, Assignment{Broker: broker, Revoked: revoked}}.append(dst)
 }
@@ -144,7 +136,6 @@ func (o withdrawBroker) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendWithdrawBroker records whether a broker refuses links, as it does while it serves no clients.
-// REQUIRES: LinkLevel.
 func AppendWithdrawBroker(dst []byte, name string, withdrawn bool) []byte {
 	return varint.AppendFlags(varint.AppendBytes(append(dst, byte(opWithdrawBroker)), name), withdrawn)
 }

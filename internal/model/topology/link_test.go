@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +17,7 @@ func putAnn() []byte {
 
 func newLinkDriver(t *testing.T) *driver {
 	d := newDriver(t)
-	d.do(AppendPutOwnedParameter(AppendRaiseFormatLevel(putAnn(), LinkLevel), testShovel, LinkLevel))
+	d.do(AppendPutOwnedParameter(AppendRaiseFormatLevel(putAnn(), LowestLevel), testShovel))
 	return d
 }
 
@@ -36,10 +35,7 @@ func expectOwner(t *testing.T, s *State, want string) {
 	}
 }
 
-func TestOlderFormatsHoldNoOwner(t *testing.T) {
-	if !bytes.Equal(AppendPutOwnedParameter(nil, testShovel, LinkLevel-1), AppendPutParameter(nil, testShovel)) {
-		t.Error("the op below LinkLevel differs from the op of older releases, want them equal")
-	}
+func TestTheOpOfOlderReleasesRemovesTheOwner(t *testing.T) {
 	d := newLinkDriver(t)
 	d.do(AppendPutParameter(nil, testShovel))
 	expectOwner(t, d.state, "")
@@ -50,7 +46,7 @@ func TestANewUserOfTheSameNameInheritsNoLink(t *testing.T) {
 	d.restart()
 	expectOwner(t, d.state, "ann")
 	d.do(AppendDeleteUser(nil, "ann"))
-	d.expectCode(AppendPutOwnedParameter(nil, testShovel, LinkLevel), NoUser)
+	d.expectCode(AppendPutOwnedParameter(nil, testShovel), NoUser)
 	d.do(putAnn())
 	d.restart()
 	expectOwner(t, d.state, "")
@@ -71,7 +67,7 @@ func TestOnlyAnUnchangedParameterWithoutOwnerIsAdopted(t *testing.T) {
 func TestAFinishedLinkLeavesANewerParameterAlone(t *testing.T) {
 	d := newLinkDriver(t)
 	finished := d.state.Revision(testShovel)
-	d.do(AppendPutOwnedParameter(nil, testShovel, LinkLevel))
+	d.do(AppendPutOwnedParameter(nil, testShovel))
 	newer := d.state.Revision(testShovel)
 	d.restart()
 	d.expectCode(AppendDeleteRevision(nil, testShovel, finished), Missing)
@@ -102,7 +98,7 @@ func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 func TestBackupsAndRecoveriesStopLinks(t *testing.T) {
 	d := newLinkDriver(t)
 	move := Parameter{Vhost: "/", Component: RecordComponent, Name: "m", Value: "{}", Owner: "ann"}
-	d.do(AppendAssignLink(AppendPutOwnedParameter(nil, move, LinkLevel), LinkID{Name: "s"}, 0, "b1", false))
+	d.do(AppendAssignLink(AppendPutOwnedParameter(nil, move), LinkID{Name: "s"}, 0, "b1", false))
 	extracted, _ := d.state.Extract(Selection{})
 	expectOwner(t, extracted, "")
 	d.do(AppendDeleteRevision(nil, move, d.state.Revision(move)))

@@ -22,14 +22,11 @@ type Members struct {
 	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
 	// Spreading is set from the time that an operator adds groups, or asks for it, until the queues are spread
-	// over all groups. Release 0.4.0 ignores the field.
+	// over all groups.
 	Spreading bool `json:"spreading,omitempty"`
-	// GroupsBy is written from GroupsByLevel on. While it is empty, the cluster adds no groups by itself.
+	// GroupsBy says who chooses the number of groups. While it is empty, the cluster adds no groups by itself.
 	GroupsBy Chooser `json:"groups_by,omitempty"`
 }
-
-// GroupsByLevel is the format level from which the number of groups can follow the number of brokers.
-const GroupsByLevel = 5
 
 // Chooser says who chooses the number of queue groups.
 type Chooser string
@@ -64,7 +61,7 @@ type Member struct {
 	// give an address for this broker that differs from Backbone. The list shows whether such an
 	// address is outdated (it is in the list) or is a tunnel that an operator chose (it is not).
 	Announced []string `json:"announced,omitempty"`
-	// Zone is the broker's failure domain, or "" if it has none. It is written from ZoneLevel on.
+	// Zone is the broker's failure domain, or "" if it has none.
 	Zone string `json:"zone,omitempty"`
 }
 

@@ -57,7 +57,7 @@ func parsePutMembers(r *varint.Reader) op {
 	return putMembers{m}
 }
 
-// AppendPutMembers appends an op that replaces the membership record. The op needs format level 1.
+// AppendPutMembers appends an op that replaces the membership record.
 // The op has no effect unless m's version is the current version plus one; see NextVersion.
 func AppendPutMembers(dst []byte, m *Members) []byte {
 	b, _ := json.Marshal(m) // Marshaling Members can't fail.

@@ -77,7 +77,7 @@ func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 
 // AppendSwapMigration replaces the record of the migration. The result is Missing unless the record
 // has the value old, which is "" for a new migration. An empty value deletes the migration with all
-// its values. An empty owner keeps the present owner. REQUIRES: LinkLevel.
+// its values. An empty owner keeps the present owner.
 func AppendSwapMigration(dst []byte, fence MigrationFence, old, value, owner string) []byte {
 	return appendTexts(append(dst, byte(opSwapMigration)), string(fence), old, value, owner)
 }
@@ -103,7 +103,7 @@ func (o putMigrationValue) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendPutMigrationValue stores a value of the migration, or deletes it if the value is "". The
-// result is Missing if the fence is not the migration's. REQUIRES: LinkLevel.
+// result is Missing if the fence is not the migration's.
 func AppendPutMigrationValue(dst []byte, fence MigrationFence, name, value string) []byte {
 	return appendTexts(append(dst, byte(opPutMigrationValue)), string(fence), name, value)
 }

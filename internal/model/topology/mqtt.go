@@ -10,15 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// MQTTLevel is the format level from which the topology's log also carries the state of package mqttstate.
-const MQTTLevel = 4
-
-// WillUserLevel is the format level from which an MQTT will names its user.
-const WillUserLevel = 5
-
-// MQTTControlLevel is the format level of mqttstate.LoginPart and of AppendDeleteRetained.
-const MQTTControlLevel = 5
-
 // MQTTState returns a vhost's MQTT sessions and retained messages. The caller must not change them.
 func (s *State) MQTTState(vhost string) *mqttstate.State {
 	if h := s.vhosts[vhost]; h != nil {
@@ -114,7 +105,6 @@ func AppendRetain(dst []byte, vhost string, m *mqttstate.Retained) []byte {
 }
 
 // AppendDeleteRetained deletes a retained message. The result is InUse unless the key has a message of that version.
-// REQUIRES: the format level is at least MQTTControlLevel.
 func AppendDeleteRetained(dst []byte, vhost, key string, version uint64) []byte {
 	return binary.AppendUvarint(appendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
 }

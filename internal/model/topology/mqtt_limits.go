@@ -9,9 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// MQTTLimitsLevel is the format level from which a submission can carry limits. From then on, the sizes of
-// sessions, retained messages, queues and bindings decide what is applied. So other sizes need another level.
-const MQTTLimitsLevel = 5
+// The sizes of sessions, retained messages, queues and bindings decide which ops a limit refuses. So other sizes
+// need another format level.
 
 // A submission can carry the limits on MQTT's state. A broker's own check before the commit can't see the
 // submissions that are on their way, and the state machine can't use a setting, which may differ between brokers.
@@ -20,7 +19,6 @@ const MQTTLimitsLevel = 5
 
 // AppendMQTTLimits sets the limits of a submission, at any place in it. It has no result. The first op that
 // would exceed a limit has the result Full. The rest of the submission is skipped, and has no results.
-// REQUIRES: the format level is at least MQTTLimitsLevel.
 func AppendMQTTLimits(dst []byte, l mqttstate.Limits) []byte {
 	dst = append(dst, byte(opMQTTLimits))
 	for _, limit := range []int64{l.Retained, l.Sessions, l.Queues} {

@@ -14,9 +14,6 @@ import (
 //
 // A user from LDAP has a "DN" in place of the scopes.
 
-// OutsideOwnerLevel is the format level from which an owner may be such an identity.
-const OutsideOwnerLevel = 4
-
 // outsideOwner is the part of an identity that the topology needs.
 type outsideOwner struct {
 	Name      string
@@ -24,7 +21,7 @@ type outsideOwner struct {
 	GivenTags []string
 }
 
-// OutsideOwner returns the owner for an identity in JSON. REQUIRES: OutsideOwnerLevel.
+// OutsideOwner returns the owner for an identity in JSON.
 func OutsideOwner(identity []byte) string { return fmt.Sprintf("%-*s", maxName+1, identity) }
 
 // IsOutsideOwner reports whether an owner is not a name.

@@ -54,7 +54,7 @@ type storedParameter struct {
 
 // parametersOf returns the map that holds p, or nil if p's vhost does not exist.
 func (s *State) parametersOf(p *Parameter) map[parameterKey]storedParameter {
-	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) { // See StaticShovelLevel.
+	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) { // Static shovels and their positions have no vhost.
 		return s.parameters
 	}
 	if p.Vhost == "" && p.Component == MigrationComponent && p.Name == MigrationRecord && len(s.migration) > 0 {

@@ -44,9 +44,9 @@ func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendPutOwnedParameter is like AppendPutParameter, but also stores p.Owner. The result is NoUser if
-// the owner does not exist. level is the cluster's format level: below LinkLevel the owner is left out.
-func AppendPutOwnedParameter(dst []byte, p Parameter, level uint64) []byte {
-	if level < LinkLevel || p.Owner == "" || p.Value == "" {
+// the owner does not exist.
+func AppendPutOwnedParameter(dst []byte, p Parameter) []byte {
+	if p.Owner == "" || p.Value == "" {
 		return AppendPutParameter(dst, p)
 	}
 	return appendOwnedParameter(dst, &p, 0)
@@ -76,7 +76,7 @@ func (o adoptParameter) apply(s *State, fx *Effects) OpResult {
 }
 
 // AppendAdoptParameter makes p.Owner the owner of a parameter. The result is Missing if the parameter
-// no longer has the value p.Value, and Exists if it has an owner. REQUIRES: LinkLevel.
+// no longer has the value p.Value, and Exists if it has an owner.
 func AppendAdoptParameter(dst []byte, p Parameter) []byte {
 	return varint.AppendBytes(appendParameter(dst, opAdoptParameter, &p), p.Owner)
 }
@@ -95,7 +95,6 @@ func (o deleteRevision) apply(s *State, _ *Effects) OpResult {
 
 // AppendDeleteRevision deletes the parameter with p's key if it still has the given revision. The
 // check keeps a finished link, such as a shovel, from deleting a newer parameter of the same name.
-// REQUIRES: LinkLevel.
 func AppendDeleteRevision(dst []byte, p Parameter, revision uint64) []byte {
 	p.Value = ""
 	return binary.AppendUvarint(appendParameter(dst, opDeleteRevision, &p), revision)

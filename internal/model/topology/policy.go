@@ -306,7 +306,7 @@ func parsePolicy(r *varint.Reader) Policy {
 	return p
 }
 
-// AppendPutPolicy appends an op that creates or replaces a policy; see also CheckPolicyLevel. It
+// AppendPutPolicy appends an op that creates or replaces a policy. It
 // returns the same errors as AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
 	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator, p.Revised)
@@ -336,9 +336,6 @@ func (ps *policies) sorted() (list []Policy) {
 	})
 	return list
 }
-
-// HadPolicies reports whether any policy has existed since this state was loaded.
-func (s *State) HadPolicies() bool { return s.hadPolicies }
 
 // ExchangePolicies returns the policies that apply to an exchange, or nil.
 func (s *State) ExchangePolicies(vhost, name string) *Applied {

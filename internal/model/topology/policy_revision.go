@@ -7,13 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
-// RevisionLevel is the format level from which a new or changed policy follows RabbitMQ 4.2's rules.
+// A new or changed policy follows RabbitMQ 4.2's rules.
 //
 // These rules differ from those of release 0.3.0 for a few settings. Under them, a stored policy could
 // begin to apply to a full queue, give way to a stricter policy, or turn reject-publish into drop-head.
 // An upgrade must drop no message, so each policy records its rules in Policy.Revised. It keeps them
 // until somebody changes it. Repeating it is no change, because start scripts do that unattended.
-const RevisionLevel = 4
 
 // formerRules has the settings whose rules differ, with the queue types that took them in release 0.3.0.
 var formerRules = map[string][]string{
@@ -48,10 +47,10 @@ func (p *Policy) HasFormerRules() bool {
 	return false
 }
 
-// Revise prepares a policy that a user has written for a cluster of the given format level. It marks
+// Revise prepares a policy that a user has written. It marks
 // the policy only if the rules differ, so that release 0.3.0 can read the backups of all others.
-func (p *Policy) Revise(level uint64) {
-	p.Revised = p.Revised || (level >= RevisionLevel && p.HasFormerRules())
+func (p *Policy) Revise() {
+	p.Revised = p.Revised || p.HasFormerRules()
 }
 
 // SameAs reports whether two policies are equal in all that a user writes.

@@ -46,37 +46,6 @@ func (p *Policy) UnknownSettings() []string {
 	})
 }
 
-// FormatLevel returns the lowest format level at which all brokers apply the policy in the same way.
-// Version 0.2.0 behaves differently in two cases: it lets a negative delivery limit override other
-// limits, and it applies a policy with target-group-size to classic queues too.
-func (p *Policy) FormatLevel() uint64 {
-	if p.Revised {
-		return RevisionLevel
-	}
-	if p.deduplicates() {
-		return FeatureLevel
-	}
-	if limit, _ := amqp.Integer(p.Definition["delivery-limit"]); limit < 0 || p.Definition["target-group-size"] != nil {
-		return 2
-	}
-	return 1
-}
-
-// CheckPolicyLevel returns an error for the first policy that needs a higher format level than the
-// given one. Level 0 is treated as level 1, because every supported release reads level 1.
-func CheckPolicyLevel(level uint64, list ...Policy) error {
-	for i := range list {
-		if p := &list[i]; p.deduplicates() && level < FeatureLevel {
-			return fmt.Errorf("policy %q in vhost %q: deduplication needs release 0.3.0: upgrade all brokers first", p.Name, p.Vhost)
-		} else if p.Revised && level < RevisionLevel {
-			return fmt.Errorf("policy %q in vhost %q: it follows the rules of release 0.4.0: upgrade all brokers first", p.Name, p.Vhost)
-		} else if p.FormatLevel() > max(level, 1) {
-			return fmt.Errorf("policy %q in vhost %q: a broker of release 0.2.0 knows neither target-group-size nor a negative delivery-limit: upgrade all brokers first", p.Name, p.Vhost)
-		}
-	}
-	return nil
-}
-
 // CheckPolicy returns RabbitMQ's error text if p is invalid, else "".
 func CheckPolicy(p *Policy) string {
 	switch p.ApplyTo {

@@ -112,23 +112,15 @@ func TestANegativeDeliveryLimitSetsNoLimit(t *testing.T) {
 }
 
 func TestNewerOperatorPolicyKeysAreAccepted(t *testing.T) {
-	for _, c := range []struct {
-		definition amqp.Table
-		level      uint64
-	}{
-		{amqp.Table{"overflow": "reject-publish", "queue-version": int64(2)}, 1},
-		{amqp.Table{"ha-mode": "exactly", "ha-params": int64(2), "ha-sync-mode": "automatic"}, 1},
-		{amqp.Table{"target-group-size": int64(3)}, 2},
-		{amqp.Table{"delivery-limit": int64(-1)}, 2},
+	for _, definition := range []amqp.Table{
+		{"overflow": "reject-publish", "queue-version": int64(2)},
+		{"ha-mode": "exactly", "ha-params": int64(2), "ha-sync-mode": "automatic"},
+		{"target-group-size": int64(3)},
+		{"delivery-limit": int64(-1)},
 	} {
-		p := Policy{Operator: true, ApplyTo: "queues", Definition: c.definition}
+		p := Policy{Operator: true, ApplyTo: "queues", Definition: definition}
 		if problem := CheckPolicy(&p); problem != "" {
-			t.Errorf("the definition %v is refused with %s, want it accepted", c.definition, problem)
-		}
-		for level := range uint64(FormatLevel + 1) {
-			if err := CheckPolicyLevel(level, p); (err == nil) != (max(level, 1) >= c.level) {
-				t.Errorf("checking the definition %v at format level %d returned %v, want it accepted from level %d on", c.definition, level, err, c.level)
-			}
+			t.Errorf("the definition %v is refused with %s, want it accepted", definition, problem)
 		}
 	}
 }
@@ -145,7 +137,7 @@ func TestPoliciesSkipTheQueueTypesThatRabbitMQSkips(t *testing.T) {
 				continue
 			}
 			p := Policy{ApplyTo: "all", Definition: amqp.Table{a.PolicyKey: 1}}
-			p.Revise(RevisionLevel)
+			p.Revise()
 			compiled, _ := newPolicy(p)
 			if want := !slices.Contains(strings.Fields(skipped), a.PolicyKey); compiled.appliesTo(queueType) != want {
 				t.Errorf("%s applies to a %s queue: %t, want %t", a.PolicyKey, queueType, !want, want)
@@ -165,11 +157,13 @@ func TestAPolicyKeepsItsRulesUntilItChanges(t *testing.T) {
 		{"classic", "overflow", "x-overflow", "drop-head", "reject-publish", "reject-publish"},
 	} {
 		d := newDriver(t)
-		d.do(AppendRaiseFormatLevel(nil, RevisionLevel-1))
+		d.do(AppendRaiseFormatLevel(nil, 3))
 		d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: c.queueType, Arguments: amqp.Table{"x-overflow": "reject-publish"}})
 		write := func(when string, priority int64, want any) {
 			p := Policy{Name: "p", ApplyTo: "all", Priority: priority, Definition: amqp.Table{c.key: c.value, "max-length": int64(5)}}
-			p.Revise(d.state.FormatLevel())
+			if !d.state.IsBelowLowestLevel() {
+				p.Revise()
+			}
 			d.put(p)
 			running := d.state
 			d.restart()
@@ -181,12 +175,9 @@ func TestAPolicyKeepsItsRulesUntilItChanges(t *testing.T) {
 			}
 		}
 		write("before the upgrade", 0, c.former)
-		d.do(AppendRaiseFormatLevel(nil, RevisionLevel))
+		d.do(AppendRaiseFormatLevel(nil, LowestLevel))
 		write("repeated", 0, c.former)
 		write("changed", 1, c.revised)
-		if CheckPolicyLevel(RevisionLevel-1, d.state.Policies()...) == nil {
-			t.Errorf("%s: the level before accepts a revised policy, want a refusal", c.key)
-		}
 	}
 }
 

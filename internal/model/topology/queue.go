@@ -16,7 +16,7 @@ type Queue struct {
 	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
 	Next, Former entry.GroupID
 	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its
-	// group since the cluster reached LinkLevel.
+	// group since the cluster reached arrivalLevel.
 	Arrival uint64
 	// Epoch is the index of the entry that last held the queue for a relocation: see AppendRelocationStep.
 	// Stepped is the time of that relocation's latest step, in Unix nanoseconds. Both are 0 until the

@@ -53,7 +53,7 @@ func (o swapRecord) apply(s *State, fx *Effects) OpResult {
 
 // AppendSwapRecord replaces the value of a record or of a trace's parameter, or deletes it if value is "".
 // The parameter keeps its owner and revision, so a link that it defines does not restart. The
-// result is Missing if the parameter no longer has the value old.Value. REQUIRES: LinkLevel.
+// result is Missing if the parameter no longer has the value old.Value.
 func AppendSwapRecord(dst []byte, old Parameter, value string) []byte {
 	return varint.AppendBytes(appendParameter(dst, opSwapRecord, &old), value)
 }

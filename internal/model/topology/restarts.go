@@ -30,7 +30,7 @@ func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 
 // AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start concurrently.
 // Pass the current value of State.Restarts. Only the first op with that value takes effect, so a later
-// op can't delete exchanges that clients have declared in the meantime. The op needs format level 1.
+// op can't delete exchanges that clients have declared in the meantime.
 func AppendForgetTransient(dst []byte, restarts uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opForgetTransient)), restarts)
 }

@@ -8,9 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// TurnsLevel is the format level from which the writers of retained messages take turns: see mqttstate.Turns.
-// Each op of this file must follow AppendIfHolder.
-const TurnsLevel = 5
+// The writers of retained messages take turns: see mqttstate.Turns. Each op of this file must follow AppendIfHolder.
 
 // AppendBeginTurn begins a turn. The holder's following retained messages belong to it.
 func AppendBeginTurn(dst []byte, number uint64) []byte {

@@ -39,7 +39,7 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 
 // AppendRaiseSessionEpoch appends an op that ends the user's sessions that have a lower epoch.
 //
-// REQUIRES: the format level is at least SessionEpochLevel. The given epoch is at most the
+// REQUIRES: the given epoch is at most the
 // user's current epoch plus one, so that an epoch never exceeds the log entry's index.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)

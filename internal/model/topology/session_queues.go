@@ -7,21 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// SharedQueueLevel is the format level from which AppendDeleteSharedQueue exists.
-const SharedQueueLevel = 5
-
-// SessionNamesLevel is the format level from which a client id with CR or LF has queues of its own. A broker
-// of release 0.4.0 would not find them.
-const SessionNamesLevel = 5
-
 // SessionQueues returns the names of the queues of an MQTT session, which need not exist.
 //
 // Release 0.4.0 gave a client id with CR or LF the queues of the id without them. Such a session keeps those
 // queues until it ends. Meanwhile the id without them can have no queues, and ok is false for it.
 func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
-	if s.formatLevel < SessionNamesLevel {
-		return s.NewSessionQueues(client), true
-	}
 	plain := StripName(client)
 	switch borrower := s.borrowerOf(vhost, plain); {
 	case borrower != "" && client == borrower:
@@ -30,14 +20,6 @@ func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 		return names, false
 	}
 	return mqttstate.SessionQueues(client), true
-}
-
-// NewSessionQueues returns the names of the queues of a session that begins now.
-func (s *State) NewSessionQueues(client string) [2]string {
-	if s.formatLevel < SessionNamesLevel {
-		client = StripName(client)
-	}
-	return mqttstate.SessionQueues(client)
 }
 
 // borrowerOf returns the id of the session that has the queues of another id from release 0.4.0, or "".

@@ -56,8 +56,6 @@ func TestASessionWithALineBreakKeepsItsFormerQueues(t *testing.T) {
 		}
 	}
 	own := func(client string) string { return mqttstate.SessionQueues(client)[1] }
-	expect("beside release 0.4.0", "meter\n", former)
-	d.do(AppendRaiseFormatLevel(nil, SessionNamesLevel))
 	q := d.queue(former)
 	d.putSession("meter\n")
 	expect("without a subscription", "meter\n", own("meter\n"))

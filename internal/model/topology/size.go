@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/internal/wire/amqp"
 const MaxArguments = 8 << 10
 
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize
-// includes the queue's state in its group and in the HTTP server. See also MQTTLimitsLevel.
+// includes the queue's state in its group and in the HTTP server. See also mqtt_limits.go.
 const (
 	vhostSize      = 4096 // with the predeclared exchanges
 	queueSize      = 2048

@@ -11,32 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// StreamLevel is the format level from which streams exist.
-const StreamLevel = 4
-
-// StreamEpochLevel is the format level from which a stream ignores the late requests of a replaced producer or
-// single active consumer.
-const StreamEpochLevel = 5
-
-// StreamClockLevel is the format level from which the times of chunks follow the wall clock.
-const StreamClockLevel = 5
-
-// StreamOffsetsLevel is the format level from which operators change stored offsets and cut streams, and from
-// which AMQP has named readers.
-const StreamOffsetsLevel = 5
-
 // IsStream reports whether the queue keeps its messages for any number of readers.
 func (q *Queue) IsStream() bool { return q.Type == "stream" }
-
-// CheckQueueLevel returns error 406 if a cluster of the given format level can't have one of the queues.
-func CheckQueueLevel(level uint64, queues ...*Queue) error {
-	for _, q := range queues {
-		if q.IsStream() && level < StreamLevel {
-			return amqp.PreconditionFailed("%s is a stream, and streams need release 0.4.0: upgrade all brokers first", describe(QueueKind, q.Vhost, q.Name))
-		}
-	}
-	return nil
-}
 
 // neverStream reports whether the broker itself declares the queue and takes messages out of it, as it does
 // for MQTT's sessions and the aliveness check.

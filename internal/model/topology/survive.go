@@ -16,5 +16,5 @@ func (s *State) Survive(members *Members) {
 	s.disown(func(string) bool { return true })
 	clear(s.links.assigned)
 	clear(s.links.withdrawn)
-	s.members, s.formatLevel = members, max(s.formatLevel, 1)
+	s.members, s.formatLevel = members, max(s.formatLevel, LowestLevel)
 }

@@ -12,9 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// TopicKeysLevel is the format level from which a cluster can choose the routing keys of MQTT's topics.
-const TopicKeysLevel = 5
-
 // TopicKeys says how MQTT's topics become routing keys. It holds for the whole cluster: if brokers could differ, the
 // messages of one would miss the bindings of another.
 type TopicKeys struct {

@@ -5,8 +5,6 @@ import "strings"
 // A trace is a parameter of TraceComponent, and a hidden stream with its steps. Package tracing gives both
 // their meaning. Neither is part of definitions or of a backup.
 const (
-	// TraceLevel is the format level from which traces exist. An older broker would show their streams to clients.
-	TraceLevel = 5
 	// TraceComponent is reserved, like RecordComponent.
 	TraceComponent = "mirrormq-trace"
 	// TraceStreamPrefix begins the name of a trace's stream. Clients can't declare names that begin with "amq.".

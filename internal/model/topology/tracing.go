@@ -1,15 +1,9 @@
 package topology
 
-// TracingLevel is the format level from which all brokers feed the firehose.
-const TracingLevel = 5
-
-// NoTracingYet explains a refusal below TracingLevel.
-const NoTracingYet = "tracing needs format level 5: upgrade all brokers first"
-
 // tracingName names the hidden parameter that a vhost has while its firehose is on.
 const tracingName = "tracing"
 
-// TracingParameter returns the parameter that turns a vhost's firehose on or off. Turning it on needs TracingLevel.
+// TracingParameter returns the parameter that turns a vhost's firehose on or off.
 func TracingParameter(vhost string, on bool) Parameter {
 	p := Parameter{Vhost: vhost, Name: tracingName}
 	if on {

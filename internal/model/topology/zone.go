@@ -1,8 +1,5 @@
 package topology
 
-// ZoneLevel is the format level from which the member list holds the brokers' zones.
-const ZoneLevel = 5
-
 // ZoneOf returns the named broker's zone, or "" if it has none or is no member. m may be nil.
 func (m *Members) ZoneOf(name string) string {
 	if b := m.Named(name); b != nil {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -71,7 +70,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.upgrade(b[2], today)
 	r.until("the brokers write this release's formats", func() bool { return r.formatLevel(b[0]) == topology.FormatLevel })
 	use()
-	r.awaitShovels(b[1], before >= topology.LinkLevel, "mixed", "old")
+	r.awaitShovels(b[1], "mixed", "old")
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp091.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
@@ -101,21 +100,15 @@ func (r *run) putShovel(b *Broker, name string) {
 	r.must(b.api().Call(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, value, nil))
 }
 
-// awaitShovels waits until the named shovels run. A shovel that was stored without an owner must stay
-// stopped until an administrator restarts it. The names must be sorted.
-func (r *run) awaitShovels(b *Broker, owned bool, names ...string) {
+// awaitShovels waits until the named shovels run. The names must be sorted.
+func (r *run) awaitShovels(b *Broker, names ...string) {
 	r.t.Helper()
 	for i, name := range names {
-		is := func(state, reason string) bool {
+		r.until("shovel "+name+" runs", func() bool {
 			var links []apitypes.Link
 			err := b.get(r.ctx, "/api/links", &links)
-			return err == nil && len(links) == len(names) && links[i].State == state && strings.Contains(links[i].Reason, reason)
-		}
-		if !owned {
-			r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(apitypes.LinkStopped, "no owner") })
-			r.must(b.post(r.ctx, "/api/links/%2F/shovel/"+name+"/restart", nil))
-		}
-		r.until("shovel "+name+" runs", func() bool { return is(apitypes.LinkRunning, "") })
+			return err == nil && len(links) == len(names) && links[i].State == apitypes.LinkRunning
+		})
 	}
 }
 
@@ -123,15 +116,23 @@ func (r *run) awaitShovels(b *Broker, owned bool, names ...string) {
 // the data. The function then restarts the broker with its previous binary.
 func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 	return func(ctx context.Context, c *Cluster, b *Broker) error {
-		trying, cancel := context.WithTimeout(ctx, 20*time.Second)
-		defer cancel()
-		command := exec.CommandContext(trying, old, b.args...)
-		out, err := command.CombinedOutput()
-		if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte("start a newer release")) {
-			return fmt.Errorf("the old release exited with %v, want it to refuse the topology with exit code 1:\n%s", err, out)
+		if err := expectRefusal(ctx, old, b, "start a newer release"); err != nil {
+			return err
 		}
 		return c.Restart(ctx, b)
 	}
+}
+
+// expectRefusal runs a binary on a stopped broker's data. It must exit with code 1, and give the advice.
+func expectRefusal(ctx context.Context, binary string, b *Broker, advice string) error {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	command := exec.CommandContext(ctx, binary, b.args...)
+	out, err := command.CombinedOutput()
+	if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte(advice)) {
+		return fmt.Errorf("the broker exited with %v, want exit code 1 and the advice %q:\n%s", err, advice, out)
+	}
+	return nil
 }
 
 // publishOnce publishes an idempotent producer's first message. Further calls publish duplicates of it.

@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -34,13 +35,32 @@ func (w *writer) configure() {
 	w.manifest.RunningLinks++
 }
 
-// openWithoutLast opens a cluster's data without its last broker. A starting broker stores its zone and its
-// static shovels again, so only an absent one shows that the data has them.
+// openWithoutLast opens a cluster's data without its last broker, and then lets that broker return.
 func openWithoutLast(t *testing.T, dir string, m *manifest) {
 	c, stop := serveFirst(t, dir, m, m.Ended.Add(soon), len(m.Brokers)-1)
-	defer stop()
 	var status apitypes.Cluster
 	call(t, "GET", c.http[0], "/api/cluster", nil, &status)
+	if status.FormatLevel != topology.LowestLevel {
+		t.Errorf("the format level is %d, want %d while a broker is absent", status.FormatLevel, topology.LowestLevel)
+	}
+	r := newReader(t, m, c)
+	r.compare()
+	r.declareAgain()
+	if m.Configured {
+		expectConfigured(t, c, m, status)
+	}
+	stop()
+
+	c, stop = serve(t, dir, m, m.Ended.Add(soon))
+	defer stop()
+	r.goOn(c)
+	r.compare()
+	r.awaitNewestLevel()
+}
+
+// expectConfigured checks what the last broker has stored. A starting broker stores its zone and its static
+// shovels again, so only an absent one shows that the data has them.
+func expectConfigured(t *testing.T, c cluster, m *manifest, status apitypes.Cluster) {
 	if len(status.Brokers) != len(m.Brokers) || status.GroupsBy != "operator" {
 		t.Errorf("the cluster is %+v, want %d brokers, and an operator's number of groups", status, len(m.Brokers))
 	}

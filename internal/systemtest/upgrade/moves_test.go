@@ -62,13 +62,7 @@ func (r *reader) moveQueues() {
 	if r.manifest.Settings == nil { // A single broker of 0.1.0 has only one group.
 		return
 	}
-	wait.For(r.t, "the current format level", func() bool {
-		var status struct {
-			FormatLevel uint64 `json:"format_level"`
-		}
-		call(r.t, "GET", r.http[0], "/api/cluster", nil, &status)
-		return status.FormatLevel == topology.FormatLevel
-	})
+	r.awaitNewestLevel()
 	for i, q := range r.queues {
 		if strings.HasSuffix(q.Name, ".properties") {
 			beginMove(r.t, r.http[0], q.Name)
@@ -79,4 +73,15 @@ func (r *reader) moveQueues() {
 		beginMove(r.t, r.http[0], o.Queue)
 	}
 	r.compareOrigins() // This waits for the messages. A stop during a move would mark others as redelivered.
+}
+
+func (r *reader) awaitNewestLevel() {
+	r.t.Helper()
+	wait.For(r.t, "the current format level", func() bool {
+		var status struct {
+			FormatLevel uint64 `json:"format_level"`
+		}
+		call(r.t, "GET", r.http[0], "/api/cluster", nil, &status)
+		return status.FormatLevel == topology.FormatLevel
+	})
 }

@@ -31,7 +31,7 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 			must(t, unpack(name+".tar.gz", dir))
 			serveRemote(t, dir, m)
 			openTwice(t, dir, m)
-			if m.Configured && len(m.Brokers) > 1 {
+			if len(m.Brokers) > 1 {
 				fresh := t.TempDir()
 				must(t, unpack(name+".tar.gz", fresh))
 				openWithoutLast(t, fresh, m)

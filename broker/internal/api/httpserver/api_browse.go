@@ -13,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -48,18 +47,7 @@ func (s *backlogHandlers) browse(w http.ResponseWriter, r *http.Request, args []
 // browseDelayed lists the messages that wait for their time or for a retry.
 func (s *backlogHandlers) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
 	tag, after, err := backlog.CutTag(r.URL.Query().Get("after"))
-	if s.checkDelayLevel(w) {
-		s.serveBrowse(w, r, args, backlog.Selection{After: after, Delayed: true, Tag: tag}, err)
-	}
-}
-
-// checkDelayLevel refuses a request while the queue's leader may lack its route, and would answer 404.
-func (s *backlogHandlers) checkDelayLevel(w http.ResponseWriter) bool {
-	if level := s.broker.Cluster().FormatLevel; level > 0 && level < topology.DelayControlLevel { // A starting broker reports 0.
-		writeFailure(w, backlog.ErrDelayLevel)
-		return false
-	}
-	return true
+	s.serveBrowse(w, r, args, backlog.Selection{After: after, Delayed: true, Tag: tag}, err)
 }
 
 // endDelays returns the handler that cancels delayed messages, or the one that releases them.
@@ -73,7 +61,7 @@ func (s *backlogHandlers) endDelays(cancel bool) handler {
 			badRequest(w, fmt.Sprintf("want exactly one of ids (up to %d), match and all", maxBrowsed))
 			return
 		}
-		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.peers.forwardedToLeader(w, r, args, marshal(body)) {
+		if !s.checkVhost(w, r, args[0]) || s.peers.forwardedToLeader(w, r, args, marshal(body)) {
 			return
 		}
 		user := viewerOf(r).id

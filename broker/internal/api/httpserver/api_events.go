@@ -108,10 +108,6 @@ func (s *summaryHandlers) events(w http.ResponseWriter, r *http.Request, _ []str
 	if !ok {
 		return
 	}
-	if s.topology.FormatLevel() < topology.JournalLevel {
-		writeFailure(w, apitypes.Refused("the history of changes begins once all brokers run release 0.5.0 or later"))
-		return
-	}
 	v, journal := viewerOf(r), read(s.topology, (*topology.State).Journal)
 	isVisible := visibleEvents(v)
 	found := apitypes.Events{Items: []apitypes.Event{}, Last: journal.Last()}

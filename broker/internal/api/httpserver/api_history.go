@@ -104,7 +104,7 @@ func (s *summaryHandlers) askReports(ctx context.Context) map[string]*sampling.C
 	reports := make(map[string]*sampling.ClientReport)
 	for _, a := range s.reporters.askAll(ctx, source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: source.Others()}) {
 		report := new(sampling.ClientReport)
-		if !a.decode(report) { // Release 0.2.0 responds with 404.
+		if !a.decode(report) {
 			report = nil
 		}
 		reports[a.broker] = report

@@ -163,8 +163,6 @@ func (s *linkHandlers) restartOne(ctx context.Context, id topology.LinkID, user 
 		return apitypes.ErrNotFound
 	case errors.Is(err, links.ErrNoOwner):
 		return apitypes.Forbidden("%w", err)
-	case errors.Is(err, links.ErrOldBrokers):
-		return apitypes.Refused("%w", err)
 	}
 	return err
 }

@@ -22,7 +22,7 @@ func (s *Server) newSessions() *websession.Sessions {
 		_, err := s.submit(ctx, edit{ops: op})
 		return err
 	}
-	return websession.New(websession.Config{View: s.topology.View, FormatLevel: s.topology.FormatLevel, Change: change, Lifetime: s.config.SessionTime})
+	return websession.New(websession.Config{View: s.topology.View, Change: change, Lifetime: s.config.SessionTime})
 }
 
 // login handles /api/login. A POST checks a name and password, sent as JSON or as a form, and

@@ -5,9 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // migrationHandlers serves the migration from another broker.
@@ -72,7 +70,6 @@ func (s *migrationHandlers) lookAtOldBroker(w http.ResponseWriter, r *http.Reque
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
 	defer cancel()
-	s.topology.AwaitLinkLevel(ctx) // A new broker would otherwise report what only its first moments lack.
 	report, err := jobs.Migrations.Look(ctx, viewerOf(r).owner(), source)
 	writeResult(w, err, report)
 }
@@ -81,9 +78,6 @@ func (s *migrationHandlers) startMigration(w http.ResponseWriter, r *http.Reques
 	var source apitypes.MigrationSource
 	if decodeUpTo(w, r, maxMigrationSource, &source) {
 		s.steerMigration(w, r, "start", func(ctx context.Context, m Migrations, user string) error {
-			if s.topology.AwaitLinkLevel(ctx) < topology.LinkLevel {
-				return apitypes.Refused("%w", links.ErrOldBrokers)
-			}
 			return m.Start(ctx, user, source)
 		})
 	}

@@ -86,14 +86,6 @@ func (s *backlogHandlers) startMove(w http.ResponseWriter, r *http.Request, args
 		return
 	}
 	owner := viewerOf(r).owner()
-	if owner == nobody { // After a 404, the page and the command line move the messages batch by batch.
-		writeError(w, http.StatusNotFound, "Object Not Found", "until all brokers are upgraded, only an administrator or one of the cluster's own users can move messages in the background")
-		return
-	}
-	if _, err := s.source.Moves(r.Context(), move.By, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
-		writeFailure(w, err)
-		return
-	}
 	if s.peers.forwardedToLeader(w, r, source, marshal(body)) {
 		return
 	}

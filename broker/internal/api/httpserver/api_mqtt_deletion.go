@@ -213,9 +213,6 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done apitypes.MQTTDeleted, err error) {
-		if s.topology.FormatLevel() < topology.MQTTControlLevel {
-			return done, apitypes.Refused("deleting retained messages needs release 0.5.0 on all brokers: until then, publish an empty one")
-		}
 		// The result tells whether a version was right, so a user who can't read could guess values.
 		readable := s.topicRights(r, mqtt, vhost, topology.Read, "#")
 		writable := s.topicRights(r, mqtt, vhost, topology.Write, "#")

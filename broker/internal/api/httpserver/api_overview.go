@@ -60,7 +60,7 @@ func (s *summaryHandlers) overview(w http.ResponseWriter, r *http.Request, _ []s
 			Exchanges: totals.Exchanges, Queues: totals.Queues,
 		},
 	}
-	for _, kind := range topology.ExchangeKinds(cluster.FormatLevel) {
+	for _, kind := range topology.ExchangeKinds() {
 		v.ExchangeTypes = append(v.ExchangeTypes, apitypes.ExchangeType{Name: kind, Enabled: true})
 	}
 	if viewer.has(monitoring) {

@@ -24,7 +24,7 @@ func (s *nodeHandlers) named(next http.Handler) http.Handler {
 // addresses from cluster_nodes.
 func (s *nodeHandlers) pages(w http.ResponseWriter, r *http.Request, _ []string) {
 	listeners := map[string][]apitypes.Listener{s.self(): webListeners(s.source.Node().Listeners)}
-	// Brokers of release 0.2.0 lack this route. Their overview has the listeners, but only for monitoring users.
+	// The overview has the listeners, but only for monitoring users.
 	for _, a := range s.peers.askOthers(w, s.withViewer(r, nil), "overview?columns=listeners") {
 		var other struct{ Listeners []apitypes.Listener }
 		if a.decode(&other) {

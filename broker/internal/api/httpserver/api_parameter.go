@@ -160,9 +160,6 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 	if p.Component == topology.MigrationComponent {
 		return "a migration may not be set using this method"
 	}
-	if p.Owner == nobody {
-		return "until all brokers are upgraded, only an administrator or one of the cluster's own users can own a link"
-	}
 	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
 		return invalid(problem)
 	}
@@ -243,18 +240,9 @@ func (s *parameterHandlers) keepParameter(ctx context.Context, p topology.Parame
 		return false, apitypes.Invalid("parameter %q: %s", p.Name, problem)
 	}
 	creates := withKey(read(s.topology, (*topology.State).Parameters), p) == nil
-	var level uint64 // The format level matters only if the parameter has an owner.
-	if p.Owner != "" {
-		level = s.topology.AwaitLinkLevel(ctx)
-	}
-	created, err = s.submit(ctx, edit{ops: topology.AppendPutOwnedParameter(nil, p, level), creates: creates})
-	which := []any{"component", p.Component, "name", p.Name, "vhost", p.Vhost}
-	switch {
-	case err != nil:
-	case p.Owner != "" && level < topology.LinkLevel:
-		s.logger.Warn("a link was stored, but stays stopped until an administrator restarts it", append(which, "reason", links.ErrOldBrokers)...)
-	case p.Owner == "" && p.Component != "":
-		s.logger.Warn("a parameter was stored, but has no effect in MirrorMQ", which...)
+	created, err = s.submit(ctx, edit{ops: topology.AppendPutOwnedParameter(nil, p), creates: creates})
+	if err == nil && p.Owner == "" && p.Component != "" {
+		s.logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
 	return created, err
 }

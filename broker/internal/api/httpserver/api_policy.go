@@ -20,7 +20,7 @@ type policyHandlers struct {
 
 type policySource interface {
 	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
-	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlers.preparePolicy.
+	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlerpreparePolicy.
 	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
 }
 
@@ -144,22 +144,18 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topolo
 	return p, checkValid(w, problem)
 }
 
-// preparePolicy validates a policy, and gives it the rules of the cluster's format level.
-func (s *policyHandlers) preparePolicy(p *topology.Policy) error {
+// preparePolicy validates a policy, and gives it the current rules.
+func preparePolicy(p *topology.Policy) error {
 	if problem := topology.CheckPolicy(p); problem != "" {
 		return apitypes.Invalid("%s", invalid(problem))
 	}
-	level := s.topology.FormatLevel()
-	p.Revise(level)
-	if err := topology.CheckPolicyLevel(level, *p); err != nil {
-		return apitypes.Refused("%w", err)
-	}
+	p.Revise()
 	return nil
 }
 
 // keepPolicy creates or replaces a policy.
 func (s *policyHandlers) keepPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
-	if err := s.preparePolicy(&p); err != nil {
+	if err := preparePolicy(&p); err != nil {
 		return false, err
 	}
 	ops, err := topology.AppendPutPolicy(nil, &p)
@@ -187,7 +183,7 @@ func (s *policyHandlers) policyLosses(w http.ResponseWriter, r *http.Request, at
 		return
 	}
 	if len(p.Definition) > 0 { // A policy without a definition stands for its deletion.
-		if err := s.preparePolicy(&p); err != nil {
+		if err := preparePolicy(&p); err != nil {
 			writeFailure(w, err)
 			return
 		}

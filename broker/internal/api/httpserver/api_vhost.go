@@ -134,10 +134,6 @@ func (s *vhostHandlers) putVhost(w http.ResponseWriter, r *http.Request, args []
 	if !decode(w, r, &body) || !checkValid(w, body.problem()) {
 		return
 	}
-	if body.startsTracing() && s.topology.FormatLevel() < topology.TracingLevel {
-		writeFailure(w, apitypes.Refused(topology.NoTracingYet))
-		return
-	}
 	v, exists := s.findVhost(args[0])
 	v.Name, v.Description, v.Tags = args[0], body.Description, body.Tags.tags
 	if body.QueueType != nil { // Otherwise the vhost keeps its default queue type, as in RabbitMQ.

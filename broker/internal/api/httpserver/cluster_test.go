@@ -141,15 +141,3 @@ func withBody(r *http.Request, text string) *http.Request {
 	r.Body = io.NopCloser(strings.NewReader(text))
 	return r
 }
-
-// The queue's leader may run a release without these routes, so no request may reach it.
-func TestDelayedMessagesAreRefusedUntilAllBrokersAreUpgraded(t *testing.T) {
-	f := newFake()
-	f.cluster.FormatLevel = 3
-	for route, method := range map[string]string{"": "GET", "/cancel": "POST", "/release": "POST"} {
-		w := serve(newServer(f), withBody(request(method, "/api/queues/%2f/q/delayed"+route), `{"all":true}`))
-		if got := body(w); w.Code != 409 || !strings.Contains(got, "upgrade all brokers") {
-			t.Errorf("%s /delayed%s: %d %s, want 409 and the advice to upgrade", method, route, w.Code, got)
-		}
-	}
-}

@@ -77,7 +77,7 @@ func (s *mqttHandlers) addConnected(w http.ResponseWriter, r *http.Request, mqtt
 		answered = true
 	} else if slices.Contains(s.peers.names(), broker) {
 		replies := s.peers.ask(w, r, inquiry{path: connectedPath, to: []string{broker}, body: marshal(q)})
-		answered = len(replies) == 1 && replies[0].decode(&found) // Release 0.4.0 answers 404.
+		answered = len(replies) == 1 && replies[0].decode(&found)
 	}
 	for _, v := range list {
 		v.incomplete = v.incomplete || !answered

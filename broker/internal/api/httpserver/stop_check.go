@@ -68,7 +68,7 @@ type survey struct {
 	ready map[string]bool             // the other brokers that serve clients
 }
 
-// surveyCluster uses only routes that release 0.4.0 has too, because the check runs during upgrades.
+// surveyCluster uses only routes that the last release has too, because the check runs during upgrades.
 func (s *controlHandlers) surveyCluster(w http.ResponseWriter, r *http.Request) survey {
 	own := s.source.ClusterWithShares()
 	own.Groups = s.groups()

@@ -22,9 +22,6 @@ type Topology interface {
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeleteVhost fails like Change. It returns ErrNotFound if there is no such vhost.
 	DeleteVhost(ctx context.Context, name string) error
-	FormatLevel() uint64
-	// AwaitLinkLevel waits briefly until the topology can record owners. It returns the format level.
-	AwaitLinkLevel(ctx context.Context) uint64
 }
 
 // read calls get on the topology. It returns the zero value while the broker starts.

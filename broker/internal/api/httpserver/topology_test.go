@@ -24,9 +24,6 @@ func (l *localTopology) View(f func(*topology.State)) {
 	f(l.state)
 }
 
-func (l *localTopology) FormatLevel() uint64                   { return topology.RevisionLevel }
-func (l *localTopology) AwaitLinkLevel(context.Context) uint64 { return l.FormatLevel() }
-
 func (l *localTopology) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if l.full {
 		return nil, apitypes.Refused("full")

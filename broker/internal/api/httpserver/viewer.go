@@ -47,7 +47,6 @@ type viewer struct {
 	// connects is the user whose connections the viewer owns. It is nobody if an internal user has the
 	// viewer's name, but other rights.
 	connects string
-	mayOwn   bool                    // the cluster can store an owner with own rights
 	mayEnter func(vhost string) bool // may wait for a remote backend
 	// unchecked is set once a backend has not answered mayEnter. From then on, mayEnter returns false.
 	unchecked error
@@ -77,7 +76,6 @@ func (s *local) withViewer(r *http.Request, id *login.Identity) *http.Request {
 			}
 			return err == nil
 		}}
-		v.mayOwn = id.HasOwnRights() && s.topology.FormatLevel() >= topology.OutsideOwnerLevel
 		v.connects = id.Name
 		if id.HasOwnRights() && s.findUser(id.Name) != nil {
 			v.connects = nobody
@@ -103,17 +101,15 @@ func (v *viewer) topologyName() string {
 var nobody = strings.Repeat("?", 256)
 
 // owner returns the user for whom the viewer's links run. An administrator from another backend acts as
-// topology.Operator, because a migration needs all rights. It returns nobody if the cluster can't store the owner.
+// topology.Operator, because a migration needs all rights.
 func (v *viewer) owner() string {
 	switch {
 	case v.topologyName() != "":
 		return v.name
 	case v.has(administrating):
 		return topology.Operator
-	case v.mayOwn:
-		return v.id.AsOwner()
 	}
-	return nobody
+	return v.id.AsOwner()
 }
 
 // viewerOf returns the request's viewer. REQUIRES: r has passed through Server.authenticated.

@@ -53,9 +53,6 @@ func (s *Source) Place(ctx context.Context, group uint32, brokers []string) erro
 // SpreadQueues implements httpserver.Source.
 func (s *Source) SpreadQueues(ctx context.Context) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		if s.Metadata.FormatLevel() < topology.HoldEpochLevel {
-			return nil, errors.New("queues can be spread once all brokers run release 0.5.0 or later")
-		}
 		next := m.NextVersion()
 		next.Spreading = true
 		return next, nil

@@ -13,22 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// checkRunsMoves returns why the cluster can't run moves, or nil. Below the format level
-// topology.LinkLevel the error is ErrNotFound (HTTP 404). Brokers of older releases answer 404 too, so
-// clients can handle both cases with the same fallback.
-func (s *Source) checkRunsMoves() error {
-	if err := s.Opened(); err != nil {
-		return err
-	}
-	if s.Metadata.FormatLevel() < topology.LinkLevel {
-		return apitypes.NotFound("%w", links.ErrOldBrokers)
-	}
-	return nil
-}
-
 // StartMove implements httpserver.Messages.
 func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error) {
-	if err := cmp.Or(s.checkRunsMoves(), s.checkMove(ctx, m)); err != nil {
+	if err := cmp.Or(s.Opened(), s.checkMove(ctx, m)); err != nil {
 		return apitypes.Move{}, err
 	}
 	queue, last, err := s.Messages.Bounds(ctx, m)
@@ -49,7 +36,7 @@ func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Mo
 
 // Moves implements httpserver.Messages.
 func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (moves []apitypes.Move, err error) {
-	if err = s.checkRunsMoves(); err == nil && fresh {
+	if err = s.Opened(); err == nil && fresh {
 		err = s.Metadata.CatchUp(ctx)
 	}
 	if err != nil {

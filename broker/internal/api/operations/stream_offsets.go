@@ -36,11 +36,8 @@ func streamID(q *topology.Queue) string { return fmt.Sprint(uint64(q.ID)) }
 
 // streamError turns a gateway's error into one of the API.
 func streamError(err error) error {
-	switch {
-	case errors.Is(err, queue.ErrNoQueue):
+	if errors.Is(err, queue.ErrNoQueue) {
 		return apitypes.ErrNotFound
-	case errors.Is(err, gateway.ErrNoNames):
-		return apitypes.Refused("%w", err)
 	}
 	return err
 }
@@ -77,8 +74,6 @@ func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream a
 	switch {
 	case err != nil:
 		return streamChange{}, err
-	case s.Metadata.FormatLevel() < topology.StreamOffsetsLevel:
-		return streamChange{}, apitypes.Refused("changing offsets and cutting streams need release 0.5.0: upgrade all brokers first")
 	case id != "" && id != streamID(q):
 		return streamChange{}, apitypes.Refused("stream '%s' was deleted and declared again meanwhile, so nothing was changed", q.Name)
 	case len(name) > queue.MaxStreamName:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -13,11 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// levelTime is how long a new link waits for the format level at which the topology can record
-// owners of links. A new cluster reaches that level just after the cluster has become ready.
-const levelTime = 2 * time.Second
-
-// View implements httpserver.Topology, as do FormatLevel, AwaitLinkLevel, Change and Add.
+// View implements httpserver.Topology, as do Change and Add.
 func (s *Source) View(f func(*topology.State)) {
 	if s.isOpen.Load() {
 		s.Metadata.View(f)
@@ -29,15 +24,6 @@ func (s *Source) View(f func(*topology.State)) {
 func read[T any](s *Source, get func(*topology.State) T) (result T) {
 	s.View(func(state *topology.State) { result = get(state) })
 	return result
-}
-
-func (s *Source) FormatLevel() uint64 { return s.Metadata.FormatLevel() }
-
-func (s *Source) AwaitLinkLevel(ctx context.Context) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, levelTime)
-	defer cancel()
-	_ = s.Metadata.AwaitFormatLevel(ctx, topology.LinkLevel) // The result shows a timeout.
-	return s.Metadata.FormatLevel()
 }
 
 func (s *Source) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
@@ -85,9 +71,6 @@ func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (ap
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
-	if d.HasLinks() {
-		s.AwaitLinkLevel(ctx)
-	}
 	done, err := s.Definitions.Import(ctx, d, definitions.Options{By: by})
 	var full *amqp.Error
 	switch {

@@ -25,8 +25,7 @@ var errNoSession = errors.New("the session has ended")
 // Config gives access to the topology, which has all the state of the sessions.
 type Config struct {
 	// View runs f under a read lock, but does nothing while the broker starts.
-	View        func(f func(*topology.State))
-	FormatLevel func() uint64
+	View func(f func(*topology.State))
 	// Change returns once the op is applied, or with the reason why it is not.
 	Change func(ctx context.Context, op []byte) error
 	// Lifetime is how long a new session lasts. 0 means defaultLifetime.
@@ -129,8 +128,6 @@ func (s *Sessions) End(ctx context.Context, w http.ResponseWriter, r *http.Reque
 		return nil // The request names no user.
 	case id.HasOwnRights():
 		return nil // The topology has no record of such a user, so only the cookie goes.
-	case s.config.FormatLevel() < topology.SessionEpochLevel:
-		return nil // Release 0.2.0 has no epochs.
 	}
 	if err := s.config.Change(ctx, topology.AppendRaiseSessionEpoch(nil, id.Name, s.Account(id.Name).epoch+1)); err != nil {
 		return fmt.Errorf("the cookie is deleted here, but copies of it may still work: %w", err)

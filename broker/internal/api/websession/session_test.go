@@ -26,9 +26,8 @@ func newSessions(t *testing.T) *Sessions {
 	}
 	testsupport.Must(t, change(t.Context(), topology.AppendPutUser(nil, admin)))
 	return New(Config{
-		View:        func(f func(*topology.State)) { f(state) },
-		FormatLevel: func() uint64 { return topology.SessionEpochLevel },
-		Change:      change,
+		View:   func(f func(*topology.State)) { f(state) },
+		Change: change,
 	})
 }
 

@@ -15,11 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-var (
-	// ErrDelayLevel refuses requests for delayed messages below topology.DelayControlLevel.
-	ErrDelayLevel = apitypes.Refused("upgrade all brokers to release 0.4.0 first")
-	errUndecided  = errors.New("the queue's group has not answered in time: the request may still take effect")
-)
+var errUndecided = errors.New("the queue's group has not answered in time: the request may still take effect")
 
 // A queue numbers its delayed messages anew when it changes its group or is declared again. An id from
 // before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
@@ -59,8 +55,6 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	switch {
 	case q.Exclusive:
 		return apitypes.DelaysEnded{}, errExclusive
-	case s.Metadata.FormatLevel() < topology.DelayControlLevel:
-		return apitypes.DelaysEnded{}, ErrDelayLevel
 	case g == nil:
 		return apitypes.DelaysEnded{}, ErrNotHere
 	}

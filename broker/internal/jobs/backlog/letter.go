@@ -54,7 +54,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death header; its names are too long for a delivery.
 		return nil
 	}
-	if mayBeEarly(p.Headers) && s.Metadata.FormatLevel() >= topology.FeatureLevel {
+	if mayBeEarly(p.Headers) {
 		l.delay = queueargs.RemainingDelay(c.Properties, s.refusedAt(from.Vhost, p.Headers), time.Now())
 	}
 	if p.Headers != nil {

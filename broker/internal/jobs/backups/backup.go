@@ -136,7 +136,7 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 		return nil, err
 	}
 	request := gateway.CopyRequest{Selected: selected}
-	request.Follow = selected.Queue == "" && len(groups) > 1 && s.Metadata.FormatLevel() >= topology.LatecomersLevel
+	request.Follow = selected.Queue == "" && len(groups) > 1
 	backlogs, err := s.captureInOrder(ctx, groups, request, queues)
 	if err == nil && request.Follow {
 		err = completeAll(ctx, backlogs)
@@ -207,9 +207,6 @@ func (s *Store) captureInOrder(
 		}
 		backlogs, err = s.capture(ctx, backlogs, now, request, nil, false)
 		groups = later
-	}
-	if len(groups) > 0 && err == nil && s.Metadata.FormatLevel() < 4 {
-		err = apitypes.Refused("queues are moving between groups %v in both directions: try again later, or upgrade all brokers", groups)
 	}
 	for _, onlyLeaving := range []bool{true, false} {
 		if err == nil {

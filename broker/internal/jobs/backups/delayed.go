@@ -6,20 +6,10 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
-
-// checkDelayed refuses a backup whose delayed messages a cluster at the given level would deliver early.
-func checkDelayed(level uint64, head *backupfile.Head) error {
-	if head.Delayed > 0 && level < topology.FeatureLevel {
-		return apitypes.Refused("the backup has %d delayed messages: upgrade all brokers first", head.Delayed)
-	}
-	return nil
-}
 
 // appendState appends the ops that give the next message its state in a queue of the given group.
 func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.GroupID, properties []byte) ([]byte, error) {
@@ -27,7 +17,7 @@ func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.Group
 	if c.Retry {
 		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
 	}
-	if retry != (queue.RetryState{}) && e.Metadata.FormatLevel() >= topology.FeatureLevel {
+	if retry != (queue.RetryState{}) {
 		ops = queue.AppendRetryState(ops, retry)
 	}
 	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: c.Deliveries, Redelivered: c.Redelivered, Dropped: c.Dropped})
@@ -35,7 +25,7 @@ func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.Group
 		return ops, nil
 	}
 	ahead, err := e.clockOf(group)
-	return queue.AppendStampedDueTime(ops, c.Due+ahead, queueargs.StoredStamp(properties, e.Metadata.FormatLevel())), err
+	return queue.AppendStampedDueTime(ops, c.Due+ahead, queueargs.StoredStamp(properties)), err
 }
 
 // clockOf returns how many milliseconds a group's clock is ahead of the calendar. It asks each group

@@ -112,7 +112,6 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 	if e.overfull {
 		return nil
 	}
-	e.dropNewerParts(m, content)
 	priority := queueargs.AppendPriority(nil, content.Properties)
 	for i := range m.Copies {
 		first := m.Copies[i]
@@ -194,17 +193,4 @@ func (e *enqueuer) awaitAlarm() error {
 		return cmp.Or(e.context.Err(), fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	return nil
-}
-
-// dropNewerParts removes the parts of a message's content that a broker of an older release would send to consumers.
-func (e *enqueuer) dropNewerParts(m *backupfile.Message, content entry.Content) {
-	level := e.Metadata.FormatLevel()
-	if level >= topology.AMQP10Level || len(content.BCC)+len(content.Sections) == 0 {
-		return
-	}
-	content.Sections = nil
-	if level < 2 {
-		content.BCC = nil
-	}
-	m.Content = content.Append(nil)
 }

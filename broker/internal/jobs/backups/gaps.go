@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -24,15 +23,4 @@ func (o output) piece(encoded []byte) error {
 		}
 	}
 	return o.Messages(encoded)
-}
-
-// noteGap reports a restored gap to the operator. Below chunks.GapLevel it fails, because an older broker can't
-// apply the part.
-func (e *enqueuer) noteGap(q *topology.Queue, p *chunks.Part) error {
-	gap := backupfile.GapOf(q, p)
-	if e.Metadata.FormatLevel() < chunks.GapLevel {
-		return Conflict{fmt.Errorf("%v, and a gap needs release 0.5.0 on all brokers", gap)}
-	}
-	e.done.Gaps = e.done.Gaps.With(gap)
-	return nil
 }

@@ -18,7 +18,7 @@ func (e *enqueuer) addKeys(encoded []byte, made time.Time) error {
 		return fmt.Errorf("%w: %w", backupfile.ErrDamaged, err)
 	}
 	to, wanted := e.targets[keys.Queue]
-	if !wanted || e.Metadata.FormatLevel() < topology.FeatureLevel {
+	if !wanted {
 		return nil
 	}
 	keys.Queue = to.ID

@@ -62,9 +62,6 @@ func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.
 		base.Put(&p.devices, vhost, d)
 		more.add(d)
 	}
-	if more.sessions+more.retained > 0 && now.FormatLevel() < topology.MQTTLevel {
-		return apitypes.Refused("the backup has MQTT sessions or retained messages: upgrade all brokers first")
-	}
 	p.limits = limitsFor(all, r.Head.MQTTLimits, s.Metadata.MQTTLimits())
 	return checkMQTTLimits(more, p.limits, now)
 }
@@ -112,7 +109,7 @@ func (j *restoration) addDevices(ctx context.Context) error {
 		}
 		j.done.Sessions, j.done.Retained = j.done.Sessions+len(d.Sessions), j.done.Retained+len(d.Retained)
 	}
-	if j.done.Sessions > 0 && j.Metadata.FormatLevel() >= topology.TopicKeysLevel {
+	if j.done.Sessions > 0 {
 		c.add(topology.AppendRebindSessions(c.ops, j.Clock().UnixMilli()), nil)
 	}
 	return c.flush()

@@ -67,13 +67,8 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	if err := cmp.Or(s.findUsedStreams(ctx, p), p.err()); err != nil {
 		return done, err
 	}
-	level := s.Metadata.FormatLevel()
-	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
-		topology.CheckQueueLevel(level, p.queues...), checkStored(level, p.queues)); err != nil {
+	if err := checkStored(s.Metadata.FormatLevel(), p.queues); err != nil {
 		return done, apitypes.Refused("%w", err)
-	}
-	if err := checkDelayed(level, &r.Head); err != nil {
-		return done, err
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentReplicas(), s.AckQuorum)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -70,14 +69,9 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 			e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages-to.messages, e.done.Bytes-to.bytes, 0, 0
 			e.done.Gaps = e.done.Gaps.Without(to.Vhost, to.Name)
 		}
-		if p.KeepsValues() && e.Metadata.FormatLevel() < chunks.ValuesLevel {
-			return Conflict{fmt.Errorf("the filter values of stream '%s' in vhost '%s' need release 0.5.0 on all brokers", to.Name, to.Vhost)}
-		}
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if p.IsGap() {
-			if err := e.noteGap(to.Queue, p); err != nil {
-				return err
-			}
+			e.done.Gaps = e.done.Gaps.With(backupfile.GapOf(to.Queue, p))
 			n, size = 0, 0
 		}
 		e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages+n, e.done.Bytes+size, to.messages+n, to.bytes+size

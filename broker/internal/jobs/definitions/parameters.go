@@ -19,10 +19,6 @@ import (
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
 	return each(p, d.Parameters, func(one topology.Parameter, at Position) error {
-		if one.IsTracing() && p.rules.level < topology.TracingLevel {
-			p.warnings = append(p.warnings, fmt.Sprintf("%s: %s", at, topology.NoTracingYet))
-			return nil
-		}
 		if one.Vhost != "" && !one.IsTracing() { // Tracing comes with its vhost.
 			if err := p.inVhost(at); err != nil {
 				return err
@@ -47,7 +43,7 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, problem)
 			return nil
 		}
-		if links.IsComponent(one.Component) && p.rules.level >= topology.LinkLevel {
+		if links.IsComponent(one.Component) {
 			one.Owner = cmp.Or(p.options.By, topology.Operator)
 		}
 		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value)) {
@@ -76,8 +72,6 @@ func whyIdle(one topology.Parameter) string {
 		return ": MirrorMQ does not have this component"
 	case problem != "":
 		return ": " + problem
-	case one.Owner == "":
-		return ": " + links.ErrOldBrokers.Error()
 	}
 	return ""
 }

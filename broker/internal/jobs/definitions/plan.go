@@ -13,6 +13,7 @@ import (
 
 // plan lists the changes that an import must make.
 type plan struct {
+	level    uint64 // the cluster's format level
 	now      *topology.State
 	options  Options
 	replicas int
@@ -48,7 +49,7 @@ type key struct{ vhost, name string }
 // object.
 func newPlan(now *topology.State, d *File, o Options, replicas int, level uint64) (*plan, error) {
 	p := &plan{now: now, options: o, replicas: replicas, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
-	p.rules.level, p.leftOut = level, slices.Clone(d.LeftOut)
+	p.level, p.leftOut = level, slices.Clone(d.LeftOut)
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v
@@ -159,7 +160,7 @@ func (p *plan) planPolicies(d *File) error {
 		if p.keep(there[wanted.Key()].SameAs(wanted)) {
 			return nil
 		}
-		wanted.Revise(p.rules.level)
+		wanted.Revise()
 		there[wanted.Key()] = wanted // If the file has the same policy twice, the last one wins.
 		if without := wanted.WithoutEffect(); without != "" {
 			p.warnings = append(p.warnings, at.String()+": "+without)
@@ -171,7 +172,7 @@ func (p *plan) planPolicies(d *File) error {
 
 // ops encodes all changes to the topology as one submission.
 func (p *plan) ops() ([]byte, error) {
-	b, err := topology.AppendFence(raftgroup.TakeOps(), p.options.Fence, p.rules.level), error(nil)
+	b, err := topology.AppendFence(raftgroup.TakeOps(), p.options.Fence), error(nil)
 	add := func(ops []byte, failed error) {
 		b = ops
 		if err == nil {

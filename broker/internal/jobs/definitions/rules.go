@@ -13,7 +13,6 @@ type rules struct {
 	lifted     []Limits // limits suspended during the import
 	parameters []topology.Parameter
 	topics     []topology.TopicPermission
-	level      uint64 // the cluster's format level
 }
 
 // sets reports whether the imported file sets the given limit.
@@ -42,7 +41,7 @@ func (r *rules) append(b []byte) []byte {
 		b = topology.AppendPutTopicPermission(b, one)
 	}
 	for _, one := range r.parameters {
-		b = topology.AppendPutOwnedParameter(b, one, r.level)
+		b = topology.AppendPutOwnedParameter(b, one)
 	}
 	return b
 }

@@ -11,7 +11,6 @@
 package definitions
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -70,11 +69,6 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Replicas(), s.Metadata.FormatLevel()) })
 	if err != nil {
 		return done, err
-	}
-	level := s.Metadata.FormatLevel()
-	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...),
-		topology.CheckQueueLevel(level, p.queues...)); err != nil {
-		return done, apitypes.Refused("%w", err)
 	}
 	if o.DryRun {
 		return p.result(), nil

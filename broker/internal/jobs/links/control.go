@@ -15,8 +15,6 @@ var (
 	ErrNotFound = errors.New("no such link")
 	// ErrNoOwner is returned when a user who is not an administrator restarts a link without an owner.
 	ErrNoOwner = errors.New("the link has no owner, so only an administrator can start it")
-	// ErrOldBrokers is returned while the cluster's format level is below topology.LinkLevel.
-	ErrOldBrokers = errors.New("links run only once all brokers of the cluster have been upgraded")
 )
 
 // Statuses returns the status of the links on this broker, sorted by id. It omits a link whose
@@ -62,8 +60,6 @@ func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, i
 	switch {
 	case p == nil:
 		return ErrNotFound
-	case v.level < topology.LinkLevel:
-		return ErrOldBrokers
 	case p.Problem == noOwner && !isAdministrator:
 		return ErrNoOwner
 	case p.Problem == noOwner:

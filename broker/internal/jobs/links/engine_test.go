@@ -43,7 +43,7 @@ var rigLink = topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
 func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context, a *link.Attempt, nth int64) error, test func(*engineRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &engineRig{t: t, state: topology.New(), changed: make(chan struct{}, 1), guard: make(chan struct{}, 1)}
-		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LinkLevel), &topology.Members{
+		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), &topology.Members{
 			Version: 1, Cluster: 1, Founders: []string{"b1"}, Next: 2, Replicas: 1,
 			Brokers: []topology.Member{{Number: 1, Name: "b1", State: topology.Active, RaftIDs: []uint64{1}}},
 			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
@@ -128,7 +128,7 @@ func (r *engineRig) pass(d time.Duration) {
 // put stores the link's parameter, and gives the engine a second to react.
 func (r *engineRig) put(value, owner string) {
 	p := topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: "s", Value: value, Owner: owner}
-	r.apply(topology.AppendPutOwnedParameter(nil, p, topology.LinkLevel))
+	r.apply(topology.AppendPutOwnedParameter(nil, p))
 	r.pass(time.Second)
 }
 

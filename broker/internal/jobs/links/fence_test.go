@@ -25,7 +25,6 @@ func TestAnAttemptCannotWriteOnceAnotherBrokerHasItsLink(t *testing.T) {
 		return runUntilStopped(ctx, a, nth)
 	}
 	withEngine(t, time.Second, run, func(r *engineRig) {
-		r.apply(topology.AppendRaiseFormatLevel(nil, topology.FenceLevel))
 		r.put("1", topology.Guest)
 		a := <-attempts
 		writes := func(vhost string) (written bool, err error) {
@@ -106,7 +105,6 @@ func (l *laggingTopology) CatchUp(context.Context) error {
 func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 	uri, heartbeats := serveHandshake(t)
 	r := &engineRig{t: t, state: topology.New(), guard: make(chan struct{}, 1)}
-	r.apply(topology.AppendRaiseFormatLevel(nil, topology.FenceLevel))
 	r.apply(topology.AppendAssignLink(nil, rigLink, 0, "b1", false))
 	number := r.state.Assignments()[rigLink].Number
 	lagging := &laggingTopology{rig: r, missed: topology.AppendPutVhost(nil, topology.Vhost{Name: "v"})}

@@ -112,8 +112,7 @@ type NewMove struct {
 }
 
 // StartMove stores a move, which the engine of some broker then runs. If the same move exists under
-// that name, StartMove returns the existing move. REQUIRES: the format level is at least
-// topology.LinkLevel, and the owner may move the messages.
+// that name, StartMove returns the existing move. REQUIRES: the owner may move the messages.
 func StartMove(ctx context.Context, metadata link.Metadata, n NewMove) (apitypes.Move, error) {
 	if strings.HasPrefix(n.Name, shovels.PositionPrefix) {
 		return apitypes.Move{}, apitypes.Invalid("the name of a move can't begin with '%s'", shovels.PositionPrefix)
@@ -137,7 +136,7 @@ func StartMove(ctx context.Context, metadata link.Metadata, n NewMove) (apitypes
 	if err != nil {
 		return apitypes.Move{}, err
 	}
-	if _, err := metadata.Change(ctx, topology.AppendPutOwnedParameter(ops, m.stored, topology.LinkLevel)); err != nil {
+	if _, err := metadata.Change(ctx, topology.AppendPutOwnedParameter(ops, m.stored)); err != nil {
 		return apitypes.Move{}, fmt.Errorf("no majority of the brokers has stored the move yet, and it may start later: %w", err)
 	}
 	if m = readMove(metadata, n.Vhost, n.Name); m == nil { // The vhost or the owner was deleted meanwhile.

@@ -38,7 +38,6 @@ func (s *planned) status(broker string) apitypes.Link {
 
 // view holds everything about links from one state of the topology. It is immutable.
 type view struct {
-	level     uint64
 	links     []*planned // sorted by id
 	byID      map[topology.LinkID]*planned
 	wanted    []wanted // the links without a problem
@@ -68,10 +67,13 @@ func (c *viewCache) current() *view {
 	defer c.mu.Unlock()
 	v := c.mu.last
 	c.metadata.View(func(s *topology.State) {
+		if s.IsBelowLowestLevel() {
+			return // The engine writes nothing while its view is empty.
+		}
 		first := v.byID == nil
 		if first || s.LinksVersion() != c.mu.definitions {
 			began := time.Now()
-			v.setLinks(s, append(c.plan(s), c.static.Waiting(s)...))
+			v.setLinks(s, c.plan(s))
 			v.staticUpdates = c.static.Updates(s)
 			c.spent.Add(int64(time.Since(began)))
 		}
@@ -85,7 +87,7 @@ func (c *viewCache) current() *view {
 }
 
 func (v *view) setLinks(s *topology.State, specs []link.Spec) {
-	v.level, v.links, v.wanted, v.byID = s.FormatLevel(), nil, nil, make(map[topology.LinkID]*planned, len(specs))
+	v.links, v.wanted, v.byID = nil, nil, make(map[topology.LinkID]*planned, len(specs))
 	base.SortStable(specs, func(a, b link.Spec) int { return a.ID.Compare(b.ID) })
 	for _, spec := range slices.CompactFunc(specs, func(a, b link.Spec) bool { return a.ID == b.ID }) {
 		p := &planned{Spec: spec}
@@ -93,8 +95,6 @@ func (v *view) setLinks(s *topology.State, specs []link.Spec) {
 			p.revision = s.Revision(p.Parameter())
 		}
 		switch {
-		case v.level < topology.LinkLevel:
-			p.Problem = ErrOldBrokers.Error()
 		case p.Problem != "":
 		case p.Owner == "":
 			p.Problem = noOwner

@@ -30,11 +30,7 @@ import (
 // This cluster can't simply continue with an old link's upstream queue, because RabbitMQ deletes that
 // queue when the link stops.
 
-const (
-	linksNote = "links"
-	// handoverLevel is the format level from which every broker knows linksNote and position.Links.
-	handoverLevel = 4
-)
+const linksNote = "links"
 
 // handover is the content of linksNote. Its JSON is a stored format.
 type handover struct {
@@ -55,7 +51,7 @@ func (s *session) handover() *handover {
 
 // takesLinks reports whether the finish can take the old broker's links over.
 func (s *session) takesLinks(ctx context.Context) (bool, error) {
-	if s.copying.Metadata.FormatLevel() < handoverLevel || !s.old.HasAMQP() || !s.old.HasAPI() {
+	if !s.old.HasAMQP() || !s.old.HasAPI() {
 		return false, nil
 	}
 	return s.old.IsAdministrator(ctx)

@@ -66,8 +66,7 @@ func (m *Service) current(ctx context.Context) (*record, error) {
 }
 
 // Start starts a migration. If one from the same old broker exists, Start only renews its credentials.
-// A migration that is done gives way to a new one. REQUIRES: the format level is at least
-// topology.LinkLevel.
+// A migration that is done gives way to a new one.
 func (m *Service) Start(ctx context.Context, user string, source apitypes.MigrationSource) error {
 	before, err := m.current(ctx)
 	switch {
@@ -214,7 +213,7 @@ func (m *Service) Request(ctx context.Context, user, request string, force bool)
 			return refused("%w", err)
 		}
 		if next.Step == apitypes.StepFinish && now.Step != next.Step { // A link may be down just now, so always look for links.
-			next.Links = now.locksOut() && m.config.Copier.Metadata.FormatLevel() >= handoverLevel
+			next.Links = now.locksOut()
 		}
 		now.moveTo(next)
 		return nil

@@ -62,7 +62,7 @@ func New(c Config) *Publisher {
 //
 //   - queue.OK: the queues have stored the message, or have dropped it as a duplicate.
 //   - queue.Full: at least one queue has refused the message.
-//   - queue.NoQueue: the group has none of the queues. A leader of release 0.3.0 reports queue.OK instead.
+//   - queue.NoQueue: the group has none of the queues.
 //
 // If the result stays unknown, Flush returns an error and onResult is not called. It may be nil.
 func (p *Publisher) Add(to []*topology.Queue, appendOp func(ops []byte, to []entry.QueueID) []byte, onResult func(queue.Code)) int {

@@ -41,9 +41,6 @@ type definition struct {
 
 // definitions returns all traces, newest first.
 func definitions(state *topology.State) (list []definition) {
-	if state.FormatLevel() < topology.TraceLevel {
-		return nil
-	}
 	for _, p := range state.Traces() {
 		d := definition{stored: p}
 		if json.Unmarshal([]byte(p.Value), &d) != nil {
@@ -135,9 +132,6 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	}
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
-	}
-	if s.Metadata.FormatLevel() < topology.TraceLevel {
-		return apitypes.Refused("traces need release 0.5.0: upgrade all brokers first")
 	}
 	d, err := s.find(vhost, name)
 	if err != nil {

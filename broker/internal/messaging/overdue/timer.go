@@ -29,8 +29,6 @@ type Connection[S comparable] interface {
 	Ages() map[S]time.Duration
 	// Timeout returns a source's current timeout, or 0 if there is none.
 	Timeout(S) time.Duration
-	// Enforces reports whether timeouts take effect yet. The ages count either way.
-	Enforces() bool
 	// OnOverdue is called when Timer.Take has something to return. It must not block.
 	OnOverdue()
 }
@@ -104,14 +102,14 @@ func (t *Timer[S]) check() {
 	t.mu.Lock()
 	t.mu.stop = nil
 	t.mu.Unlock()
-	found, shortest, enforced := make(map[S]time.Duration), time.Duration(0), c.Enforces()
+	found, shortest := make(map[S]time.Duration), time.Duration(0)
 	for from, age := range c.Ages() {
 		timeout := c.Timeout(from)
 		if timeout == 0 {
 			continue
 		}
 		shortest = min(cmp.Or(shortest, timeout), timeout)
-		if age >= timeout && enforced {
+		if age >= timeout {
 			found[from] = timeout
 		}
 	}

@@ -32,7 +32,7 @@ type Bookmark struct {
 }
 
 // BookmarkFor reads a consumer's arguments.
-func BookmarkFor(q *topology.Queue, arguments amqp.Table, formatLevel uint64) (*Bookmark, error) {
+func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 	given, named := arguments["x-stream-reader"]
 	name, _ := given.(string)
 	switch {
@@ -41,8 +41,6 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table, formatLevel uint64) (*
 	case name == "" || len(name) > queue.MaxStreamName || arguments["x-stream-marks"] != true:
 		const text = "invalid arg 'x-stream-reader' for queue '%s' in vhost '%s': expected a name of 1 to %d bytes, and x-stream-marks"
 		return nil, amqp.PreconditionFailed(text, q.Name, q.Vhost, queue.MaxStreamName).OfKind(amqp.KindInvalidArgument)
-	case formatLevel < topology.StreamOffsetsLevel:
-		return nil, amqp.PreconditionFailed("named readers of streams need release 0.5.0: upgrade all brokers first")
 	}
 	turn, reconnects := amqp.Integer(arguments["x-stream-reconnect"])
 	return &Bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil

@@ -35,8 +35,7 @@ func (c *Cluster) Announced() Announced {
 
 // Align returns the topology's members, updated to match the topology's raft configuration and the
 // brokers' announcements. It returns nil if the members already match both. known is the current
-// member list, or nil if the topology has none yet. The topology's leader calls Align at format
-// level 1 and above.
+// member list, or nil if the topology has none yet. The topology's leader calls Align.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)

@@ -12,9 +12,6 @@ const maxAnnounced = 8
 
 // WithAddress returns a copy of the member list in which the broker with the given raft id has a
 // new backbone address. It returns nil if nothing changes, and ErrNoMember for an unknown id.
-//
-// REQUIRES: format level 2. A leader that runs version 0.2.0 would overwrite the new address with
-// the address from that leader's own flags.
 func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)

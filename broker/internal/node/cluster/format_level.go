@@ -1,6 +1,12 @@
 package cluster
 
-import "github.com/mirrormq/mirrormq/internal/model/topology"
+import (
+	"context"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
 
 // announce records a broker's number of queue groups, and the highest format level that the broker
 // can read.
@@ -38,4 +44,21 @@ func (c *Cluster) FormatLevel() uint64 {
 		}
 	}
 	return level
+}
+
+// AwaitReleases waits until a majority of the brokers, and every reachable one, has announced a release that reads
+// topology.LowestLevel. It returns the other brokers. They get startTimeout to connect, because one of them may run
+// an older release, which the level would shut out. checkRelease then stops this broker.
+func (c *Cluster) AwaitReleases(ctx context.Context) (absent []string, err error) {
+	unknown := func() []string {
+		return c.peers.names(func(p *peer, self bool) bool { return !self && p.level < topology.LowestLevel })
+	}
+	brief, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	c.applied.waitUntil(brief, func() bool { return len(unknown()) == 0 })
+	c.applied.waitUntil(ctx, func() bool {
+		absent = unknown()
+		return !slices.ContainsFunc(absent, c.Trusted) && !c.LacksMajority(entry.Topology)
+	})
+	return absent, context.Cause(ctx)
 }

@@ -107,9 +107,9 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	switch m.Kind {
 	case gateway.MsgApplied:
 		a := m.Applied()
-		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase))
 		c.peers.announce(from, a.FormatLevel, a.Groups)
-		c.checkRelease(from, a.FormatLevel, Phase(a.Phase))
+		c.checkRelease(from, a.FormatLevel)
+		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase)) // This wakes AwaitReleases.
 		if !c.peers.wiped(from) {
 			c.checkLayout(from, a.Replicas, a.Groups)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // mismatchDelay is how long a misconfigured broker waits before it stops, so that the other brokers
@@ -33,32 +34,23 @@ func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	}
 }
 
-// checkRelease detects a broker of a release that can't work in one cluster with this release. If this
-// broker is starting, it stops with an error, so the operator learns that at the first upgraded broker.
-// A broker that serves clients only logs the error: a stray old broker must not stop a cluster.
-func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
-	var release, next string
-	var isShutOut bool // The cluster writes formats that the other broker can't read, so it takes no part.
-	switch {
-	case level == 0 && phase == PhaseUnknown: // That release announces neither.
-		release, next = "0.1.0", "0.2.0"
-		isShutOut = c.Layout.Members().Version > 0
-	case level == 1:
-		release, next = "0.2.0", "0.3.0"
-		isShutOut = c.Broker.FormatLevel() > level
-	default:
+// releases names the first release that read each format level.
+var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0"}
+
+// checkRelease detects a broker that can't read topology.LowestLevel. While the cluster is below that level, this
+// broker stops with an error, so the operator learns that at the first upgraded broker. Later the old broker is
+// shut out, and must not stop the others.
+func (c *Cluster) checkRelease(name string, level uint64) {
+	if level >= topology.LowestLevel || !c.firstMismatch(name) {
 		return
 	}
-	if !c.firstMismatch(name) {
+	if c.Broker.FormatLevel() >= topology.LowestLevel {
+		c.Logger.Error("another broker runs an incompatible release: start it with this one", "broker", name, "release", releases[level])
 		return
 	}
-	err := fmt.Errorf("broker %s runs release %s, which can't work in one cluster with this release: "+
-		"upgrade all brokers to %s first, or stop all and start them with this release", name, release, next)
-	if c.Broker.Ready() || isShutOut {
-		c.Logger.Error("another broker runs an incompatible release", "err", err)
-	} else {
-		c.Broker.Fail(err)
-	}
+	c.Broker.Fail(fmt.Errorf("broker %s runs release %s, which can't work in one cluster with this release: "+
+		"upgrade all brokers to each release up to %s first, or stop all and start them with this release",
+		name, releases[level], releases[topology.LowestLevel]))
 }
 
 // firstMismatch records that a peer's release or flags differ from this broker's. It returns true

@@ -25,8 +25,8 @@ type questions struct {
 	served  int
 }
 
-// Ask sends a request to another broker's HTTP API and waits for the answer. Both brokers must
-// support format level 1. The name may be that of no member, such as "" for an unknown leader.
+// Ask sends a request to another broker's HTTP API and waits for the answer.
+// The name may be that of no member, such as "" for an unknown leader.
 func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
 	q := &c.questions
 	answers := make(chan []byte, 1)

@@ -11,10 +11,10 @@ const quietFrom = 4
 // connects them all.
 func (c *Cluster) watched() (names []string, enabled bool) {
 	all := c.Layout.Names()
-	if len(all) < quietFrom || c.Broker.FormatLevel() < topology.QuietLevel {
+	if len(all) < quietFrom || c.Broker.FormatLevel() < topology.LowestLevel {
 		return nil, false
 	}
-	if c.FormatLevel() < topology.QuietLevel { // A broker is away, or has come back with an older release.
+	if c.FormatLevel() < topology.LowestLevel { // A broker is away, or has come back with an older release.
 		return all, true
 	}
 	for _, e := range c.elections.All() {

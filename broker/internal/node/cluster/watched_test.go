@@ -20,14 +20,14 @@ func TestABrokerWatchesOnlyItsLeadersOnceAllKnowQuietPairs(t *testing.T) {
 	e := &election{}
 	b.elections.Put(entry.Topology, e)
 	for _, name := range all {
-		b.peers.announce(name, topology.QuietLevel, 1)
+		b.peers.announce(name, topology.LowestLevel, 1)
 	}
-	b.formatLevel = topology.QuietLevel - 1
+	b.formatLevel = topology.LowestLevel - 1
 	expect("during an upgrade")
-	b.formatLevel = topology.QuietLevel
+	b.formatLevel = topology.LowestLevel
 	expect("without a leader", all...)
 	e.followed.Store("b2")
 	expect("with a leader", "b2")
-	b.peers.announce("b4", topology.QuietLevel-1, 1)
+	b.peers.announce("b4", topology.LowestLevel-1, 1)
 	expect("beside an older release", all...)
 }

@@ -15,8 +15,6 @@ import (
 
 // WithZone returns the member list in which the broker with the given raft id has the given zone, or
 // nil if nothing changes. It returns ErrNoMember for an unknown id.
-//
-// REQUIRES: topology.ZoneLevel. Release 0.4.0 drops the zones whenever it writes the member list.
 func WithZone(m *topology.Members, id uint64, zone string) (*topology.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)

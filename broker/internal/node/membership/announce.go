@@ -23,11 +23,10 @@ var errContended = errors.New("other brokers keep changing the member list")
 
 type membersChange = func(*topology.Members) (*topology.Members, error)
 
-// announce changes this broker's own entry in the member list. If that fails, or the format level is below the
-// given one, it retries in the background.
-func (m *Member) announce(ctx context.Context, level uint64, change membersChange) {
+// announce changes this broker's own entry in the member list. If that fails, it retries in the background.
+func (m *Member) announce(ctx context.Context, change membersChange) {
 	try := func(ctx context.Context) bool {
-		return m.Metadata.FormatLevel() >= level && m.change(ctx, withFewAttempts(change)) == nil
+		return m.change(ctx, withFewAttempts(change)) == nil
 	}
 	if try(ctx) {
 		return

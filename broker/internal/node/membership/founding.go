@@ -201,10 +201,9 @@ func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error 
 		return nil
 	}
 	// The leader first writes the member list, with this broker's current name.
-	for known := m.Metadata.Members(); known == nil || known.Named(m.name) == nil; known = m.Metadata.Members() {
-		if base.Sleep(ctx, 10*time.Millisecond) != nil {
-			return context.Cause(ctx)
-		}
+	isListed := func(s *topology.State) bool { return s.Members() != nil && s.Members().Named(m.name) != nil }
+	if err := m.Metadata.Await(ctx, isListed); err != nil {
+		return err
 	}
 	if groups > 0 {
 		groups = max(groups, m.Layout.Groups())

@@ -121,7 +121,7 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 	if address.IsWildcard(at) {
 		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
-	m.announce(ctx, 2, func(members *topology.Members) (*topology.Members, error) {
+	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
 		return cluster.WithAddress(members, m.Layout.ID(), at)
 	})
 }

@@ -111,21 +111,16 @@ func (m *Member) Follow() {
 }
 
 // ChooseGroups applies an operator's number of queue groups, unless n is 0. It adds groups until the cluster has
-// at least n, and records the choice once the format level allows that. It retries until the broker stops.
+// at least n, and records the choice. It retries until the broker stops.
 func (m *Member) ChooseGroups(n int) {
 	for n > 0 {
-		canRecord := m.Metadata.FormatLevel() >= topology.GroupsByLevel
 		err := m.change(m.Life.Context(), func(members *topology.Members) (*topology.Members, error) {
-			if canRecord {
-				return cluster.WithChosenGroups(members, n, m.Cluster.Reaches), nil
-			}
-			return cluster.WithGroups(members, n, m.Cluster.Reaches), nil
+			return cluster.WithChosenGroups(members, n, m.Cluster.Reaches), nil
 		})
-		if err != nil {
-			m.Logger.Debug("can't set the number of queue groups yet; retrying", "groups", n, "err", err)
-		} else if canRecord {
+		if err == nil {
 			return
 		}
+		m.Logger.Debug("can't set the number of queue groups yet; retrying", "groups", n, "err", err)
 		if base.Sleep(m.Life.Context(), time.Second) != nil {
 			return
 		}

@@ -14,7 +14,7 @@ const MaxZone = 63
 func ValidZone(zone string) bool { return zone == "" || (len(zone) <= MaxZone && ValidName(zone)) }
 
 // AnnounceZone writes this broker's zone into the topology. The empty string deletes a stored zone. If
-// the write fails, or the format level is too low, AnnounceZone retries in the background.
+// the write fails, AnnounceZone retries in the background.
 //
 // REQUIRES: the topology has caught up.
 func (m *Member) AnnounceZone(ctx context.Context, zone string) {
@@ -25,10 +25,7 @@ func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 	if stored != "" {
 		m.Logger.Warn("this broker's zone has changed, so copies may move: check --zone", "before", stored, "now", zone)
 	}
-	if m.Metadata.FormatLevel() < topology.ZoneLevel {
-		m.Logger.Info("the zone takes effect once all brokers have started with release 0.5.0 or later", "zone", zone)
-	}
-	m.announce(ctx, topology.ZoneLevel, func(members *topology.Members) (*topology.Members, error) {
+	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
 		return cluster.WithZone(members, m.Layout.ID(), zone)
 	})
 }

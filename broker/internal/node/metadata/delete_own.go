@@ -10,12 +10,8 @@ import (
 
 // DeleteOwnQueue deletes a queue that the caller has declared, and in which it has stored the given number
 // of messages. The queue's group keeps the queue if it has received more, and the method then returns an
-// error. A queue that has been relocated stays too. Below topology.FenceLevel the queue is always deleted.
+// error. A queue that has been relocated stays too.
 func (m *Store) DeleteOwnQueue(ctx context.Context, q *topology.Queue, stored uint64) error {
-	if m.FormatLevel() < topology.FenceLevel {
-		_, err := m.DeleteQueue(ctx, q, false, false)
-		return err
-	}
 	now := m.queueByID(q.ID)
 	if now == nil {
 		return nil

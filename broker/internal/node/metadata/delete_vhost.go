@@ -44,7 +44,7 @@ func (m *Store) tryDeleteVhost(ctx context.Context, vhost string) (existed bool,
 	if err := m.deleteInGroups(ctx, queues); err != nil {
 		return false, err
 	}
-	ops := topology.AppendFence(m.fencedOps(unrepaired), unchanged, m.FormatLevel())
+	ops := topology.AppendFence(fencedOps(unrepaired), unchanged)
 	results, err := m.Change(ctx, topology.AppendDeleteVhost(ops, vhost))
 	if err != nil {
 		return false, err

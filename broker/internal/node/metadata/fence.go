@@ -11,8 +11,8 @@ import (
 )
 
 // fencedOps returns a buffer for ops that take effect only while the fence holds.
-func (m *Store) fencedOps(f topology.Fence) []byte {
-	return topology.AppendFence(raftgroup.TakeOps(), f, m.FormatLevel())
+func fencedOps(f topology.Fence) []byte {
+	return topology.AppendFence(raftgroup.TakeOps(), f)
 }
 
 // repairFence returns the fence for a change of the registry that follows a step in a queue's group.
@@ -30,9 +30,6 @@ func (m *Store) Holds(f topology.Fence) (holds bool) {
 
 // raiseRepairEpoch stops the late second steps of all declares and deletions that have begun.
 func (m *Store) raiseRepairEpoch(ctx context.Context) error {
-	if m.FormatLevel() < topology.FenceLevel {
-		return nil
-	}
 	_, err := m.commit(ctx, topology.AppendRaiseRepairEpoch(raftgroup.TakeOps()))
 	return err
 }

@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"context"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -11,6 +13,27 @@ import (
 // write: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
+// ReachLowestLevel raises the cluster to at least topology.LowestLevel, and waits until it has a member list. A
+// starting broker does that itself, because a leader of the last release would wait for absent brokers.
+//
+// REQUIRES: the topology has caught up.
+func (m *Store) ReachLowestLevel(ctx context.Context) error {
+	if m.FormatLevel() < topology.LowestLevel {
+		absent, err := m.Cluster.AwaitReleases(ctx)
+		if err != nil {
+			return err
+		}
+		level := max(topology.LowestLevel, m.Cluster.FormatLevel())
+		if _, err := m.commit(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
+			return err
+		}
+		if len(absent) > 0 {
+			m.Logger.Warn("the format level has risen without some brokers: start them with this release", "format level", level, "absent", absent)
+		}
+	}
+	return m.Await(ctx, func(s *topology.State) bool { return s.Members() != nil })
+}
+
 // raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
 // this broker leads the topology.
 func (r *replica) raiseFormatLevel() {
@@ -18,7 +41,7 @@ func (r *replica) raiseFormatLevel() {
 		return
 	}
 	level := r.store.Cluster.FormatLevel()
-	if level <= r.mu.state.FormatLevel() {
+	if level <= r.mu.state.FormatLevel() || level < topology.LowestLevel {
 		return
 	}
 	r.propose(topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level), func() {

@@ -47,16 +47,12 @@ func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []by
 		raftgroup.GiveOps(ops)
 		return nil, err
 	}
-	return m.Change(ctx, m.withLimits(ops, limits))
+	return m.Change(ctx, withLimits(ops, limits))
 }
 
 // checkRoom returns an error unless the topology may grow.
 func (m *Store) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
-	size := s.Size() + more.Topology
-	if s.FormatLevel() < topology.MQTTLimitsLevel { // No submission carries the limit of the sessions' queues yet.
-		size += s.SessionQueuesSize() + more.SessionQueues
-	}
-	if size > m.MaxTopology {
+	if s.Size()+more.Topology > m.MaxTopology {
 		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)
 	}
 	if more.SessionQueues == 0 {

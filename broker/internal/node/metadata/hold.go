@@ -91,16 +91,14 @@ func (m *Store) handOver(ctx context.Context, h hold) ([]entry.QueueID, error) {
 func (m *Store) cancelHold(h hold) (err error) {
 	ctx, cancel := context.WithTimeout(m.Context, holdTime)
 	defer cancel()
-	if m.FormatLevel() >= topology.HoldEpochLevel {
-		h.queues, h.epoch, err = m.step(ctx, h.queues, h.epoch, h.home(), h.home())
-		if err != nil || len(h.queues) == 0 {
-			return err
-		}
-		if _, err := m.Gateways.Get(h.from).SubmitAndWait(ctx, h.ops(queue.AppendUnseal)); err != nil {
-			return err
-		}
-		m.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, Sweep repeats it.
+	h.queues, h.epoch, err = m.step(ctx, h.queues, h.epoch, h.home(), h.home())
+	if err != nil || len(h.queues) == 0 {
+		return err
 	}
+	if _, err := m.Gateways.Get(h.from).SubmitAndWait(ctx, h.ops(queue.AppendUnseal)); err != nil {
+		return err
+	}
+	m.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, Sweep repeats it.
 	_, _, err = m.step(ctx, h.queues, h.epoch, h.home(), topology.Home{Group: h.from})
 	return err
 }
@@ -108,9 +106,6 @@ func (m *Store) cancelHold(h hold) (err error) {
 // step changes the Home of the queues that still have the given epoch. It returns the changed queues and
 // the entry's index.
 func (m *Store) step(ctx context.Context, ids []entry.QueueID, epoch uint64, from, to topology.Home) ([]entry.QueueID, uint64, error) {
-	if m.FormatLevel() < topology.HoldEpochLevel {
-		return m.setHome(ctx, ids, from, to)
-	}
 	return m.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
 		return topology.AppendRelocationStep(ops, id, epoch, from, to)
 	})

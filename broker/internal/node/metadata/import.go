@@ -36,7 +36,7 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size topol
 	if len(queues) > 0 {
 		fence = m.repairFence()
 	}
-	all := append(m.fencedOps(fence), encoded...)
+	all := append(fencedOps(fence), encoded...)
 	raftgroup.GiveOps(encoded)
 	if err := m.makeAll(ctx, queues); err != nil {
 		raftgroup.GiveOps(all)

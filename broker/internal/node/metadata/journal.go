@@ -26,10 +26,10 @@ func because(ctx context.Context, reason string) context.Context {
 	return topology.WithRequester(ctx, topology.Author{Via: reason})
 }
 
-// authorOf returns false if the context has no author, or if the cluster can't store one yet.
+// authorOf returns false if the context has no author.
 func (m *Store) authorOf(ctx context.Context) (author topology.Author, has bool) {
 	r := topology.RequesterOf(ctx)
-	if r == nil || m.FormatLevel() < topology.JournalLevel {
+	if r == nil {
 		return author, false
 	}
 	author = r.Author()

@@ -21,14 +21,14 @@ const rebalancedTimeout = time.Second
 // date.
 const alignInterval = time.Second
 
-// Members returns the cluster's member list, or nil while the format level is below 1.
+// Members returns the cluster's member list, or nil in the first moments of a new cluster.
 func (m *Store) Members() (members *topology.Members) {
 	m.View(func(s *topology.State) { members = s.Members() })
 	return members
 }
 
-// ErrNoMembers is returned while the format level is below 1: the topology has no member list then.
-var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
+// ErrNoMembers is returned while the topology has no member list.
+var ErrNoMembers = errors.New("the cluster's members can't be changed before its first start is complete")
 
 // ChangeMembers replaces the member list with the result of the function change. If the list was
 // updated concurrently, change is called again. If change returns a nil list or an error,
@@ -42,9 +42,6 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 		next, err := change(known)
 		if err != nil || next == nil {
 			return err
-		}
-		if m.FormatLevel() < topology.GroupsByLevel {
-			next.GroupsBy = "" // Brokers of 0.4.0 would drop the field, and the replicas would differ.
 		}
 		results, err := m.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
 		if err != nil {
@@ -106,7 +103,7 @@ func (r *replica) noteMembers() {
 // alignMembers proposes the next update of the member list, or the next rebalancing step, if this
 // broker leads the topology.
 func (r *replica) alignMembers() {
-	if r.loop.Term() == 0 || r.mu.state.FormatLevel() < 1 || r.proposing.Load() {
+	if r.loop.Term() == 0 || r.proposing.Load() {
 		return
 	}
 	now := r.loop.Now()
@@ -124,7 +121,7 @@ func (r *replica) alignMembers() {
 	}
 	known := r.mu.state.Members()
 	next := r.store.Layout.Align(known, raft, told)
-	if next != nil && r.mu.state.FormatLevel() >= topology.GroupsByLevel {
+	if next != nil {
 		next.GroupsBy = r.store.Layout.GroupsChooser(known, next)
 	}
 	if next == nil && !r.store.Cluster.Alone() && !cluster.HasRemovedMember(known, raft) {

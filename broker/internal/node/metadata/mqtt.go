@@ -14,16 +14,12 @@ import (
 // Together the defaults then just fit below the memory watermark, so they must not grow.
 func (m *Store) MQTTLimits() mqttstate.Limits {
 	half := m.MaxTopology / 2
-	limits := mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
-	if m.FormatLevel() < topology.MQTTLimitsLevel { // A broker of 0.4.0 needs far more memory for each topic.
-		limits.Retained = min(limits.Retained, half)
-	}
-	return limits
+	return mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
 }
 
-// withLimits adds limits to a submission, if all brokers can read them.
-func (m *Store) withLimits(ops []byte, limits mqttstate.Limits) []byte {
-	if len(ops) == 0 || m.FormatLevel() < topology.MQTTLimitsLevel {
+// withLimits adds limits to a submission, unless it is empty.
+func withLimits(ops []byte, limits mqttstate.Limits) []byte {
+	if len(ops) == 0 {
 		return ops
 	}
 	return topology.AppendMQTTLimits(ops, limits)
@@ -32,7 +28,7 @@ func (m *Store) withLimits(ops []byte, limits mqttstate.Limits) []byte {
 // RecordWithin is like Record, for ops that must keep to limits: see topology.AppendMQTTLimits. It returns
 // their results, or none if no limit could apply.
 func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
-	if len(ops) == 0 || limits == (mqttstate.Limits{}) || m.FormatLevel() < topology.MQTTLimitsLevel {
+	if len(ops) == 0 || limits == (mqttstate.Limits{}) {
 		return nil, m.Record(ctx, ops)
 	}
 	o, err := m.commit(ctx, topology.AppendMQTTLimits(ops, limits))

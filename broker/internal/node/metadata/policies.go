@@ -18,13 +18,7 @@ import (
 
 // Settings returns the settings that a queue should have in its group.
 func (m *Store) Settings(q *topology.Queue) queue.Settings {
-	return m.Defaults.Settings(q, m.FormatLevel())
-}
-
-// changesSettings reports whether a queue's settings may differ from those of its declaration. They
-// do if the format level has risen since: a quorum queue then gets its priorities.
-func (m *Store) changesSettings(s *topology.State) bool {
-	return s.HadPolicies() || m.Defaults.DeliveryLimit > 0 || s.FormatLevel() >= topology.FeatureLevel
+	return m.Defaults.Settings(q)
 }
 
 // warnOfDrops logs one warning if the default delivery limit makes some of the queues drop messages.
@@ -51,12 +45,8 @@ func (m *Store) warnOfUnstored(queues []*topology.Queue) {
 	}
 }
 
-// warnOfFormerRules names the policies that are not revised. It does so once, as soon as a change would revise them.
+// warnOfFormerRules names the policies that are not revised.
 func (r *replica) warnOfFormerRules() {
-	if r.rulesChecked || !r.quorums.known.Load() || r.mu.state.FormatLevel() < topology.RevisionLevel {
-		return
-	}
-	r.rulesChecked = true
 	for _, p := range r.mu.state.Policies() {
 		if p.HasFormerRules() {
 			r.store.Logger.Warn("a policy keeps the rules of release 0.3.0 until you change it: see \"Policies from earlier releases\" in docs/operating/upgrading.md",
@@ -89,11 +79,6 @@ func (m *Store) applyPolicies(queues []*topology.Queue) {
 // TakeLead lets it catch up before applying the policies.
 func (m *Store) TakeLead(g *queuegroup.Group) {
 	m.finishExpiries(g)
-	policies := false
-	m.View(func(s *topology.State) { policies = m.changesSettings(s) })
-	if !policies {
-		return
-	}
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 		defer cancel()

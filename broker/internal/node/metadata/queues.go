@@ -32,9 +32,6 @@ func (m *Store) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limits,
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
-	if err := topology.CheckQueueLevel(m.FormatLevel(), &wanted); err != nil {
-		return nil, false, err
-	}
 	if err := m.awaitRoom(ctx, topology.Growth{}); err != nil {
 		return nil, false, err
 	}
@@ -76,11 +73,11 @@ func (m *Store) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limits,
 
 // register enters a queue into the topology.
 func (m *Store) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits mqttstate.Limits) (topology.OpResult, error) {
-	ops, err := topology.AppendDeclareQueue(m.fencedOps(fence), wanted)
+	ops, err := topology.AppendDeclareQueue(fencedOps(fence), wanted)
 	if err != nil {
 		return topology.OpResult{}, err
 	}
-	results, err := m.Change(ctx, m.withLimits(ops, limits))
+	results, err := m.Change(ctx, withLimits(ops, limits))
 	if err != nil {
 		return topology.OpResult{}, err
 	}
@@ -285,7 +282,7 @@ func (m *Store) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boo
 		}
 	})
 	for part := range slices.Chunk(gone, maxUnregistered) {
-		ops := m.fencedOps(fence)
+		ops := fencedOps(fence)
 		for _, q := range part {
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}

@@ -98,9 +98,6 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 
 // appendRecreate appends the op that recreates a registered queue in its group.
 func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
-	if m.FormatLevel() < topology.LinkLevel {
-		return queue.AppendCreate(ops, q.ID, m.Settings(q))
-	}
 	ops = queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
 	if q.Epoch != 0 {
 		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This keeps the steps of earlier holds from the new queue.
@@ -115,9 +112,6 @@ func (m *Store) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queu
 		return ops
 	}
 	m.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
-	if m.FormatLevel() < topology.HoldEpochLevel {
-		return queue.AppendAbandon(ops, q.ID, remnant.Number)
-	}
 	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
 }
 

@@ -7,14 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // A change waits only a second for the other brokers. So a broker that is slow, paused or cut off may lack a
 // binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
 // stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
-// It costs a round trip to the leader, one from there to a majority, and no write. Below topology.RefreshLevel
-// the leader may not know that question, so a refresh commits an empty entry instead.
+// It costs a round trip to the leader, one from there to a majority, and no write.
 
 // refreshes runs one refresh at a time. All who ask meanwhile share the next one.
 type refreshes struct {
@@ -58,7 +56,7 @@ func (m *Store) Refresh(ctx context.Context) error {
 
 func (m *Store) runRefreshes() {
 	for done := m.refreshes.take(); done != nil; done = m.refreshes.take() {
-		index, err := m.committedIndex()
+		index, err := m.Gateways.Get(entry.Topology).ReadIndex(m.Context)
 		if err == nil {
 			err = m.replica.await(m.Context, index)
 		}
@@ -67,16 +65,6 @@ func (m *Store) runRefreshes() {
 		}
 		close(done)
 	}
-}
-
-// committedIndex returns an index that covers all changes committed before the call.
-func (m *Store) committedIndex() (uint64, error) {
-	g := m.Gateways.Get(entry.Topology)
-	if m.FormatLevel() >= topology.RefreshLevel {
-		return g.ReadIndex(m.Context)
-	}
-	o, err := g.Await(m.Context, &gateway.Submission{Ops: raftgroup.TakeOps(), NoTimeout: true})
-	return o.Index, err
 }
 
 // take returns the channel of the next refresh. If there is none, the caller must stop running them.

@@ -27,8 +27,7 @@ import (
 // If the broker that relocates the queue fails, the topology's leader undoes step 1.
 //
 // The hold has an epoch, and every later step names it. The topology and the groups refuse the steps of a
-// hold that was replaced, so the timeouts below only bound the publishers' wait. hold.go has the steps. Below
-// topology.HoldEpochLevel, brokers take the steps in relocation_unfenced.go.
+// hold that was replaced, so the timeouts below only bound the publishers' wait. hold.go has the steps.
 
 const (
 	// holdTime is the timeout for steps 1 to 4, during which publishers wait. Once their wait has
@@ -242,9 +241,6 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	}
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
-	if m.FormatLevel() < topology.HoldEpochLevel {
-		return m.relocateUnfenced(ctx, some, from, to)
-	}
 	return m.relocate(ctx, some, from, to)
 }
 

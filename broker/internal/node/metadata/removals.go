@@ -86,7 +86,7 @@ func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues 
 	if topology.RequesterOf(ctx) == nil {
 		ctx = because(ctx, topology.ViaBroker)
 	}
-	ops := m.fencedOps(fence)
+	ops := fencedOps(fence)
 	for _, q := range queues {
 		ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 	}

@@ -57,8 +57,6 @@ type replica struct {
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
-	// rulesChecked is true once warnOfFormerRules has looked at the policies.
-	rulesChecked bool
 	// linksChanged is described at Store.LinksChanged. linksVersion is the version of the links and
 	// their assignments at the time of the last signal on that channel.
 	linksChanged chan struct{}
@@ -238,17 +236,17 @@ func (r *replica) AfterRound() {
 		// Applying an entry of the leader's term proves that this replica has caught up.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
-			if r.store.changesSettings(r.mu.state) {
-				queues := r.mu.state.AllQueues()
-				r.store.applyPolicies(queues)
-				r.store.warnOfDrops(queues...)
-			}
+			queues := r.mu.state.AllQueues()
+			r.store.applyPolicies(queues)
+			r.store.warnOfDrops(queues...)
+			r.warnOfFormerRules()
 		}
 	}
 	r.raiseFormatLevel()
-	r.warnOfFormerRules()
-	r.alignMembers()
-	r.releaseHeld()
+	if !r.mu.state.IsBelowLowestLevel() {
+		r.alignMembers()
+		r.releaseHeld()
+	}
 	r.server.AfterRound()
 	r.release()
 	r.checkpoints.AfterRound(r.loop)

@@ -73,11 +73,8 @@ func (m *Store) endSpreading(ctx context.Context, known *topology.Members) error
 }
 
 // QueuesToSpread returns how many queues must change groups to make the groups even. Unless they are being
-// spread, it returns 0 if that would gain little, or is not safe yet. It takes O(queues) time for uneven groups.
+// spread, it returns 0 if that would gain little. It takes O(queues) time for uneven groups.
 func (m *Store) QueuesToSpread(members *topology.Members) (n int) {
-	if m.FormatLevel() < topology.HoldEpochLevel {
-		return 0
-	}
 	m.View(func(s *topology.State) {
 		counts := queueCounts(s, len(members.Groups)-1)
 		emptiest := slices.Min(counts)

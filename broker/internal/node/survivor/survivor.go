@@ -200,7 +200,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		var ops []byte
 		for _, q := range s.topology.AllQueues() {
 			if q.Group == id {
-				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q, s.topology.FormatLevel()))
+				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q))
 			}
 		}
 		// If this broker has deleted an earlier replica of the group, it remembers that replica's last position.

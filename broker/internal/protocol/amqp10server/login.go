@@ -15,7 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
@@ -153,8 +152,6 @@ func (c *connection) open(identity *login.Identity) *fault {
 		return faultf(ofConnection, "frame-size-too-small", "max-frame-size %d is below %d", c.frameSize, minFrame)
 	case c.Heartbeat.Out > 0 && c.Heartbeat.Out < minIdleTimeout:
 		return faultf(ofConnection, "not-allowed", "idle-time-out must be 0, or at least %d ms", minIdleTimeout.Milliseconds())
-	case c.server.Transport.Service.FormatLevel() < topology.AMQP10Level:
-		return faultf(ofConnection, "not-implemented", "AMQP 1.0 begins to work once all brokers of the cluster are upgraded")
 	case c.isJavaClient() && c.server.Transport.Service.LacksMajority():
 		return forced("%s has no majority of the brokers: try another broker", c.server.Broker)
 	}

@@ -212,8 +212,6 @@ func (c *connection) annotationsIn(v amqp10.Value) entry.Annotations {
 		key, _ := r.Next().Text()
 		value, encoded := r.NextEncoded()
 		switch longer, fits := entry.AppendAnnotation(kept, key, encoded); {
-		case c.server.Transport.Service.FormatLevel() < topology.AnnotationsLevel:
-			c.warnOfAnnotation(key, "it needs all brokers of the cluster to be upgraded")
 		case !fits:
 			c.warnOfAnnotation(key, "a message's annotations may have 8 KiB")
 		case !convert.MayAnnotate(key, value):

@@ -88,7 +88,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 	if !ok {
 		return predecessor{}, errBorrowedQueues
 	}
-	old := predecessor{names: names, newNames: t.NewSessionQueues(client), own: t.QueuesNamed(vhost, names)}
+	old := predecessor{names: names, newNames: mqttstate.SessionQueues(client), own: t.QueuesNamed(vhost, names)}
 	if found := t.MQTTState(vhost).Session(client); found != nil {
 		old.Session = *found
 	}

@@ -8,16 +8,13 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// login returns the user and address for the connection's session, if all brokers can store them.
+// login returns the user and address for the connection's session.
 func (c *connection) login() (l mqttstate.Login) {
-	if c.server.Store.FormatLevel() >= topology.MQTTControlLevel {
-		_, l.User = c.ListedAs()
-		l.Address, _, _ = net.SplitHostPort(c.Socket.Conn.RemoteAddr().String())
-	}
+	_, l.User = c.ListedAs()
+	l.Address, _, _ = net.SplitHostPort(c.Socket.Conn.RemoteAddr().String())
 	return l
 }
 

@@ -11,23 +11,14 @@ import (
 // errGivenUp refuses a CONNECT that has waited, perhaps at a paused broker, until its client went elsewhere.
 var errGivenUp = mqtt.Errorf(mqtt.Unavailable, "the client has left, and another connection has its client id")
 
-// appendFence makes the next op depend on a session's holder. It appends nothing while a broker of the cluster
-// can't read that condition.
-func (s *Server) appendFence(dst []byte, vhost, client string, holder uint64) []byte {
-	if s.Store.FormatLevel() < topology.HolderLevel {
-		return dst
-	}
-	return topology.AppendIfHolder(dst, vhost, client, holder)
-}
-
 // retainAs appends the op that retains a message, unless its session has another holder by then.
-func (s *Server) retainAs(dst []byte, vhost, client string, holder uint64, r *mqttstate.Retained) []byte {
-	return topology.AppendRetain(s.appendFence(dst, vhost, client, holder), vhost, r)
+func retainAs(dst []byte, vhost, client string, holder uint64, r *mqttstate.Retained) []byte {
+	return topology.AppendRetain(topology.AppendIfHolder(dst, vhost, client, holder), vhost, r)
 }
 
 // changeBinding adds or removes a binding, unless the connection has lost its session by then.
 func (c *connection) changeBinding(ctx context.Context, ch *channel, b topology.Binding, add bool) error {
-	fence := c.server.appendFence(nil, c.vhost, c.client, c.holder)
+	fence := topology.AppendIfHolder(nil, c.vhost, c.client, c.holder)
 	err := ch.finish(ch.ChangeBindingIf(ctx, fence, b, add, func() {}))
 	if err != nil && !c.holdsSession() {
 		return errTakenOver

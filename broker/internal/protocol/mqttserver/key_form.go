@@ -42,16 +42,16 @@ func (s *Server) wantedForm(form mqttstate.KeyForm) mqttstate.KeyForm {
 	return form
 }
 
-// awaitFormSet sets the form as soon as the cluster has a majority, and no broker of release 0.4.0.
+// awaitFormSet sets the form as soon as the cluster has a majority.
 func (s *Server) awaitFormSet(ctx context.Context) {
 	for !s.isFormSet.Load() && base.Sleep(ctx, watchTime) == nil {
 		_ = s.setForm(ctx) // The next round tries again.
 	}
 }
 
-// setForm gives the cluster the form of this broker's settings, unless it has done so already, or can't yet.
+// setForm gives the cluster the form of this broker's settings, unless it has done so already.
 func (s *Server) setForm(ctx context.Context) error {
-	if s.isFormSet.Load() || s.Store.FormatLevel() < topology.TopicKeysLevel {
+	if s.isFormSet.Load() {
 		return nil
 	}
 	if err := s.Sessions.Record(ctx, nil); err != nil { // This broker must know the latest form.

@@ -27,10 +27,7 @@ const (
 	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
 
-var (
-	errOldBrokers = mqtt.Errorf(mqtt.Unavailable, "MQTT needs release 0.4.0 or later on all brokers of the cluster")
-	errUnchecked  = mqtt.Errorf(mqtt.Unavailable, "the broker can't check the login now: try again")
-)
+var errUnchecked = mqtt.Errorf(mqtt.Unavailable, "the broker can't check the login now: try again")
 
 var subprotocols = []string{"mqtt", "mqttv3.1"}
 
@@ -67,9 +64,6 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	identity, err := c.authenticate(ctx, &connect, header.Get("Origin"))
 	if err != nil {
 		return nil, err
-	}
-	if c.server.Store.FormatLevel() < topology.MQTTLevel {
-		return nil, errOldBrokers
 	}
 	if err := c.server.setForm(ctx); err != nil {
 		return nil, err

@@ -60,9 +60,6 @@ func (o *openTurns) nextNumber() uint32 {
 // openTurn makes the batch end the finished turns, and begin a new one. It waits while too many are open.
 func (c *connection) openTurn() {
 	t, begin := c.server.beginTurn(c.vhost, c.client, c.holder)
-	if t == nil {
-		return
-	}
 	c.awaitTurns(mqttstate.MaxTurns - 1)
 	c.batch.turn = t
 	c.batch.ops = append(topology.AppendEndTurn(t.appendFence(nil), c.turns.finished.Swap(0)), begin...)

@@ -83,7 +83,7 @@ func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
 func isOutage(e *mqtt.Error) bool {
 	switch e.Reason {
 	case mqtt.Unavailable:
-		return e != errOldBrokers && e != errTooManyWills
+		return e != errTooManyWills
 	case mqtt.BrokerError, mqtt.ShuttingDown, mqtt.AdministrativeClose, mqtt.TakenOver:
 		return true
 	}

@@ -218,7 +218,7 @@ func (c *connection) retain(m *message, a *answer) error {
 	}
 	c.batch.retained += growth
 	c.batch.retains = append(c.batch.retains, pending)
-	c.batch.ops = c.server.retainAs(c.batch.ops, c.vhost, c.client, c.holder, r)
+	c.batch.ops = retainAs(c.batch.ops, c.vhost, c.client, c.holder, r)
 	return nil
 }
 

@@ -22,7 +22,6 @@ import (
 // Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
 type Store interface {
 	mqttsessions.Store
-	FormatLevel() uint64
 	MQTTLimits() mqttstate.Limits
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	WatchMQTT(func(formerHolders []uint64, unknown bool))

@@ -138,7 +138,6 @@ func (c *connection) leaveSession(ctx context.Context) {
 	s := c.server.Sessions.Session(c.vhost, c.client)
 	if s == nil || s.ID != c.holder {
 		c.server.forgetHolder(c.holder, c.claimError())
-		c.leaveShares(ctx)
 		return
 	}
 	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
@@ -153,15 +152,6 @@ func (c *connection) leaveSession(ctx context.Context) {
 	}
 	err := c.server.Sessions.Change(ctx, c.vhost, change)
 	c.server.forgetHolder(c.holder, err)
-}
-
-// leaveShares follows a takeover. If that has ended the session, the new holder may have left its
-// shared queues, because this connection still consumed them. That happens only below topology.SharedQueueLevel.
-func (c *connection) leaveShares(ctx context.Context) {
-	shares := sharedQueues(slices.Collect(maps.Values(c.subscriptions)))
-	if len(shares) > 0 && c.server.Sessions.Record(ctx, nil) == nil { // This broker must know all members.
-		_ = c.server.Sessions.DeleteQueues(ctx, c.vhost, nil, shares) // A queue that stays expires.
-	}
 }
 
 // claimError is not nil if the connection's claim may still be applied.

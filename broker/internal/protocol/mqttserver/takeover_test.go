@@ -17,7 +17,6 @@ type localStore struct {
 }
 
 func (s localStore) View(look func(*topology.State)) { look(s.state) }
-func (s localStore) FormatLevel() uint64             { return s.state.FormatLevel() }
 func (localStore) MQTTLimits() mqttstate.Limits      { return mqttstate.Limits{} }
 
 func (s localStore) RecordWithin(_ context.Context, _ mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
@@ -99,7 +98,7 @@ func TestAReplacedConnectionRetainsNothing(t *testing.T) {
 	u := newTakeoverTest(t)
 	former, holder := u.begin(false).conn.holder, u.begin(false).conn.holder
 	for _, by := range []uint64{former, holder} {
-		u.apply(u.server.retainAs(nil, "/", "c", by, &mqttstate.Retained{Key: "k", Message: []byte("m")}))
+		u.apply(retainAs(nil, "/", "c", by, &mqttstate.Retained{Key: "k", Message: []byte("m")}))
 		if retained := u.store.state.MQTTState("/").RetainedAt("k") != nil; retained != (by == holder) {
 			t.Fatalf("connection %d has retained a message: %t, want that only of the holder %d", by, retained, holder)
 		}

@@ -27,11 +27,8 @@ type turn struct {
 	holder, number uint64
 }
 
-// beginTurn returns a turn, and the op that begins it. It returns nothing while a broker can't read that op.
+// beginTurn returns a turn, and the op that begins it.
 func (s *Server) beginTurn(vhost, client string, holder uint64) (*turn, []byte) {
-	if s.Store.FormatLevel() < topology.TurnsLevel {
-		return nil, nil
-	}
 	t := &turn{s, vhost, client, holder, s.turns.Add(1)}
 	return t, topology.AppendBeginTurn(t.appendFence(nil), t.number)
 }

@@ -25,7 +25,7 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 		return nil, err
 	}
 	var head []byte
-	if c.willUser != "" && c.server.Store.FormatLevel() >= topology.WillUserLevel {
+	if c.willUser != "" {
 		head = varint.AppendBytes([]byte{0}, c.willUser)
 	}
 	return append(m.appendEnvelope(varint.AppendBytes(head, c.server.Exchange)), m.payload...), nil
@@ -149,7 +149,7 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 	t, ops := s.beginTurn(w.vhost, held.Client, held.ID)
 	_, err := s.growthBy(w.vhost, retained, 0)
 	if err == nil {
-		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), s.retainAs(ops, w.vhost, held.Client, held.ID, retained))
+		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), retainAs(ops, w.vhost, held.Client, held.ID, retained))
 	}
 	if mqttsessions.IsRefusal(err) {
 		s.Transport.Log.Warn("a will is not retained, because the retained messages have reached their limit",
@@ -157,7 +157,7 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 		return nil, nil
 	}
 	w.isRetained = err == nil
-	if err == nil && t != nil {
+	if err == nil {
 		t.await()
 	}
 	return t, err

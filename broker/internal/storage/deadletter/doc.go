@@ -23,16 +23,13 @@
 // leader finds them and dead-letters them again. The target queues recognize the
 // repeated dead letters by their numbers: see "Dead letters" in package queue.
 //
-// Below format level 2, dead messages have no numbers. At those levels a dead letter may be enqueued
-// twice, and the next leader may deliver the original message again.
-//
 // A queue that ends with its connection leaves the topology while its jobs may be unfinished. Its group
 // keeps the queue and its last record until those jobs are done: see Source.LastRecord.
 //
 // As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.
 // The worker reports each message to its group as delivered or as discarded, with the cause (fates.go).
 //
-// A queue with the strategy at-least-once drops no dead message, from format level 5 on. The worker
+// A queue with the strategy at-least-once drops no dead message. The worker
 // settles only those that all their targets have taken, and the job ends all the same. The group's leader
 // hands the others over again later: see kept.go in package queuegroup.
 //

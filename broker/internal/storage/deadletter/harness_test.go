@@ -175,5 +175,5 @@ func (*workerTest) Expired(entry.QueueID)                         {}
 func (*workerTest) Deleted(entry.QueueID)                         {}
 
 func (*workerTest) Settings(q *topology.Queue) queue.Settings {
-	return queueargs.Defaults{}.Settings(q, topology.FormatLevel)
+	return queueargs.Defaults{}.Settings(q)
 }

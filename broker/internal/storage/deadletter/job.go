@@ -46,8 +46,7 @@ func (j *Job) Cancelled() bool { return j.cancelled.Load() }
 // Message is a dead message.
 type Message struct {
 	queue.Message
-	// Death and Settled are the arguments of queue.AppendDeadLetter. Death is zero below format
-	// level 2.
+	// Death and Settled are the arguments of queue.AppendDeadLetter.
 	Death   queue.Death
 	Settled uint64
 	// Annotations become part of the dead letter.

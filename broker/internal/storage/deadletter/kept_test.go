@@ -13,7 +13,7 @@ import (
 
 // keepDeadLetters sets a policy: the queue "source" dead-letters to the queue "dead", at least once.
 func (u *workerTest) keepDeadLetters() {
-	u.change(topology.AppendRaiseFormatLevel(nil, topology.KeptLetterLevel), nil)
+	u.change(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), nil)
 	u.change(topology.AppendPutPolicy(nil, &topology.Policy{
 		Vhost: "/", Name: "p", Pattern: "^source$", ApplyTo: "queues",
 		Definition: map[string]any{

@@ -177,7 +177,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	if blocked := w.findQueue(ctx, j); blocked != nil || j.record == nil {
 		return blocked, nil
 	}
-	keeps := w.keeps(j.record)
+	keeps := keepsDead(j.record)
 	out := &deadLetters{job: j, keeps: keeps}
 	for len(j.rest) > 0 && !j.Cancelled() {
 		lookup, rest := cutRanges(j.rest, lookupSize)
@@ -214,12 +214,10 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	return nil, nil
 }
 
-// keeps reports whether a queue keeps its dead messages until all their targets have them.
-func (w *Worker) keeps(q *topology.Queue) (keeps bool) {
-	if _, _, _, ok := queueargs.DeadLetterExchange(q); ok && queueargs.DeadLettersAtLeastOnce(q) {
-		w.config.View(func(s *topology.State) { keeps = s.FormatLevel() >= topology.KeptLetterLevel })
-	}
-	return keeps
+// keepsDead reports whether a queue keeps its dead messages until all their targets have them.
+func keepsDead(q *topology.Queue) bool {
+	_, _, _, hasExchange := queueargs.DeadLetterExchange(q)
+	return hasExchange && queueargs.DeadLettersAtLeastOnce(q)
 }
 
 // findQueue sets j.record, which stays nil if the job's messages are deleted, or their vhost is.

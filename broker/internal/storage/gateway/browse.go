@@ -25,7 +25,7 @@ func NewBrowseReply(refs []entry.Ref) *Message {
 }
 
 // Browse returns the references of a queue's last messages, oldest first. The messages stay in the
-// queue. A queue that the group does not have counts as empty. REQUIRES: format level 3.
+// queue. A queue that the group does not have counts as empty.
 func (c *Client) Browse(ctx context.Context, q entry.QueueID, limit int) (refs []entry.Ref, err error) {
 	m, err := c.callAndWait(ctx, NewBrowse(q, limit))
 	for n := range slices.Chunk(m.numbers, 3) {

@@ -3,8 +3,7 @@ package gateway
 import "github.com/mirrormq/mirrormq/queue"
 
 // NewReclaim takes back all credit of a consumer that pulls: see queue.Consumer.Pulls. With drain, the
-// consumer first gets the messages that it can have now. The reply follows the last delivery. This request
-// needs format level 4.
+// consumer first gets the messages that it can have now. The reply follows the last delivery.
 func NewReclaim(id queue.ConsumerID, drain bool) *Message {
 	return &Message{Kind: MsgReclaim, Consumer: queue.Consumer{ID: id}, n: flagBits(drain)}
 }

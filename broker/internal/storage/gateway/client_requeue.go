@@ -11,8 +11,8 @@ import (
 )
 
 // Failed holds the messages of a closing channel whose return counts against their delivery limit. The
-// channel's other messages return as queue.Released, which needs the format level topology.ReleaseLevel.
-// A nil Failed stands for all messages, and works at every level.
+// channel's other messages return as queue.Released.
+// A nil Failed stands for all messages.
 type Failed map[entry.QueueID]*idset.Set
 
 // Add adds a message. REQUIRES: f is not nil.

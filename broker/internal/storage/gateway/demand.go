@@ -7,8 +7,7 @@ import (
 )
 
 // NewDemand asks whether a queue's consumers wait for messages: see queue.Dispatcher.HasDemand. The
-// leader holds the reply back while the answer equals the argument known. This request needs the
-// format level topology.LinkLevel.
+// leader holds the reply back while the answer equals the argument known.
 func NewDemand(q entry.QueueID, known bool) *Message {
 	return &Message{Kind: MsgDemand, Queue: q, n: flagBits(known)}
 }

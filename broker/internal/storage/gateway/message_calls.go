@@ -188,7 +188,7 @@ func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
 
-// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch. It needs format level 5.
+// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch.
 func NewTakeOver(queues []entry.QueueID, epoch uint64) *Message {
 	m := NewAdopt(queues, epoch)
 	m.n = flagBits(true)

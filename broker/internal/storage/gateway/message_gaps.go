@@ -5,7 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the messages about gaps in streams. All need the format level chunks.GapLevel.
+// This file has the messages about gaps in streams.
 
 // ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {

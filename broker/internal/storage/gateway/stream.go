@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file has the messages about streams. All need the format level topology.StreamLevel.
+// This file has the messages about streams.
 
 // NewStream asks the leader for a stream's queue.StreamInfo.
 func NewStream(q entry.QueueID, name string) *Message {

@@ -2,15 +2,11 @@ package gateway
 
 import (
 	"context"
-	"errors"
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
-
-// ErrNoNames is returned by Client.StreamNames if the leader runs release 0.4.0, which ignores the question.
-var ErrNoNames = errors.New("the stream's leader can't list stored offsets: upgrade it to release 0.5.0")
 
 // AsksForNames reads a MsgStream.
 func (m *Message) AsksForNames() bool { return m.flag(1) }
@@ -24,14 +20,11 @@ func NewNamesReply(info queue.StreamInfo, names []chunks.Named) *Message {
 
 // StreamNames describes a stream, and lists its stored offsets and producers.
 //
-// Errors: queue.ErrNoQueue; ErrNoNames; ctx.Err().
+// Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) StreamNames(ctx context.Context, q entry.QueueID) (queue.StreamInfo, []chunks.Named, error) {
 	m, err := c.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: flagBits(false, true)})
 	if err != nil {
 		return queue.StreamInfo{}, nil, err
-	}
-	if m.text == "" {
-		return queue.StreamInfo{}, nil, ErrNoNames
 	}
 	part, err := chunks.ParsePart([]byte(m.text))
 	return m.streamInfo(), part.Names, err

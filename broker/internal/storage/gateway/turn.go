@@ -24,12 +24,12 @@ type Turn struct {
 	// Joined orders the consumers in the same way under every leader. It is a time in Unix nanoseconds.
 	Joined uint64
 	Active bool
-	// Epoch numbers the consumer's latest turn: see queue.AppendBeginTurn. It is 0 below topology.StreamEpochLevel.
+	// Epoch numbers the consumer's latest turn: see queue.AppendBeginTurn.
 	Epoch uint64
 }
 
 // NewTurn tells the leader the state of an attached consumer. From the leader, it says with Turn.Active
-// that the consumer must start or stop. It has no answer, and needs the format level topology.ReleaseLevel.
+// that the consumer must start or stop. It has no answer.
 func NewTurn(id queue.ConsumerID, t Turn) *Message {
 	m := &Message{Kind: MsgTurn, Consumer: queue.Consumer{ID: id}, text: t.Name, m: t.Partition, seq: t.Joined, n: flagBits(t.Active)}
 	if t.Epoch > 0 {

@@ -25,17 +25,14 @@ func (d Defaults) Drops(q *topology.Queue) bool {
 	return d.limitsDeliveries(q) && !deadLetters
 }
 
-// Settings returns the settings that q has in its group, in a cluster of the given format level.
-func (d Defaults) Settings(q *topology.Queue, formatLevel uint64) queue.Settings {
+// Settings returns the settings that q has in its group.
+func (d Defaults) Settings(q *topology.Queue) queue.Settings {
 	s := Settings(q)
 	if q.IsStream() {
 		return s
 	}
 	if d.limitsDeliveries(q) {
 		s.LimitsDeliveries, s.DeliveryLimit = true, d.DeliveryLimit
-	}
-	if formatLevel < topology.FeatureLevel {
-		return s // Older brokers would ignore the remaining settings, and their replicas would differ.
 	}
 	s.Retry = Retry(q)
 	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0

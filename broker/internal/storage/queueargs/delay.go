@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -61,12 +60,12 @@ func deliveryTime(headers amqp.RawTable) int64 {
 	return positiveMilliseconds(field)
 }
 
-// StoredStamp returns the stamp of a stored delayed message, for queue.AppendStampedDueTime at the given
-// format level. It returns 0 if x-delay may have set the message's time.
-func StoredStamp(properties amqp.RawProperties, level uint64) uint64 {
+// StoredStamp returns the stamp of a stored delayed message, for queue.AppendStampedDueTime.
+// It returns 0 if x-delay may have set the message's time.
+func StoredStamp(properties amqp.RawProperties) uint64 {
 	headers, _ := properties.Headers()
 	field, _ := headers.Lookup(delayKey)
-	if negated, _ := field.Integer(); negated < 0 || level < topology.DelayControlLevel {
+	if negated, _ := field.Integer(); negated < 0 {
 		return 0
 	}
 	return uint64(deliveryTime(headers))

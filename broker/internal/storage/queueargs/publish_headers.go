@@ -138,7 +138,7 @@ func AppendWithoutProducer(dst []byte, properties amqp.RawProperties) []byte {
 }
 
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
-// nothing for a publish without a producer. Below format level 1, the caller must pass "" as the user.
+// nothing for a publish without a producer.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
 	if o.Sequence == 0 {
 		return ops

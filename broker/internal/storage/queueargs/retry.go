@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Retry returns q's settings for delayed retry, which need topology.FeatureLevel. Invalid values
+// Retry returns q's settings for delayed retry. Invalid values
 // count as absent, because earlier releases stored the arguments without a check.
 func Retry(q *topology.Queue) (r queue.Retry) {
 	kind := q.Arguments["x-delayed-retry-type"]

@@ -156,12 +156,10 @@ func (g *Group) inheritDeadLettering() {
 
 // startDeadLettering logs the deaths of waiting jobs, and then hands the jobs to the worker.
 func (g *Group) startDeadLettering() {
-	// A broker that has just started may not know the format level yet.
+	// A broker that has just started may not have raised the format level yet.
 	if len(g.deadLettering.due) == 0 || !g.config.DeadLetters.IsTopologyReady() {
 		return
 	}
-	var numbered bool
-	g.config.Metadata.View(func(s *topology.State) { numbered = s.FormatLevel() >= 2 })
 	var jobs []*deadLetterJob
 	ops := raftgroup.TakeOps()
 	for _, l := range g.deadLettering.due {
@@ -172,30 +170,22 @@ func (g *Group) startDeadLettering() {
 			}
 			j := l.jobs[l.started]
 			l.messages += entry.Count(j.Ranges)
-			ops, jobs = g.appendDeaths(ops, l, j, numbered), append(jobs, j)
+			ops, jobs = l.appendDeaths(ops, j), append(jobs, j)
 		}
 	}
 	g.deadLettering.due = nil
 	g.handOverAfter(ops, jobs)
 }
 
-// appendDeaths appends the ops that have to be committed before a job's dead letters are published.
-func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, numbered bool) []byte {
-	switch {
-	case j.last > 0: // An earlier leader has logged these deaths.
-	case numbered:
-		ops = queue.AppendDie(ops, j.Queue, j.Cause, l.stream, l.last+1, j.Ranges)
-		l.last += entry.Count(j.Ranges)
-		j.last = l.last
-	case j.Cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
-		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Without this op, the next leader might find room in the queue and keep the messages.
+// appendDeaths appends the op that has to be committed before a job's dead letters are published.
+func (l *deadLetterJobs) appendDeaths(ops []byte, j *deadLetterJob) []byte {
+	if j.last > 0 {
+		return ops // An earlier leader has logged these deaths.
 	}
+	ops = queue.AppendDie(ops, j.Queue, j.Cause, l.stream, l.last+1, j.Ranges)
+	l.last += entry.Count(j.Ranges)
+	j.last = l.last
 	return ops
-}
-
-func (g *Group) refusesPublishes(q entry.QueueID) bool {
-	info, _ := g.state.Queue(q)
-	return info.Settings.Refuses()
 }
 
 // handOverAfter hands jobs to the worker once the ops are applied, if this broker is still the leader.
@@ -217,29 +207,13 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 }
 
 // deadLettered finishes a job after the worker has processed it.
-//
-// The worker may have left rejected messages in their queue. Below format level 2, a later leader
-// delivers those messages again. They are therefore marked as redelivered in the log before the
-// callback removes them from their channel. If that mark is not committed, the channel keeps the
-// messages, and its gateway repeats the rejection to the next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
-	finish := func() {
-		if j.Cancelled() {
-			done()
-			return
-		}
-		j.finish = done
-		g.finishDeadLettering(j.Queue)
-	}
-	if j.Cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || len(g.remaining(j)) == 0 {
-		finish()
+	if j.Cancelled() {
+		done()
 		return
 	}
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: queue.AppendMarkRedelivered(raftgroup.TakeOps(), j.Queue), Done: func(o raftgroup.Outcome) {
-		if isCommitted(o) {
-			finish()
-		}
-	}})
+	j.finish = done
+	g.finishDeadLettering(j.Queue)
 }
 
 // remaining returns the messages of a job that are still in their queue, in the order of their deaths.

@@ -178,22 +178,6 @@ func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 	}
 }
 
-// A death is the log's record that a message is being dead-lettered. Deaths must not be logged
-// below format level 2, because version 0.2.0 can't read them.
-func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
-	u := newLeaderUnderTest(t, "b1")
-	u.config.DeadLetters = &deadLetterLog{}
-	u.peers[0].consume(1)
-	u.publish(2)
-	u.raiseFormatLevel(1)
-	u.rejectEach(1)
-	u.raiseFormatLevel(2)
-	u.rejectEach(2)
-	if before, after := u.state.Death(linkQueue, 1).Sequence, u.state.Death(linkQueue, 2).Sequence; before != 0 || after != 1 {
-		t.Errorf("the deaths have the sequences %d and %d, want 0 at level 1 and 1 at level 2", before, after)
-	}
-}
-
 // All dead messages up to the settled sequence have left their source queue. A target queue drops
 // any dead letter whose sequence number is at most the settled sequence, even if the next leader
 // publishes that dead letter. So the settled sequence must not advance past a dead message that is
@@ -202,7 +186,6 @@ func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
-	u.raiseFormatLevel(2)
 	u.peers[0].consume(1)
 	u.publish(3)
 	u.rejectEach(1, 2, 3)

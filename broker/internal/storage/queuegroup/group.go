@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -112,3 +113,10 @@ func (g *Group) Checkpoints() *raftgroup.Checkpointer { return g.config.Checkpoi
 
 // State returns the replicated state. Call it on the loop's goroutine.
 func (g *Group) State() *queue.Machine { return g.state }
+
+// MayUseFormats reports whether the group may write on its own initiative. A starting broker can lead a group
+// before it has raised the cluster to topology.LowestLevel. Safe from any goroutine.
+func (g *Group) MayUseFormats() (may bool) {
+	g.config.Metadata.View(func(s *topology.State) { may = !s.IsBelowLowestLevel() })
+	return may
+}

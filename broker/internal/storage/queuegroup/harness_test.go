@@ -330,5 +330,5 @@ func (o *heldConsensus) Advance(apply replicate.Apply) (more bool, err error) {
 }
 
 func (*fakeBroker) Settings(q *topology.Queue) queue.Settings {
-	return queueargs.Defaults{}.Settings(q, topology.FormatLevel)
+	return queueargs.Defaults{}.Settings(q)
 }

@@ -36,12 +36,8 @@ type keptMessage struct {
 	cause queue.Cause
 }
 
-// keepRemaining notes the messages that a job has left. Below format level 2 the deaths have no numbers,
-// so a retry could double a dead letter. The next leader delivers such messages again.
+// keepRemaining notes the messages that a job has left.
 func (g *Group) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
-	if j.last == 0 {
-		return
-	}
 	left := g.remaining(j)
 	if len(left) > 0 && len(l.kept.messages) == 0 {
 		g.planRetry(j.Queue, l, keptBackoff.Min)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -32,12 +31,6 @@ func (g *Group) limitPending() {
 
 // PendingBytes returns the bytes that count against that limit, or 0 at a mirror. Safe from any goroutine.
 func (g *Group) PendingBytes() int64 { return g.pendingBytes.Load() }
-
-// maySweep reports whether all brokers know the op queue.Sweep.
-func (g *Group) maySweep() (known bool) {
-	g.config.Metadata.View(func(s *topology.State) { known = s.FormatLevel() >= 4 })
-	return known
-}
 
 // warnOfLimited logs the queues that have reached that limit.
 func (g *Group) warnOfLimited() {

@@ -25,14 +25,15 @@ func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 			if g.loop.Term() == 0 {
 				return // Only the leader proposes settings.
 			}
+			if !g.MayUseFormats() {
+				return // The rise of the level applies all policies.
+			}
 			ops := raftgroup.TakeOps()
 			for _, q := range part {
 				info, there := g.state.Queue(q.ID)
 				if next := info.Settings.Configured(g.config.Metadata.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
 					ops = queue.AppendConfigure(ops, q.ID, next)
-					if g.maySweep() {
-						ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
-					}
+					ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
 				}
 			}
 			if len(ops) == 0 {

@@ -101,7 +101,7 @@ func (g *Group) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 		q := s.QueueByID(id)
 		allowed.forecast = q != nil && !q.IsStream() && !q.AutoDelete &&
 			q.Group == g.config.ID && q.Group < entry.Volatile && q.Next == 0 && q.Former == 0
-		allowed.lease = allowed.forecast && q.Type != "quorum" && !expires && s.FormatLevel() >= topology.ReadLeaseLevel
+		allowed.lease = allowed.forecast && q.Type != "quorum" && !expires
 	})
 	return allowed
 }

@@ -14,11 +14,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// askedQueue describes the queue newQueue, and the cluster's format level.
+// askedQueue describes the queue newQueue.
 type askedQueue struct {
 	record   topology.Queue
 	settings queue.Settings
-	level    uint64
 	missing  bool // the topology has the queue, but the group does not
 }
 
@@ -27,12 +26,12 @@ type askedQueue struct {
 func newLeaseTest(t *testing.T, change func(*askedQueue)) (u *leaderUnderTest, b1 *peerUnderTest, resume func()) {
 	q := askedQueue{
 		record:   topology.Queue{ID: newQueue, Group: 1, Vhost: "/", Name: "new", Durable: true, Type: "classic"},
-		settings: queue.Settings{Vhost: "/", Name: "new"}, level: topology.ReadLeaseLevel,
+		settings: queue.Settings{Vhost: "/", Name: "new"},
 	}
 	change(&q)
 	u = newConfiguredLeader(t, raftgroup.Config{ReadLease: raftgroup.ReadLease}, "b1")
 	b1 = u.peers[0]
-	ops, err := topology.AppendDeclareQueue(topology.AppendRaiseFormatLevel(nil, q.level), &q.record)
+	ops, err := topology.AppendDeclareQueue(nil, &q.record)
 	testsupport.Must(t, err)
 	batch := topology.AppendSubmission(topology.AppendBatch(nil, 1), 0, 0, ops)
 	testsupport.Must(t, u.broker.topology.Apply(1, batch, new(topology.Effects)))
@@ -102,12 +101,11 @@ func TestTheLeaseCoversNoStrictCountAndNoDeletion(t *testing.T) {
 
 func TestTheLeaseCoversOnlyLastingClassicQueues(t *testing.T) {
 	for name, change := range map[string]func(*askedQueue){
-		"quorum":        func(q *askedQueue) { q.record.Type = "quorum" },
-		"auto-delete":   func(q *askedQueue) { q.record.AutoDelete = true },
-		"x-expires":     func(q *askedQueue) { q.settings.UnusedFor = time.Hour },
-		"relocated":     func(q *askedQueue) { q.record.Group = 2 },
-		"missing":       func(q *askedQueue) { q.missing = true },
-		"older brokers": func(q *askedQueue) { q.level-- },
+		"quorum":      func(q *askedQueue) { q.record.Type = "quorum" },
+		"auto-delete": func(q *askedQueue) { q.record.AutoDelete = true },
+		"x-expires":   func(q *askedQueue) { q.settings.UnusedFor = time.Hour },
+		"relocated":   func(q *askedQueue) { q.record.Group = 2 },
+		"missing":     func(q *askedQueue) { q.missing = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, b1, resume := newLeaseTest(t, change)

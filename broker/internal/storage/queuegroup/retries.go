@@ -2,7 +2,6 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -10,19 +9,13 @@ import (
 // don't count against the delivery limit. A gateway itself requeues all that it has received, before it
 // closes a channel.
 func (g *Group) requeueUnreceived(q entry.QueueID, ranges []entry.Range) {
-	known := false
-	g.config.Metadata.View(func(s *topology.State) { known = s.FormatLevel() >= topology.ReleaseLevel })
-	if known {
-		g.ownOps = queue.AppendReturn(g.ownOps, q, queue.Released, ranges)
-	} else {
-		g.requeueLost(q, ranges)
-	}
+	g.ownOps = queue.AppendReturn(g.ownOps, q, queue.Released, ranges)
 }
 
 // requeueLost adds the op that requeues messages whose broker was lost, so that a client may have seen
 // them. In a queue with delayed retry, such a message neither fails nor pauses.
 func (g *Group) requeueLost(q entry.QueueID, ranges []entry.Range) {
-	why := queue.Failed // Brokers below format level 3 know no other reason.
+	why := queue.Failed
 	if info, _ := g.state.Queue(q); info.Settings.Retry.Enabled() {
 		why = queue.Lost
 	}

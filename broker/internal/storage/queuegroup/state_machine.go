@@ -102,7 +102,7 @@ func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.hasStreams = len(g.state.Streams()) > 0
 	g.limitPending()
-	g.dispatcher.SweepIf(g.maySweep)
+	g.dispatcher.SweepIf(g.MayUseFormats)
 	g.releaseBodies()
 	g.startTTL()
 	g.beginAbsenceGrace()

@@ -7,7 +7,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -20,9 +19,6 @@ const trimPause = time.Second
 
 // Streams returns the files of the group's streams, or nil for an in-memory group. Safe from any goroutine.
 func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
-
-// AllowsGaps reports whether the cluster's format level lets streams have gaps. Safe from any goroutine.
-func (g *Group) AllowsGaps() bool { return g.hasLevel(chunks.GapLevel) }
 
 // applyToStreams passes an entry's effects to the files.
 func (g *Group) applyToStreams(fx *queue.Effects, index uint64) {
@@ -96,7 +92,7 @@ func (g *Group) skew() time.Duration {
 		return 0
 	}
 	skew := g.clock.wall().Sub(time.Unix(0, g.time()))
-	if skew.Abs() < queue.ClockStep/2 || !g.hasLevel(topology.StreamClockLevel) {
+	if skew.Abs() < queue.ClockStep/2 || !g.MayUseFormats() {
 		return 0
 	}
 	return skew
@@ -109,11 +105,6 @@ func (g *Group) noteNewStreams(created []entry.QueueID) {
 			g.hasStreams = true
 		}
 	}
-}
-
-func (g *Group) hasLevel(level uint64) (has bool) {
-	g.config.Metadata.View(func(s *topology.State) { has = s.FormatLevel() >= level })
-	return has
 }
 
 // warnOfStaleOffsets logs one line for an entry, because a broker that returns may bring thousands.

@@ -7,7 +7,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -127,8 +126,7 @@ func (g *Group) passTurn(key team, members []*consumer) (done bool) {
 		return false
 	}
 	next, epoch := members[right], g.epochOf(key)
-	needsEpoch := epoch > 0 || g.hasLevel(topology.StreamEpochLevel)
-	if needsEpoch && (next.granted == 0 || next.granted != epoch) {
+	if next.granted == 0 || next.granted != epoch {
 		g.beginTurn(key, next)
 		return false
 	}

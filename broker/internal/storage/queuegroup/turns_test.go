@@ -6,7 +6,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -91,7 +90,6 @@ func (c *slowCommits) Advance(apply replicate.Apply) (more bool, err error) {
 // On a super stream, the turn may be meant for a consumer that leaves before that turn is stored.
 func TestAConsumerThatLeavesBeforeItsTurnEndsNoOtherTurn(t *testing.T) {
 	u, staying, leaving := newLeaderWithTwoPeers(t)
-	u.raiseFormatLevel(topology.StreamEpochLevel)
 	staying.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 9, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 100, FilterBytes: 16}})})
 	u.run()
 	staying.consume(1, ofTheStream)

@@ -19,7 +19,7 @@ import "time"
 //
 // The lease fails if the leader's clocks stand still, as in a paused virtual machine: for the rest of
 // the lease, that leader may answer from old state. So no answer that can lead to a deletion may rely on
-// the lease. Brokers of release 0.3.0 don't wait, so the caller must also check the format level.
+// the lease.
 
 // ReadLease is the value of Config.ReadLease for groups of durable queues. It must never grow without a
 // new format level, because brokers of earlier releases would not wait long enough.

@@ -54,8 +54,6 @@ type carrier struct {
 	// The field "seen" is the topology's applied index when the carrier started. The queue had been
 	// relocated by then.
 	seen uint64
-	// announcesDelayed is false below topology.FeatureLevel, where no group waits for delayed messages.
-	announcesDelayed bool
 
 	phase         phase
 	delayed       delayedPass
@@ -86,10 +84,8 @@ func newCarrier(w *Worker, q *topology.Queue, switched time.Time) *carrier {
 	if c.single {
 		c.phase = awaitingConsumers
 	}
-	w.config.View(func(s *topology.State) {
-		c.seen = s.Applied()
-		c.keyed = s.FormatLevel() >= topology.FeatureLevel && q.GroupHeader() != ""
-	})
+	c.keyed = q.GroupHeader() != ""
+	w.config.View(func(s *topology.State) { c.seen = s.Applied() })
 	c.receiver.Deliver = c.deliver
 	c.receiver.Cancelled = func(queue.ConsumerID, bool) { c.change(func() { c.mu.failed = true }) }
 	return c
@@ -187,7 +183,6 @@ func (c *carrier) run(ctx context.Context) {
 // waits for the former group's pending dead letters, so that the new group's dead letters don't
 // overtake them. It reports whether the carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
-	c.config.View(func(s *topology.State) { c.announcesDelayed = s.FormatLevel() >= topology.FeatureLevel })
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
@@ -196,10 +191,6 @@ func (c *carrier) depart(ctx context.Context) bool {
 	// broker's topology already shows the move, because all brokers take part in a relocation.
 	if !c.isCurrent() {
 		return false
-	}
-	const departLevel = 2 // the format level that has brought the op of queue.AppendDepart
-	if c.level() < departLevel {
-		return true
 	}
 	if c.apply(ctx, c.from, queue.AppendDepart(c.takeOps(), c.queue.ID, left.Number)) != nil {
 		return false

@@ -6,7 +6,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -18,7 +17,6 @@ type delayedPass struct {
 	// ahead is how many milliseconds the new group's clock is ahead of the former group's clock. One
 	// value serves all messages, so that their due times keep their order.
 	ahead int64
-	level uint64 // the format level
 }
 
 // isUnderWay reports whether the pass has more pages to read. It is true after each page that had messages.
@@ -31,7 +29,6 @@ func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
 		return err
 	}
 	c.delayed = delayedPass{next: queue.FirstDelayed, number: number, ahead: ahead}
-	c.config.View(func(s *topology.State) { c.delayed.level = s.FormatLevel() })
 	return c.carryDelayed(ctx)
 }
 

@@ -16,11 +16,6 @@ import (
 
 var errReplaced = errors.New("the group has dropped the queue, or has it from a later relocation")
 
-func (c *carrier) level() (level uint64) {
-	c.config.View(func(s *topology.State) { level = s.FormatLevel() })
-	return level
-}
-
 // isCurrent reports whether the local topology still shows the carrier's relocation.
 func (c *carrier) isCurrent() bool {
 	var now *topology.Queue
@@ -30,9 +25,6 @@ func (c *carrier) isCurrent() bool {
 
 // takeOps begins a submission for either group.
 func (c *carrier) takeOps() []byte {
-	if c.level() < topology.HoldEpochLevel {
-		return raftgroup.TakeOps()
-	}
 	return queue.AppendInEpoch(raftgroup.TakeOps(), c.queue.ID, c.queue.Epoch)
 }
 
@@ -54,15 +46,8 @@ func failure(o raftgroup.Outcome) error {
 }
 
 // drop removes the queue from its former group, and records the end of the relocation. It reports whether
-// the carrier's work is over. The number identifies the queue in the former group.
-func (c *carrier) drop(ctx context.Context, number uint64) (finished bool, err error) {
-	if c.level() < topology.HoldEpochLevel {
-		if !c.finish(ctx) {
-			return false, nil
-		}
-		_, err = c.from.SubmitAndWait(ctx, queue.AppendAbandon(raftgroup.TakeOps(), c.queue.ID, number))
-		return true, err
-	}
+// the carrier's work is over.
+func (c *carrier) drop(ctx context.Context) (finished bool, err error) {
 	// The group keeps the queue if a late message has come. That message must still be carried, so the
 	// topology is told last. If this carrier ends before that, the next one finds no queue, and tells it.
 	if _, err := c.from.SubmitAndWait(ctx, queue.AppendVacate(raftgroup.TakeOps(), c.queue.ID, c.queue.Epoch)); err != nil {

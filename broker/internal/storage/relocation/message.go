@@ -20,7 +20,7 @@ func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, 
 // appendDelayed is appendMessage for a delayed message.
 func appendDelayed(ops []byte, q entry.QueueID, d *queue.DelayedMessage, pass *delayedPass, m *entry.Content) []byte {
 	ops = queue.AppendRelocated(ops, d.ID, d.Deliveries, false)
-	ops = queue.AppendStampedDueTime(ops, d.Due/int64(time.Millisecond)+pass.ahead, queueargs.StoredStamp(m.Properties, pass.level))
+	ops = queue.AppendStampedDueTime(ops, d.Due/int64(time.Millisecond)+pass.ahead, queueargs.StoredStamp(m.Properties))
 	left := uint64(0)
 	if d.Expires {
 		left = uint64(d.Lifetime.Milliseconds()) + 1

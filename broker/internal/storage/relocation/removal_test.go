@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -68,7 +67,7 @@ func carryLargeMessages(t *testing.T, delay time.Duration) (*carrier, *slowLeade
 	_, err := c.from.SubmitAndWait(t.Context(), queue.AppendDepart(ops, c.queue.ID, 0))
 	testsupport.Must(t, err)
 	if delay > 0 {
-		c.delayed = delayedPass{next: queue.FirstDelayed, level: topology.FormatLevel}
+		c.delayed = delayedPass{next: queue.FirstDelayed}
 		for c.delayed.isUnderWay() {
 			testsupport.Must(t, c.carryDelayed(t.Context()))
 		}

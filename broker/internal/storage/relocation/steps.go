@@ -112,7 +112,7 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 			if c.mayGetLatePublishes() {
 				return false, nil
 			}
-			return c.drop(ctx, left.Number)
+			return c.drop(ctx)
 		}
 	}
 	return false, err
@@ -130,7 +130,7 @@ func (c *carrier) expelConsumers(ctx context.Context) error {
 // announceReady lets the new group deliver. If no delayed message is left, it announces that too.
 func (c *carrier) announceReady(ctx context.Context, hasDelayed bool, unacked uint64) error {
 	announce := c.announceAll
-	if hasDelayed && c.announcesDelayed {
+	if hasDelayed {
 		announce = c.announceOnlyReady
 	}
 	if err := announce(ctx); err != nil {
@@ -153,9 +153,7 @@ func (c *carrier) announceOnlyReady(ctx context.Context) error {
 // announceAll tells the new group to wait for nothing more, and begins the phase draining.
 func (c *carrier) announceAll(ctx context.Context) error {
 	ops := queue.AppendArrived(c.takeOps(), c.queue.ID)
-	if c.announcesDelayed {
-		ops = queue.AppendDelayedArrived(ops, c.queue.ID)
-	}
+	ops = queue.AppendDelayedArrived(ops, c.queue.ID)
 	if err := c.apply(ctx, c.to, ops); err != nil {
 		return err
 	}

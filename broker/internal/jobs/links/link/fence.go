@@ -16,9 +16,7 @@ type fencedMetadata struct {
 // Change returns topology.ErrFenced if the link has another assignment now. The ops then took effect
 // before that assignment, or not at all.
 func (m fencedMetadata) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	var level uint64
-	m.View(func(s *topology.State) { level = s.FormatLevel() })
-	results, err := m.Metadata.Change(ctx, append(topology.AppendFence(nil, m.fence, level), ops...))
+	results, err := m.Metadata.Change(ctx, append(topology.AppendFence(nil, m.fence), ops...))
 	if err != nil {
 		return nil, err
 	}

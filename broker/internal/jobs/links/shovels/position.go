@@ -25,8 +25,6 @@ import (
 // can't skip any.
 
 const (
-	// positionLevel is the format level from which positions are stored. Below it they outlast only a reconnect.
-	positionLevel = 5
 	// PositionPrefix begins the names of the positions, which are hidden parameters beside the moves.
 	PositionPrefix = "mirrormq-position-"
 	// positionInterval is the shortest time between two commits of one shovel.
@@ -376,7 +374,7 @@ func (b *bookmark) opsToStore(s *topology.State, parameter topology.Parameter) [
 	id := b.attempt.ID
 	old := s.Record(id.Vhost, parameter.Name)
 	switch {
-	case s.FormatLevel() < positionLevel || old.Value == parameter.Value:
+	case old.Value == parameter.Value:
 		return nil
 	case old.Value != "":
 		return topology.AppendSwapRecord(nil, old, parameter.Value)

@@ -13,7 +13,7 @@ func TestOnlyADeletedShovelLosesItsPosition(t *testing.T) {
 	id := topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
 	position := positionParameter(id)
 	position.Value = `{"offset":7}`
-	r := fakes.NewTopology(t, topology.AppendPutParameter(topology.AppendRaiseFormatLevel(nil, positionLevel), position))
+	r := fakes.NewTopology(t, topology.AppendPutParameter(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), position))
 	for _, c := range []struct{ definition, want string }{{"{}", position.Value}, {"", ""}} {
 		_, err := r.Change(t.Context(), topology.AppendPutParameter(nil, topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: "s", Value: c.definition}))
 		testsupport.Must(t, err)

@@ -107,24 +107,11 @@ type Configured struct {
 	Values map[string]string // by name
 }
 
-// Waiting returns the shovels as stopped links while the cluster can't store their records.
-func (c Configured) Waiting(s *topology.State) (specs []link.Spec) {
-	if s.FormatLevel() >= topology.StaticShovelLevel {
-		return nil
-	}
-	for name, value := range c.Values {
-		spec := staticSpec(name, value)
-		spec.Problem = cmp.Or(spec.Problem, "static shovels run only once all brokers of the cluster have been upgraded")
-		specs = append(specs, spec)
-	}
-	return specs
-}
-
 // Updates returns the ops that make this broker's records equal to its configuration, and that delete
 // the records of former members. The ops need no fence: if a late one deletes a member's record, that member
 // stores the record again.
 func (c Configured) Updates(s *topology.State) (ops []byte) {
-	if s.FormatLevel() < topology.StaticShovelLevel || !isMember(s, c.Broker) {
+	if !isMember(s, c.Broker) {
 		return nil
 	}
 	records := staticRecords(s)
@@ -142,7 +129,7 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 	for _, name := range slices.Sorted(maps.Keys(c.Values)) {
 		p := staticRecord{Broker: c.Broker, Name: name, Value: c.Values[name]}.parameter()
 		if s.Record("", p.Name).Value != p.Value {
-			ops = topology.AppendPutOwnedParameter(ops, p, s.FormatLevel())
+			ops = topology.AppendPutOwnedParameter(ops, p)
 		}
 	}
 	return ops

@@ -121,7 +121,7 @@ func (c *Copier) Preview(ctx context.Context) (Result, error) {
 	c.config.Metadata.View(func(s *topology.State) { all = topology.ByKey(s.Policies()) })
 	for _, p := range slices.Concat(old.file.Policies, old.links.Policies) {
 		if topology.CheckPolicy(&p.Is) == "" && !all[p.Is.Key()].SameAs(p.Is) { // An import treats a policy likewise.
-			p.Is.Revise(c.config.Metadata.FormatLevel())
+			p.Is.Revise()
 			all[p.Is.Key()] = p.Is
 		}
 	}
@@ -214,7 +214,7 @@ func count(d *definitions.File, refused []apitypes.LeftOut) apitypes.MigrationTo
 // change commits ops to this cluster's topology, unless another broker has taken the migration over.
 func (c *Copier) change(ctx context.Context, ops []byte) error {
 	m := c.config.Metadata
-	_, err := m.Change(ctx, append(topology.AppendFence(nil, c.config.Fence, m.FormatLevel()), ops...))
+	_, err := m.Change(ctx, append(topology.AppendFence(nil, c.config.Fence), ops...))
 	if err == nil && !m.Holds(c.config.Fence) {
 		return topology.ErrFenced
 	}
