@@ -2,12 +2,10 @@ package httpserver
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/tidwall/gjson"
@@ -145,8 +143,6 @@ func writeAll[T, V any](s *peers, w http.ResponseWriter, r *http.Request, items 
 const (
 	// leaderTime is how long a queue's leader may take to move messages.
 	leaderTime = 30 * time.Second
-	// leaderCheckInterval is the interval between checks that the leader is still reachable.
-	leaderCheckInterval = 500 * time.Millisecond
 )
 
 // forwardedToLeader forwards a request about a queue's messages to the queue's leader, and reports
@@ -161,18 +157,7 @@ func (s *peers) forwardedToLeader(w http.ResponseWriter, r *http.Request, args [
 		return false
 	}
 	path := pathAndQueryOf(r)
-	ctx, cancel := context.WithCancel(r.Context())
-	var watching sync.WaitGroup
-	watching.Go(func() { // An unreachable broker will send no reply, and another broker will soon be the leader.
-		for base.Sleep(ctx, leaderCheckInterval) == nil {
-			if !slices.Contains(s.source.Others(), q.Node) {
-				cancel()
-			}
-		}
-	})
-	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: path, to: []string{q.Node}, all: true, body: body, time: leaderTime})
-	cancel()
-	watching.Wait()
+	replies := s.ask(w, r, inquiry{method: r.Method, path: path, to: []string{q.Node}, all: true, body: body, time: leaderTime})
 	if len(replies) == 0 || replies[0].status == 0 {
 		reason := "no answer from " + q.Node + ", the queue's last known leader: try again"
 		if q.Node == "" {

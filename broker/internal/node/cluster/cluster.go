@@ -57,12 +57,13 @@ type Log interface {
 // Cluster connects this broker to the others.
 type Cluster struct {
 	Config
-	began    time.Time
-	peers    *peers
-	statuses *statuses
-	links    base.Table[string, *link]
-	// questions tracks requests between the brokers' HTTP APIs.
-	questions questions
+	began     time.Time
+	peers     *peers
+	statuses  *statuses
+	links     base.Table[string, *link]
+	asker     *gateway.Asker
+	answering atomic.Int32 // see maxQuestions
+	room      base.Signal  // see NextRoom
 	// started holds the backbone once Start or Open has set it. Callbacks from the backbone may arrive
 	// before Start returns; they block on the WaitGroup c.starting.
 	started  atomic.Pointer[Backbone]
@@ -177,7 +178,7 @@ func New(config Config) (*Cluster, error) {
 		applied: newAppliedIndexes(), disconnecting: make(map[string]topology.Member), open: make(chan struct{}),
 	}
 	c.link.Store(&config.Link)
-	c.questions.next = gateway.FirstCall()
+	c.asker = gateway.NewAsker(c)
 	if _, self := c.member(c.Layout.self); self != nil {
 		c.atFormerAddress = hasLeft(self, c.Given[self.Name])
 	}
@@ -187,7 +188,7 @@ func New(config Config) (*Cluster, error) {
 	c.missed.mu.links = make(map[cutLink]heardOf)
 	c.missed.silentAt = make(map[string]time.Time)
 	throttle := snapshot.NewThrottle(time.Now, c)
-	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Throttle: throttle})
+	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Asker: c.asker, Throttle: throttle})
 	var err error
 	if c.peers, err = newPeers(c.Layout, c.Data, c.Logger); err != nil {
 		return nil, err

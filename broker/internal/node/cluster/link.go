@@ -112,3 +112,6 @@ func (c *Cluster) Room(to string, size int) bool {
 	defer l.mu.Unlock()
 	return len(l.queue) == 0 && c.backbone().Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)
 }
+
+// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+func (c *Cluster) NextRoom() <-chan struct{} { return c.room.Next() }

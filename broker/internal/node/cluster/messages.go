@@ -114,8 +114,8 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 			c.checkLayout(from, a.Replicas, a.Groups)
 		}
 		c.acceptedBy(from, a.Index)
-	case gateway.MsgFetched, gateway.MsgCopied:
-		c.bodies.Receive(from, m)
+	case gateway.MsgFetched, gateway.MsgCopied, gateway.MsgAnswer:
+		c.asker.Receive(from, m)
 	case gateway.MsgWiped:
 		c.receiveWiped(from, m)
 	case gateway.MsgReplace:
@@ -130,9 +130,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	case gateway.MsgSlowDown:
 		c.transfers.Throttle.SlowDown(m.Duration())
 	case gateway.MsgAsk:
-		c.questions.receive(c, from, m)
-	case gateway.MsgAnswer:
-		c.questions.receiveAnswer(m)
+		c.answer(from, m)
 	default:
 		if w := c.Gateways.Get(m.Group); w != nil {
 			w.Receive(from, m)

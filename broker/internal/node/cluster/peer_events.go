@@ -51,6 +51,7 @@ func (c *Cluster) welcome(name string) {
 // requeued, and the groups that it led elect new leaders.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
+	defer c.room.Notify()
 	c.peers.down(name)
 	if c.allLinksBroke() {
 		c.Pause.Assume()
@@ -82,7 +83,7 @@ func (c *Cluster) PeerDown(name string) {
 		w.LinkBroken(name)
 	}
 	c.links.Get(name).clear()
-	c.bodies.LinkBroken(name)
+	c.failRequests(name)
 	c.Broker.OnPeerDown(name)
 }
 
@@ -105,7 +106,7 @@ func (c *Cluster) LinkReset(class backbone.Class, from string) {
 	switch class {
 	case backbone.Gateway:
 		c.suspendSessions(from)
-		c.bodies.LinkBroken(from)
+		c.failRequests(from)
 		c.resumeGateways(from)
 	case backbone.Transfer:
 		c.transfers.LinkBroken(from)
@@ -115,6 +116,7 @@ func (c *Cluster) LinkReset(class backbone.Class, from string) {
 // LinkBroken is called when messages to a broker may have been lost.
 func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 	c.starting.Wait()
+	defer c.room.Notify()
 	switch class {
 	case backbone.Replication:
 		for _, e := range c.elections.All() {
@@ -124,7 +126,7 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 		c.transfers.LinkBroken(to)
 	case backbone.Gateway:
 		c.suspendSessions(to)
-		c.bodies.LinkBroken(to)
+		c.failRequests(to)
 		for _, w := range c.Gateways.All() {
 			w.LinkBroken(to)
 		}
@@ -137,6 +139,7 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 // LinkWritable is called when a link has room again.
 func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 	c.starting.Wait()
+	defer c.room.Notify()
 	switch class {
 	case backbone.Transfer:
 		c.transfers.Writable(to)
@@ -148,6 +151,12 @@ func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 			w.Writable(to)
 		}
 	}
+}
+
+// failRequests ends the requests from and to a broker that belong to no session.
+func (c *Cluster) failRequests(name string) {
+	c.bodies.LinkBroken(name)
+	c.asker.LinkBroken(name)
 }
 
 // suspendSessions stops deliveries from local groups to the named broker's gateways, until those

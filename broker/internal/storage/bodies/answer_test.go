@@ -24,7 +24,7 @@ func (scriptedPeer) ReachableReplicas(entry.GroupID) []string { return []string{
 
 func (p scriptedPeer) SendTo(to string, _ byte, request *gateway.Message) bool {
 	for _, piece := range p.pieces(request) {
-		p.source.Receive(to, piece)
+		p.source.Asker.Receive(to, piece)
 	}
 	return true
 }
@@ -33,6 +33,7 @@ func scriptedSource(pieces func(*gateway.Message) []*gateway.Message) *Source {
 	s := New(Config{Gateways: &base.Table[entry.GroupID, *gateway.Client]{}})
 	s.Gateways.Put(1, gateway.NewClient(gateway.Config{Group: 1}))
 	s.Peers = scriptedPeer{source: s, pieces: pieces}
+	s.Asker = gateway.NewAsker(s.Peers)
 	return s
 }
 
@@ -45,13 +46,17 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 		want   error
 	}{
 		"all pieces arrive":          {[]*gateway.Message{first, second}, nil},
-		"the first piece is missing": {[]*gateway.Message{second}, errLinkBroken},
-		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, errLinkBroken},
+		"the first piece is missing": {[]*gateway.Message{second}, gateway.ErrLinkBroken},
+		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, gateway.ErrLinkBroken},
 		"a message was deleted":      {[]*gateway.Message{first, gateway.NewFailedPiece(request, log.ErrNotFound)}, log.ErrNotFound},
 		"the peer's disk fails":      {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
 	} {
-		s := scriptedSource(func(*gateway.Message) []*gateway.Message { return c.pieces })
-		s.lastCall.Store(request.Call - 1)
+		s := scriptedSource(func(request *gateway.Message) []*gateway.Message {
+			for _, piece := range c.pieces {
+				piece.Call = request.Call
+			}
+			return c.pieces
+		})
 		got, err := s.fetchFrom(t.Context(), "b2", 1, refs)
 		if !errors.Is(err, c.want) || (err == nil && fmt.Sprintf("%s", got) != "[a bcd]") {
 			t.Errorf("%s: fetchFrom = %q, %v; want error %v, and the bodies a and bcd if the error is nil", name, got, err, c.want)

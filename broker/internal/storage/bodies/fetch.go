@@ -27,9 +27,7 @@ const (
 )
 
 var (
-	errNoBody = fmt.Errorf("%w: the brokers that have it did not answer in time", gateway.ErrBodyUnavailable)
-	// errLinkBroken is returned when a link is currently unusable.
-	errLinkBroken        = errors.New("broker: the connection to the other broker is broken")
+	errNoBody            = fmt.Errorf("%w: the brokers that have it did not answer in time", gateway.ErrBodyUnavailable)
 	errIncompleteReplica = errors.New("broker: this broker has no complete copy of the group")
 )
 
@@ -85,11 +83,11 @@ func (s *Source) fetchFrom(ctx context.Context, from string, g entry.GroupID, re
 	for _, ref := range refs {
 		total += int(ref.Size)
 	}
-	a, err := s.ask(ctx, from, gateway.NewFetch(g, s.lastCall.Add(1), refs), total, pieceTimeout)
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewFetch(g, s.Asker.NextCall(), refs), Size: total, Patience: pieceTimeout})
 	if err != nil {
 		return nil, err
 	}
-	return splitBodies(a.bytes, refs), nil
+	return splitBodies(a.Bytes, refs), nil
 }
 
 func splitBodies(bytes []byte, refs []entry.Ref) (bodies [][]byte) {

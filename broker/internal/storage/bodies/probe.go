@@ -38,16 +38,16 @@ func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Pr
 
 func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gateway.ProbeRequest) (chunks.Finding, error) {
 	if s.Context.Err() != nil || !s.Peers.Trusted(from) {
-		return chunks.Finding{}, errLinkBroken
+		return chunks.Finding{}, gateway.ErrLinkBroken
 	}
-	a, err := s.ask(ctx, from, gateway.NewProbe(g, s.lastCall.Add(1), r), 0, runTimeout)
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewProbe(g, s.Asker.NextCall(), r), Patience: runTimeout})
 	if err != nil {
 		return chunks.Finding{}, err
 	}
-	if gap, isGap := a.last.Gap(r.At); isGap {
+	if gap, isGap := a.Last.Gap(r.At); isGap {
 		return chunks.Finding{Gap: gap}, nil
 	}
-	data, err := streamfiles.Verified(a.bytes)
+	data, err := streamfiles.Verified(a.Bytes)
 	if err == nil && chunks.Chunk(data).First() != r.At.Offset {
 		return chunks.Finding{}, gateway.ErrMalformed
 	}
@@ -65,7 +65,7 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 		return errStaleMembers
 	}
 	if !s.beginServing() {
-		return errLinkBroken
+		return gateway.ErrLinkBroken
 	}
 	defer s.endServing()
 	found, err := group.Streams().Probe(r.Probe)

@@ -30,11 +30,11 @@ var errBacklogClosed = errors.New("broker: the backlog was closed")
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
 	for attempt := range s.Peers.ReachableReplicas(id) {
-		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.lastCall.Add(1)}
+		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.Asker.NextCall()}
 		b.context, b.cancel = context.WithCancel(ctx)
-		var first *answer
+		var first gateway.Answer
 		if first, err = b.ask(r); err == nil {
-			b.size, err = first.last.BacklogSize()
+			b.size, err = first.Last.BacklogSize()
 		}
 		if err == nil {
 			s.Spawn(b.keepAlive)
@@ -68,7 +68,7 @@ func (b *remoteBacklog) Complete(ctx context.Context) error {
 	}
 	a, err := b.ask(gateway.CopyRequest{Complete: true, Index: index})
 	if err == nil {
-		b.size, err = a.last.BacklogSize()
+		b.size, err = a.Last.BacklogSize()
 	}
 	if err != nil {
 		return fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
@@ -82,10 +82,10 @@ func (b *remoteBacklog) Next() ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
-	case len(a.bytes) == 0:
+	case len(a.Bytes) == 0:
 		return nil, io.EOF
 	}
-	return a.bytes, nil
+	return a.Bytes, nil
 }
 
 func (b *remoteBacklog) Close() {
@@ -105,10 +105,10 @@ func (b *remoteBacklog) keepAlive() {
 }
 
 // ask numbers a request, sends it and waits for its answer.
-func (b *remoteBacklog) ask(r gateway.CopyRequest) (*answer, error) {
+func (b *remoteBacklog) ask(r gateway.CopyRequest) (gateway.Answer, error) {
 	b.asked++
 	r.Seq = b.asked
-	return b.source.ask(b.context, b.from, gateway.NewCopy(b.group, b.call, r), 0, copyTimeout)
+	return b.source.Asker.Ask(b.context, gateway.Question{To: b.from, Request: gateway.NewCopy(b.group, b.call, r), Patience: copyTimeout})
 }
 
 type servedKey struct {
@@ -229,4 +229,15 @@ func (s *Source) closeServed(key servedKey) {
 	defer one.mu.Unlock()
 	one.backlog.Close()
 	one.backlog = nil
+}
+
+// LinkBroken closes the local backlogs that another broker is reading.
+func (s *Source) LinkBroken(peer string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key := range s.mu.served {
+		if key.to == peer {
+			s.Spawn(func() { s.closeServed(key) })
+		}
+	}
 }

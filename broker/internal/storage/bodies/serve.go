@@ -1,17 +1,14 @@
 package bodies
 
 import (
-	"time"
-
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 )
 
 const (
 	// pieceBytes is the maximum number of body bytes in one piece (one message of a fetch response).
 	pieceBytes = 512 << 10
-	// roomPoll is how often a sender checks whether a busy link can accept data again.
-	roomPoll = 2 * time.Millisecond
 )
 
 // Serve answers another broker's request to fetch message bodies or chunks. A separate goroutine reads the
@@ -83,6 +80,20 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	}
 	if len(piece) > 0 {
 		return send()
+	}
+	return nil
+}
+
+// sendPiece sends a piece of an answer, once the link has room for the piece.
+func (s *Source) sendPiece(to string, piece *gateway.Message) error {
+	_, _, data := piece.Piece()
+	hasRoom := false
+	_ = base.Await(s.Context, s.Peers.NextRoom, func() bool {
+		hasRoom = s.Peers.Room(to, len(data))
+		return hasRoom || !s.Peers.Trusted(to)
+	})
+	if !hasRoom || !s.Peers.SendTo(to, gateway.ToGateway, piece) {
+		return gateway.ErrLinkBroken
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package bodies
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -19,11 +18,9 @@ type Source struct {
 	// These two channels are semaphores, for outgoing and for incoming fetches.
 	fetching chan struct{}
 	serving  chan struct{}
-	lastCall atomic.Uint64
 	mu       struct {
 		sync.Mutex
-		answers map[uint64]*answer // keyed by gateway.Message.Call
-		served  map[servedKey]*served
+		served map[servedKey]*served
 	}
 	shared sharedEntries
 }
@@ -34,8 +31,9 @@ type Config struct {
 	// Groups holds this broker's replicas of groups. Gateways holds this broker's gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
-	// Peers and Throttle are nil for a single broker.
+	// Peers, Asker and Throttle are nil for a single broker.
 	Peers    Peers
+	Asker    *gateway.Asker
 	Throttle Throttle
 }
 
@@ -49,6 +47,8 @@ type Throttle interface {
 // Peers gives access to the other brokers.
 type Peers interface {
 	gateway.Remote
+	// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+	NextRoom() <-chan struct{}
 	// ReachableReplicas returns the reachable brokers that have a replica of a group.
 	ReachableReplicas(entry.GroupID) []string
 	// OtherReplicas returns all other brokers that have a replica of a group, or are getting one. It also returns
@@ -65,8 +65,7 @@ type Peers interface {
 
 func New(config Config) *Source {
 	s := &Source{Config: config, fetching: make(chan struct{}, maxFetches), serving: make(chan struct{}, maxFetches)}
-	s.lastCall.Store(gateway.FirstCall())
-	s.mu.answers, s.mu.served = make(map[uint64]*answer), make(map[servedKey]*served)
+	s.mu.served = make(map[servedKey]*served)
 	return s
 }
 

@@ -154,7 +154,7 @@ func (r *StreamReader) gapOfAll(failure error) error {
 
 // readRemote asks one other broker: the leader, or after failures the other replicas in turn. It pauses after a failure.
 func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, err error) {
-	s, err := r.source, errLinkBroken
+	s, err := r.source, gateway.ErrLinkBroken
 	if s.Peers != nil {
 		if from := s.chooseBroker(r.group, r.attempt); from != "" {
 			run, err = s.fetchRun(ctx, from, r.group, request)
@@ -175,14 +175,14 @@ func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequ
 }
 
 func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, request gateway.ChunkRequest) (chunks.Run, error) {
-	a, err := s.ask(ctx, from, gateway.NewFetchChunks(g, s.lastCall.Add(1), request), 0, runTimeout)
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewFetchChunks(g, s.Asker.NextCall(), request), Patience: runTimeout})
 	if err != nil {
 		return chunks.Run{}, fmt.Errorf("%s: %w", from, err)
 	}
-	if gap, isGap := a.last.Gap(chunks.Edge{}); isGap {
+	if gap, isGap := a.Last.Gap(chunks.Edge{}); isGap {
 		return chunks.Run{}, fmt.Errorf("%s: %w", from, &GapError{gap.To.Offset})
 	}
-	run := a.last.Run(a.bytes)
+	run := a.Last.Run(a.Bytes)
 	if len(run.Data) > 0 {
 		run.Data, err = streamfiles.Verified(run.Data)
 	}
@@ -237,7 +237,7 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	}
 	if request.MaxBytes > 0 {
 		if !s.beginServing() {
-			return errLinkBroken
+			return gateway.ErrLinkBroken
 		}
 		defer s.endServing()
 	}

@@ -237,7 +237,3 @@ func (m *Message) expiries(n int) (left []uint64, retries []queue.RetryState, er
 	}
 	return m.numbers[:n], retries, nil
 }
-
-// FirstCall returns the number from which a process counts its calls outside a session. Another broker may still
-// answer a call of the process before, and that answer must match no new call.
-func FirstCall() uint64 { return uint64(time.Now().UnixNano()) }

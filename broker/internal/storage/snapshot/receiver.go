@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -18,8 +19,6 @@ import (
 const (
 	// messageTimeout is how long a leader may be silent during a transfer.
 	messageTimeout = time.Minute
-	// replyPoll is the retry interval for a reply while the link is full.
-	replyPoll = 20 * time.Millisecond
 	// maxLogWrites bounds a transfer's pending log writes, because all other writes to the log have to
 	// wait behind them.
 	maxLogWrites = 4
@@ -324,13 +323,7 @@ func (s *receiver) reply(kind messageKind, payload []byte) {
 	head := appendHead(nil, kind, s.id, s.group)
 	waits, cancel := context.WithTimeout(s.transfers.Context, installTimeout)
 	defer cancel()
-	poll := time.NewTicker(replyPoll)
-	defer poll.Stop()
-	for errors.Is(s.transfers.Peers.SendTransfer(s.from, head, payload), backbone.ErrFull) {
-		select {
-		case <-poll.C:
-		case <-waits.Done():
-			return
-		}
-	}
+	_ = base.Await(waits, s.transfers.Peers.NextRoom, func() bool {
+		return !errors.Is(s.transfers.Peers.SendTransfer(s.from, head, payload), backbone.ErrFull)
+	})
 }

@@ -59,6 +59,8 @@ type Config struct {
 
 // Peers are the other brokers.
 type Peers interface {
+	// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+	NextRoom() <-chan struct{}
 	// SendTransfer sends the pieces of one message. It returns backbone.ErrFull while
 	// the link is full; Transfers.Writable is called when the link has room again.
 	SendTransfer(to string, pieces ...[]byte) error

@@ -1,0 +1,157 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// A broker asks another in one of two ways. Client.Call asks a group's leader, whoever that is: such a call belongs to
+// the session, keeps its order, and goes to the next leader too. An Asker asks one named broker, once.
+
+var (
+	// ErrLinkBroken means that a request or its answer may have been lost.
+	ErrLinkBroken = errors.New("broker: the connection to the other broker is broken")
+	errSilent     = errors.New("broker: the other broker did not answer in time")
+)
+
+// Asker matches other brokers' answers with the requests of this process. It is safe for concurrent use.
+type Asker struct {
+	remote   Remote
+	lastCall atomic.Uint64
+	mu       struct {
+		sync.Mutex
+		pending map[uint64]*pendingAnswer // by Message.Call
+	}
+}
+
+// Question is a request to one broker.
+type Question struct {
+	To string
+	// Request is a MsgAsk, MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
+	Request *Message
+	// Size is the answer's size in bytes, or 0 if its pieces carry the size.
+	Size int
+	// Patience bounds the wait for each piece. With 0, only the context ends the wait.
+	Patience time.Duration
+}
+
+// Answer holds the bytes of all pieces, and the last piece.
+type Answer struct {
+	Bytes []byte
+	Last  *Message
+}
+
+// pendingAnswer collects the pieces of an answer. Asker.mu guards it until it is done.
+type pendingAnswer struct {
+	Question // Invariant: len(Bytes) <= Size
+	Answer
+	isDone   bool
+	err      error
+	progress base.Signal
+}
+
+// NewAsker returns an Asker that sends through the given links.
+func NewAsker(remote Remote) *Asker {
+	a := &Asker{remote: remote}
+	// Another broker may still answer a call of the process before, and that answer must match no new call.
+	a.lastCall.Store(uint64(time.Now().UnixNano()))
+	a.mu.pending = make(map[uint64]*pendingAnswer)
+	return a
+}
+
+// NextCall returns the number for a request, or for a series of requests that follow one another.
+func (a *Asker) NextCall() uint64 { return a.lastCall.Add(1) }
+
+// Ask sends a request and waits for its whole answer.
+//
+// Errors: ErrLinkBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
+func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
+	p := &pendingAnswer{Question: q, Answer: Answer{Bytes: make([]byte, 0, q.Size)}}
+	a.mu.Lock()
+	a.mu.pending[q.Request.Call] = p
+	a.mu.Unlock()
+	defer func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.mu.pending, q.Request.Call)
+	}()
+	direction := byte(ToLeader)
+	if q.Request.Kind == MsgAsk {
+		direction = ToGateway
+	}
+	if !a.remote.SendTo(q.To, direction, q.Request) {
+		return Answer{}, ErrLinkBroken
+	}
+	for progress := p.progress.Next(); !a.isDone(p); progress = p.progress.Next() {
+		var silence <-chan time.Time
+		if q.Patience > 0 {
+			silence = time.After(q.Patience)
+		}
+		select {
+		case <-progress:
+		case <-silence:
+			return Answer{}, errSilent
+		case <-ctx.Done():
+			return Answer{}, context.Cause(ctx)
+		}
+	}
+	return p.Answer, p.err
+}
+
+func (a *Asker) isDone(p *pendingAnswer) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return p.isDone
+}
+
+// Receive handles a piece of another broker's answer: a MsgAnswer, MsgFetched or MsgCopied.
+func (a *Asker) Receive(from string, m *Message) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	p := a.mu.pending[m.Call]
+	if p == nil || p.To != from || p.isDone || !m.Answers(p.Request) {
+		return
+	}
+	offset, total, data := m.Piece()
+	if m.Kind == MsgAnswer { // It always comes in one piece.
+		total = len(data)
+	}
+	p.Size = cmp.Or(p.Size, total)
+	switch err := m.Err(); {
+	case errors.Is(err, ErrNoMessage):
+		p.fail(fmt.Errorf("%s: %w", from, log.ErrNotFound))
+	case err != nil:
+		p.fail(err)
+	case offset != len(p.Bytes) || len(data) > p.Size-offset:
+		p.fail(ErrLinkBroken) // A piece is missing.
+	default:
+		p.Bytes, p.Last = append(p.Bytes, data...), m
+		p.isDone = len(p.Bytes) == p.Size
+		p.progress.Notify()
+	}
+}
+
+// LinkBroken fails the pending requests to a broker, since their answers may be lost.
+func (a *Asker) LinkBroken(peer string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, p := range base.InKeyOrder(a.mu.pending) {
+		if p.To == peer && !p.isDone {
+			p.fail(ErrLinkBroken)
+		}
+	}
+}
+
+// REQUIRES: Asker.mu held.
+func (p *pendingAnswer) fail(err error) {
+	p.isDone, p.err = true, err
+	p.progress.Notify()
+}
