@@ -119,6 +119,7 @@ func (b events) OnMembers(m *topology.Members) {
 // recheckStale asks the connections to recheck their held-back deliveries. A connection holds back a
 // delivery if its channel may no longer own the message.
 func (b *Broker) recheckStale() {
+	b.cluster.NoteSession()
 	if b.life.Ready() {
 		b.messaging.RecheckStale()
 	}

@@ -110,7 +110,7 @@ func (b *Broker) openGateways(m *topology.Members) {
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
 			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster,
 			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.tickSoon,
-			AfterFunc: b.tuning.afterFunc,
+			OnAccepted: b.cluster.NoteSession, AfterFunc: b.tuning.afterFunc,
 		}))
 	}
 	for id := range m.Groups {
@@ -181,7 +181,7 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 // groups.
 func (b *Broker) newRelocator() *relocation.Worker {
 	return relocation.New(relocation.Config{
-		Self: b.config.Name, View: b.metadata.View, Gateway: b.gateways.Get,
+		Self: b.config.Name, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get,
 		Bodies: func(ctx context.Context) relocation.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 		Quorum: func(q *topology.Queue) replicate.Quorum {
 			quorums := b.metadata.AckQuorums()

@@ -171,12 +171,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 // awaitReplace waits until the topology's leader has admitted this replacement. The leader itself is known
 // earlier, from its heartbeats.
 func (b *Broker) awaitReplace(ctx context.Context) error {
-	for b.cluster.AwaitsReplace() {
-		if base.Sleep(ctx, raftgroup.TickInterval) != nil {
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	return b.metadata.Await(ctx, func(s *topology.State) bool { return s.Applied() > 0 })
 }
 
 // awaitMirrors waits until the local replicas have caught up with their leaders. It skips groups without

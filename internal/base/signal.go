@@ -2,33 +2,33 @@ package base
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
 )
 
 // Signal tells any number of goroutines that a state has changed, so that they need not poll it. Unlike
 // sync.Cond, it works with a context and in a select. The zero value is ready for use by any goroutine.
 type Signal struct {
-	mu   sync.Mutex
-	next chan struct{} // nil while nobody waits
+	next atomic.Pointer[chan struct{}] // nil while nobody waits
 }
 
 // Next returns a channel that the next Notify closes. Call it before you read the state, or you may miss a change.
 func (s *Signal) Next() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next == nil {
-		s.next = make(chan struct{})
+	for {
+		if next := s.next.Load(); next != nil {
+			return *next
+		}
+		s.next.CompareAndSwap(nil, new(make(chan struct{})))
 	}
-	return s.next
 }
 
 // Notify wakes all waiters, and never blocks. Call it after the change, or under the lock that guards the state.
+// While nobody waits, it costs one atomic load.
 func (s *Signal) Notify() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next != nil {
-		close(s.next)
-		s.next = nil
+	if s.next.Load() == nil {
+		return
+	}
+	if next := s.next.Swap(nil); next != nil {
+		close(*next)
 	}
 }
 

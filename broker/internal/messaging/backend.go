@@ -25,6 +25,8 @@ type Metadata interface {
 	// Relocations returns a number that changes with every step of a queue's relocation. That number
 	// changes before Version does.
 	Relocations() uint64
+	// NextRelocation returns a channel that is closed when that number changes.
+	NextRelocation() <-chan struct{}
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
@@ -139,6 +141,6 @@ type Cluster interface {
 	AnnounceSoon()
 	// LacksMajority reports whether this broker can't reach a majority of a group's voters.
 	LacksMajority(entry.GroupID) bool
-	// NextArrival returns a channel that is closed when the next broker becomes reachable.
-	NextArrival() <-chan struct{}
+	// NextChange returns a channel that is closed when a majority or a leader may have come or gone.
+	NextChange() <-chan struct{}
 }

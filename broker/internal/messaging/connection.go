@@ -50,7 +50,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{service: s, peer: peer, clientInfo: newClientInfo(&client, peer)}
 	info, out := &c.clientInfo, &c.outbox
 	out.init(peer, info, &s.held.Consumers)
-	c.life = lifecycle{peer: peer, outbox: out, log: info.log}
+	c.life = lifecycle{peer: peer, outbox: out, log: info.log, settled: &c.cpu.settled}
 	c.holding = holding{service: s}
 	c.stalls = stalls{service: s, life: &c.life, outbox: out, holding: &c.holding}
 	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, channels: &c.channels}

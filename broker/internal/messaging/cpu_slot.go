@@ -3,6 +3,7 @@ package messaging
 import (
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 )
 
@@ -19,7 +20,7 @@ func (t CPUSlot) Begin() {
 // End gives the slot up. REQUIRES: Flush was called after the last publish, because a relocation does
 // not wait for a reader that has no slot.
 func (t CPUSlot) End() {
-	t.of.idle.Store(true)
+	t.of.beginIdle()
 	t.of.slot.End()
 }
 
@@ -29,7 +30,8 @@ type readerSlot struct {
 	stalls *stalls
 	slot   slots.Slot
 	// idle is set while no publish is buffered. The next publish is routed only after this flag is cleared.
-	idle atomic.Bool
+	idle    atomic.Bool
+	settled base.Signal // submitter.isSettled may have become true, or the connection has ended
 }
 
 // wait calls f, which blocks on something inside this broker: see stalls.wait.
@@ -38,10 +40,15 @@ func (t *readerSlot) wait(f func()) { t.stalls.wait(&t.slot, f) }
 // waitIdle is like wait, but a relocation need not wait for the reader meanwhile. REQUIRES: all publishes are submitted.
 func (t *readerSlot) waitIdle(f func()) {
 	t.wait(func() {
-		t.idle.Store(true)
+		t.beginIdle()
 		f()
 		t.idle.Store(false)
 	})
+}
+
+func (t *readerSlot) beginIdle() {
+	t.idle.Store(true)
+	t.settled.Notify()
 }
 
 func (t *readerSlot) isIdle() bool { return t.idle.Load() }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -34,9 +35,10 @@ const (
 // lifecycle holds a connection's state, and has all ways to leave the state Running. Its own fields are atomic, so its
 // methods are safe from any goroutine. They free nothing: the reader does that once it sees the state (closing.go).
 type lifecycle struct {
-	peer   Peer
-	outbox *outbox
-	log    *slog.Logger
+	peer    Peer
+	outbox  *outbox
+	log     *slog.Logger
+	settled *base.Signal // see readerSlot
 
 	state          atomic.Uint32
 	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
@@ -118,7 +120,10 @@ func (l *lifecycle) abandon() {
 	}
 }
 
-func (l *lifecycle) end() { l.state.Store(Ended) }
+func (l *lifecycle) end() {
+	l.state.Store(Ended)
+	l.settled.Notify()
+}
 
 // setCause records why the connection ends. Only the first cause is kept.
 func (l *lifecycle) setCause(err error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -27,10 +28,11 @@ import (
 // Control bytes and consumers' ends are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
 type outbox struct {
-	peer   Peer
-	client *clientInfo
-	crowd  *budget.Budget // of all channels and consumers
-	weight atomic.Int64   // the part of it that is this connection's consumers
+	closing base.Signal // isClosing may have become true
+	peer    Peer
+	client  *clientInfo
+	crowd   *budget.Budget // of all channels and consumers
+	weight  atomic.Int64   // the part of it that is this connection's consumers
 
 	mu struct {
 		sync.Mutex
@@ -151,6 +153,7 @@ func (o *outbox) failConnection(state *atomic.Uint32, e *amqp.Error) (failed boo
 		o.put(func(dst []byte) []byte { return o.peer.AppendClose(dst, e) })
 	}
 	o.mu.closing = true
+	o.closing.Notify()
 	o.room.Broadcast()
 	return failed
 }
@@ -365,6 +368,7 @@ func (o *outbox) kill() {
 	o.mu.Lock()
 	o.mu.dead, o.mu.rests = true, false
 	o.mu.next = outgoing{}
+	o.closing.Notify()
 	o.ready.Broadcast()
 	o.room.Broadcast()
 	o.mu.Unlock()

@@ -8,6 +8,7 @@ func (o *outbox) clientHasLeft() {
 	defer o.mu.Unlock()
 	if o.mu.client == clientThere {
 		o.mu.client = clientLeft
+		o.closing.Notify()
 		o.setOver()
 		o.checkRead.Store(true)
 		o.room.Broadcast()

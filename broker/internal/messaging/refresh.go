@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -23,13 +24,9 @@ import (
 // longer has that queue, a refresh follows: see namedRoutes. That doesn't hold for a queue whose group may miss its
 // end: see topology.Queue.MayOutliveName.
 
-const (
-	// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is cut off.
-	// A broker that wakes from a pause is cut off for a moment.
-	shortPatience = time.Second
-	// refreshPoll is how often a waiting reader checks whether it must give up.
-	refreshPoll = 50 * time.Millisecond
-)
+// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is cut off.
+// A broker that wakes from a pause is cut off for a moment.
+const shortPatience = time.Second
 
 // errOutdated fails a publish that may have missed a queue.
 var errOutdated = errors.New("this broker was out of touch with the others, and may have missed a queue or a binding")
@@ -86,21 +83,13 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 	if input != r.input || input == 0 { // A client within the process counts no input.
 		r.cover(input, c.peer, s.metadata)
 	}
-	mayWait := func() bool {
-		waited, timeout := time.Since(r.since), s.config.PublishTimeout
-		if timeout > 0 && waited >= timeout {
-			return false
+	for !base.IsClosed(r.done) {
+		changed, closing := s.config.Cluster.NextChange(), c.outbox.closing.Next()
+		left := c.patienceForRefresh(evenIfCutOff)
+		if left <= 0 {
+			break
 		}
-		if waited < shortPatience {
-			return true
-		}
-		if c.outbox.isClosing() {
-			return false
-		}
-		return evenIfCutOff || !s.isCutOff()
-	}
-	if !base.IsClosed(r.done) && mayWait() {
-		c.submitter.waitFor(func() { r.waitWhile(mayWait) })
+		c.submitter.waitFor(func() { r.wait(left, changed, closing) })
 	}
 	return base.IsClosed(r.done)
 }
@@ -119,18 +108,28 @@ func (r *refresh) cover(input uint64, peer Peer, m Metadata) {
 	}
 }
 
-func (r *refresh) waitWhile(mayWait func() bool) {
-	poll := time.NewTicker(refreshPoll)
-	defer poll.Stop()
-	for {
-		select {
-		case <-r.done:
-			return
-		case <-poll.C:
-			if !mayWait() {
-				return
-			}
-		}
+// patienceForRefresh returns how much longer the reader may wait, unless the connection or the cluster changes.
+func (c *Connection) patienceForRefresh(evenIfCutOff bool) time.Duration {
+	patience, waited := c.service.config.PublishTimeout, time.Since(c.refresh.since)
+	if patience <= 0 {
+		patience = math.MaxInt64
+	}
+	// The first condition spares the usual wait the other checks.
+	if waited < shortPatience || c.outbox.isClosing() || (!evenIfCutOff && c.service.isCutOff()) {
+		patience = min(patience, shortPatience)
+	}
+	return patience - waited
+}
+
+// wait returns when the refresh is done, the time is over, or one of the channels is closed.
+func (r *refresh) wait(most time.Duration, changed, closing <-chan struct{}) {
+	timer := time.NewTimer(most)
+	defer timer.Stop()
+	select {
+	case <-r.done:
+	case <-timer.C:
+	case <-changed:
+	case <-closing:
 	}
 }
 

@@ -24,10 +24,6 @@ import (
 // Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
 // Acks and rejects then follow the queue: see relocated_acks.go.
 
-// relocationPoll is the polling interval of a connection that waits for a relocation. Relocations
-// are rare and take milliseconds, so a list of waiters isn't worth keeping.
-const relocationPoll = time.Millisecond
-
 // relocationRecheck is how long a connection waits for a relocation before it looks the queue up
 // again, in case the queue was deleted meanwhile.
 const relocationRecheck = 50 * time.Millisecond
@@ -38,10 +34,8 @@ const relocationRecheck = 50 * time.Millisecond
 func (s *Service) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
-		for !c.submitter.isSettled(count) && c.State() != Ended {
-			if base.Sleep(ctx, relocationPoll) != nil {
-				return
-			}
+		if base.Await(ctx, c.cpu.settled.Next, func() bool { return c.submitter.isSettled(count) || c.State() == Ended }) != nil {
+			return
 		}
 	}
 }

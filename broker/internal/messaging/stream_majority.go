@@ -15,9 +15,6 @@ import (
 // A stream's reader gets its messages from its own broker's replica. Without the group's majority, that replica
 // stops growing, and the reader would take it for a quiet stream. So the broker ends such readers.
 
-// majorityPoll is how often a single active consumer that waits for its leader checks again.
-const majorityPoll = 20 * time.Millisecond
-
 // lastLoss records when this broker last lost another one. A majority that is missing has been missing at
 // least since then.
 type lastLoss struct {
@@ -76,9 +73,7 @@ func (s *Service) noMajority(q *topology.Queue) *amqp.Error {
 func (s *Service) AwaitMajority(ctx context.Context, g entry.GroupID, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	reaches := func() bool { return !s.config.Cluster.LacksMajority(g) }
-	_ = base.Await(ctx, s.config.Cluster.NextArrival, reaches)
-	return reaches() // The group's voters may have changed too.
+	return base.Await(ctx, s.config.Cluster.NextChange, func() bool { return !s.config.Cluster.LacksMajority(g) }) == nil
 }
 
 // reachesMajority is like AwaitMajority. It waits only shortly after a loss, so that a stream without a
@@ -87,8 +82,7 @@ func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
 	return !s.config.Cluster.LacksMajority(g) || s.AwaitMajority(ctx, g, s.lastLoss.grace())
 }
 
-// AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. Only the
-// connection's reader may call it.
+// AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. Safe from any goroutine.
 func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	if c.LacksMajority(g) {
 		return c.service.lastLoss.grace() > 0
@@ -101,16 +95,29 @@ func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	return leader == ""
 }
 
+// AwaitLeader waits until AwaitsLeader is false, or ctx ends. Safe from any goroutine.
+func (c *Connection) AwaitLeader(ctx context.Context, g entry.GroupID) {
+	next := c.service.config.Cluster.NextChange
+	for changed := next(); ctx.Err() == nil && c.AwaitsLeader(g); changed = next() {
+		var graceEnds <-chan time.Time
+		if c.LacksMajority(g) {
+			graceEnds = time.After(c.service.lastLoss.grace())
+		}
+		select {
+		case <-changed:
+		case <-graceEnds:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // awaitTurn waits while the leader may have replaced a single active consumer without its knowledge. It
 // returns false if ctx ends first.
 func (s *consumer) awaitTurn(ctx context.Context) bool {
 	if !s.stream.takesTurns.Load() {
 		return true
 	}
-	for !s.channelQueue.buffer.group.InSession() || s.channel.conn.LacksMajority(s.queue.Group) {
-		if base.Sleep(ctx, majorityPoll) != nil {
-			return false
-		}
-	}
-	return true
+	c := s.channel.conn
+	isSure := func() bool { return s.channelQueue.buffer.group.InSession() && !c.LacksMajority(s.queue.Group) }
+	return base.Await(ctx, c.service.config.Cluster.NextChange, isSure) == nil
 }

@@ -147,6 +147,7 @@ func (s *submitter) adoptRelocations() {
 	if count := s.service.metadata.Relocations(); count != s.adopted.Load() {
 		s.flush()
 		s.adopted.Store(count)
+		s.cpu.settled.Notify()
 	}
 }
 
@@ -154,21 +155,28 @@ func (s *submitter) adoptRelocations() {
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
 // false if the caller must stop waiting: see outbox.mustNotWait.
 func (s *submitter) awaitRelocation(since uint64) bool {
-	waits := true
 	s.waitFor(func() {
-		for begun := time.Now(); waits && s.service.metadata.Relocations() == since && time.Since(begun) < relocationRecheck; {
-			time.Sleep(relocationPoll)
-			waits = !s.outbox.isClosing()
+		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.closing.Next()
+		if s.service.metadata.Relocations() != since || s.outbox.isClosing() {
+			return
+		}
+		select {
+		case <-stepped:
+		case <-closing:
+		case <-time.After(relocationRecheck):
 		}
 	})
-	return waits
+	return s.service.metadata.Relocations() != since || !s.outbox.isClosing()
 }
 
 // beginCommit makes relocations wait until endCommit, because another goroutine submits a transaction.
 func (s *submitter) beginCommit() { s.committing.Add(1) }
 
 // endCommit is safe from any goroutine.
-func (s *submitter) endCommit() { s.committing.Add(-1) }
+func (s *submitter) endCommit() {
+	s.committing.Add(-1)
+	s.cpu.settled.Notify()
+}
 
 // isSettled reports whether the connection has submitted all publishes that it routed while
 // Metadata.Relocations was below the given value. Safe from any goroutine.

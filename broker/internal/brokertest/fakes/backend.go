@@ -27,18 +27,19 @@ type Backend struct {
 	Topology *topology.State
 }
 
-func (b *Backend) Relocations() uint64          { return 0 }
-func (b *Backend) View(f func(*topology.State)) { f(b.Topology) }
-func (b *Backend) Version() uint64              { return 1 }
-func (b *Backend) FormatLevel() uint64          { return topology.FormatLevel }
-func (b *Backend) MayLag() bool                 { return false }
+func (b *Backend) Relocations() uint64             { return 0 }
+func (b *Backend) NextRelocation() <-chan struct{} { return nil }
+func (b *Backend) View(f func(*topology.State))    { f(b.Topology) }
+func (b *Backend) Version() uint64                 { return 1 }
+func (b *Backend) FormatLevel() uint64             { return topology.FormatLevel }
+func (b *Backend) MayLag() bool                    { return false }
 
 // Standalone is a messaging.Cluster without other brokers.
 type Standalone struct{}
 
 func (Standalone) UseElsewhere(topology.LimitOf) topology.Use { return topology.Use{} }
 func (Standalone) LacksMajority(entry.GroupID) bool           { return false }
-func (Standalone) NextArrival() <-chan struct{}               { return nil }
+func (Standalone) NextChange() <-chan struct{}                { return nil }
 func (Standalone) AnnounceSoon()                              {}
 
 // NoAddresses is the list of the cluster's brokers that a Standalone broker offers.

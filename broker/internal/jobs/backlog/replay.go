@@ -74,7 +74,7 @@ func (s *Store) Replay(ctx context.Context, b *topology.Binding) (arrived uint64
 // and otherwise "".
 func (s *Store) AwaitAlarm(ctx context.Context) string {
 	s.CheckMemory(ctx) // Copying memory is so fast that the periodic check would come too late.
-	return republish.AwaitAlarm(ctx, s.Alarm, alarmTimeout)
+	return republish.AwaitAlarm(ctx, s.Alarm, s.NextAlarm, alarmTimeout)
 }
 
 // fingerprint identifies a message by its content. A message's reference differs from group to group.
@@ -138,15 +138,18 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 // the same time. If they did that in turn, the last ones would time out before they are refused.
 func (j *replayJob) acquire(ctx context.Context, running chan<- struct{}) error {
 	for {
+		changed := j.NextAlarm()
+		if len(running) == cap(running) && j.Alarm() != "" {
+			if err := j.checkAlarm(ctx); err != nil {
+				return err
+			}
+		}
 		select {
 		case running <- struct{}{}:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(republish.AlarmPoll):
-			if err := j.checkAlarm(ctx); err != nil {
-				return err
-			}
+		case <-changed:
 		}
 	}
 }

@@ -59,6 +59,8 @@ type Config struct {
 	Bodies    *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they aren't.
 	Alarm func() string
+	// NextAlarm returns a channel that is closed when an alarm may have begun or ended.
+	NextAlarm func() <-chan struct{}
 	// CheckMemory raises this broker's memory alarm at once if it is due.
 	CheckMemory func(context.Context)
 }

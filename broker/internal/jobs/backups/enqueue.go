@@ -189,7 +189,7 @@ func appendMessage(ops []byte, c *backupfile.Copy, queues []entry.QueueID, prior
 
 // awaitAlarm waits while a resource alarm blocks publishers.
 func (e *enqueuer) awaitAlarm() error {
-	if alarm := republish.AwaitAlarm(e.context, e.Alarm, alarmTimeout); alarm != "" {
+	if alarm := republish.AwaitAlarm(e.context, e.Alarm, e.NextAlarm, alarmTimeout); alarm != "" {
 		return cmp.Or(e.context.Err(), fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	return nil

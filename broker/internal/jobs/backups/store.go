@@ -47,6 +47,8 @@ type Config struct {
 	Bodies         *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
+	// NextAlarm returns a channel that is closed when an alarm may have begun or ended.
+	NextAlarm func() <-chan struct{}
 	// DiskAlarm is like Alarm, but ignores memory alarms.
 	DiskAlarm func() string
 	// Clock is the wall clock, by which a backup is dated and restored messages are due.

@@ -182,14 +182,13 @@ func (b *batch) report() (err error) {
 }
 
 // AwaitAlarm waits up to the given time for a resource alarm to end. It returns the description of the
-// alarm that remains, or "".
-func AwaitAlarm(ctx context.Context, describe func() string, patience time.Duration) string {
-	alarm := describe()
-	for until := time.Now().Add(patience); alarm != "" && time.Now().Before(until) && base.Sleep(ctx, AlarmPoll) == nil; {
-		alarm = describe()
+// alarm that remains, or "". The channel that next returns is closed when the alarms may have changed.
+func AwaitAlarm(ctx context.Context, describe func() string, next func() <-chan struct{}, patience time.Duration) string {
+	if describe() == "" {
+		return ""
 	}
-	return alarm
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_ = base.Await(ctx, next, func() bool { return describe() == "" })
+	return describe()
 }
-
-// AlarmPoll is how often a waiting job looks at the alarms.
-const AlarmPoll = 50 * time.Millisecond

@@ -64,6 +64,7 @@ type Cluster struct {
 	asker     *gateway.Asker
 	answering atomic.Int32 // see maxQuestions
 	room      base.Signal  // see NextRoom
+	changed   base.Signal  // see NextChange
 	// started holds the backbone once Start or Open has set it. Callbacks from the backbone may arrive
 	// before Start returns; they block on the WaitGroup c.starting.
 	started  atomic.Pointer[Backbone]
@@ -280,6 +281,13 @@ func (c *Cluster) Stop(ctx context.Context) error {
 
 // Disconnect closes the links to the other brokers without notifying them.
 func (c *Cluster) Disconnect() error { return c.backbone().Close() }
+
+// NextChange returns a channel that is closed when this broker's view of the cluster may have changed. That view has
+// the reachable brokers, their alarms, the members, each group's voters, and the leaders that accept the gateways.
+func (c *Cluster) NextChange() <-chan struct{} { return c.changed.Next() }
+
+// NoteSession must be called when a leader has accepted a gateway, or confirmed its session.
+func (c *Cluster) NoteSession() { c.changed.Notify() }
 
 // Transfers returns the checkpoint transfers from and to this broker.
 func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }

@@ -42,6 +42,7 @@ func (e *election) updateVoters(now time.Time) {
 	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
 		e.told = at
 		e.tellVoters(now, e.node.Members())
+		e.cluster.changed.Notify()
 	}
 }
 

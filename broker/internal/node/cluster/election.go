@@ -76,6 +76,7 @@ func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	l.SetElections(e)
 	c.Servers.Get(g).JoinCluster(e)
 	c.elections.Put(g, e)
+	c.changed.Notify()
 	return nil
 }
 
@@ -95,6 +96,7 @@ func (e *election) setVoters(names []string) {
 // RemoveGroup forgets a group whose local replica is being dropped. The group's loop must have ended.
 func (c *Cluster) RemoveGroup(g entry.GroupID) {
 	c.elections.Delete(g)
+	c.changed.Notify()
 	c.transfers.Remove(g)
 	c.beater.Resign(g)
 }

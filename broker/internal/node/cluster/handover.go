@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -50,11 +49,7 @@ func (c *Cluster) UntilMinority(ctx context.Context, groups ...entry.GroupID) (c
 		return ctx, cancel
 	}
 	c.Spawn(func() {
-		for !slices.ContainsFunc(groups, c.LacksMajority) {
-			if base.Sleep(ctx, raftgroup.TickInterval) != nil {
-				return
-			}
-		}
+		_ = base.Await(ctx, c.NextChange, func() bool { return slices.ContainsFunc(groups, c.LacksMajority) })
 		cancel()
 	})
 	return ctx, cancel

@@ -118,6 +118,7 @@ func (c *Cluster) SetMembers(m *topology.Members) {
 		}
 	}
 	c.Layout.Update(m)
+	c.changed.Notify()
 	for _, e := range c.elections.All() { // The groups may need membership changes.
 		e.loop.CallUrgent(e.loop.Rouse)
 	}

@@ -13,6 +13,7 @@ import (
 // PeerUp is called when a broker becomes reachable.
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
+	defer c.changed.Notify()
 	trusted, known := c.peers.up(name, incarnation)
 	switch {
 	case trusted:
@@ -29,7 +30,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 
 // welcome sends this broker's state to a newly trusted broker, and notifies the local components.
 func (c *Cluster) welcome(name string) {
-	defer c.peers.arrived.Notify()
+	defer c.changed.Notify()
 	c.shareIncarnations(name)
 	c.announceStatus(name)
 	c.ApplyAlarms()
@@ -52,6 +53,7 @@ func (c *Cluster) welcome(name string) {
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
 	defer c.room.Notify()
+	defer c.changed.Notify()
 	c.peers.down(name)
 	if c.allLinksBroke() {
 		c.Pause.Assume()

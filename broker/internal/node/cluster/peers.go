@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -56,9 +55,8 @@ type peer struct {
 
 // peers knows which other brokers can be reached, and which of them are trusted.
 type peers struct {
-	layout  *Layout
-	logger  *slog.Logger
-	arrived base.Signal // a peer has become trusted
+	layout *Layout
+	logger *slog.Logger
 
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
 	// the content of that file.
@@ -254,9 +252,6 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 	}
 	return infos
 }
-
-// NextArrival returns a channel that is closed when the next broker becomes reachable and trusted.
-func (c *Cluster) NextArrival() <-chan struct{} { return c.peers.arrived.Next() }
 
 // ReachableReplicas returns the other reachable brokers that have a replica of a group.
 func (c *Cluster) ReachableReplicas(g entry.GroupID) []string {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -174,19 +176,18 @@ func (c *Cluster) AwaitVote(ctx context.Context) error {
 // AwaitMembers waits until the callback returns true for every group that has a replica on both this
 // broker and the named broker.
 func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(replicate.Members) bool) error {
-	ticker := time.NewTicker(raftgroup.TickInterval)
-	defer ticker.Stop()
 	for _, e := range c.elections.All() {
 		shared := func() bool { return c.Layout.HasReplica(c.Layout.self, e.group) && c.Layout.HasReplica(name, e.group) }
-		for shared() { // A rebalancing may take either replica away meanwhile.
-			done, err := raftgroup.Ask(ctx, e.loop, func() bool { return wanted(e.node.Members()) })
-			if err != nil && shared() {
-				return fmt.Errorf("group %d: %w", e.group, err)
+		var failure error
+		err := base.Await(ctx, c.NextChange, func() (done bool) {
+			if !shared() { // A rebalancing may take either replica away meanwhile.
+				return true
 			}
-			if done {
-				break
-			}
-			<-ticker.C
+			done, failure = raftgroup.Ask(ctx, e.loop, func() bool { return wanted(e.node.Members()) })
+			return done || failure != nil
+		})
+		if err = cmp.Or(err, failure); err != nil && shared() {
+			return fmt.Errorf("group %d: %w", e.group, err)
 		}
 	}
 	return nil

@@ -130,6 +130,7 @@ func (c *Cluster) SetAlarm(alarm apitypes.Alarm) {
 // ApplyAlarms blocks local publishers while this broker or a trusted peer has an alarm. It does
 // nothing until the broker serves clients.
 func (c *Cluster) ApplyAlarms() {
+	defer c.changed.Notify()
 	if !c.Broker.Ready() {
 		return
 	}

@@ -3,6 +3,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -178,6 +178,20 @@ func (s *State) CutOff() error {
 	return apitypes.WithKind(apitypes.KindNoMajority, err)
 }
 
+// AwaitCutOff returns CutOff's error as soon as there is one, or the cause of ctx.
+func (s *State) AwaitCutOff(ctx context.Context) (why error) {
+	c := s.Cluster()
+	if c == nil {
+		<-ctx.Done()
+		return context.Cause(ctx)
+	}
+	ended := base.Await(ctx, c.NextChange, func() bool {
+		why = s.CutOff()
+		return why != nil
+	})
+	return cmp.Or(why, ended)
+}
+
 // CallContext returns a context that limits how long a client's method may wait for other brokers.
 // The context's cause says why it ended.
 func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -188,12 +202,7 @@ func (s *State) CallContext(ctx context.Context) (context.Context, context.Cance
 		patience = 0
 	}
 	timer := time.AfterFunc(patience, func() {
-		for ctx.Err() == nil {
-			if err := s.CutOff(); err != nil {
-				giveUp(err)
-			}
-			_ = base.Sleep(ctx, raftgroup.TickInterval) // The loop checks ctx.
-		}
+		giveUp(s.AwaitCutOff(ctx))
 	})
 	return ctx, func() {
 		timer.Stop()

@@ -174,11 +174,11 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	for r.Name == m.name || m.Cluster.Trusted(r.Name) {
-		// A removed broker with the same name will stop soon, so wait until it has stopped.
-		if slices.Contains(m.Layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
-			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
-		}
+	isRunning := func() bool { return r.Name == m.name || m.Cluster.Trusted(r.Name) }
+	// A removed broker with the same name will stop soon, so wait until it has stopped.
+	_ = base.Await(ctx, m.Cluster.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.Names(), r.Name) })
+	if isRunning() {
+		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 	}
 	var refusal error
 	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (next *topology.Members, _ error) {

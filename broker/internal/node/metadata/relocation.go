@@ -49,7 +49,8 @@ var (
 // relocations tracks queues that change groups. The topology's loop owns the non-atomic fields.
 type relocations struct {
 	// count is the number of flushes that applied entries have started: see startFlush.
-	count atomic.Uint64
+	count   atomic.Uint64
+	counted base.Signal
 	// unflushed lists the indexes of those entries, for as long as publishes to the old groups may be
 	// in flight.
 	unflushed []uint64
@@ -69,6 +70,9 @@ type heldQueue struct {
 // It also changes when an exchange with a history gets a binding.
 func (m *Store) Relocations() uint64 { return m.replica.relocations.count.Load() }
 
+// NextRelocation returns a channel that is closed when that counter changes.
+func (m *Store) NextRelocation() <-chan struct{} { return m.replica.relocations.counted.Next() }
+
 // relocated is called when the entry at index has changed the groups of queues.
 func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
@@ -87,6 +91,7 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 // callback gets the new value of Store.Relocations.
 func (r *replica) startFlush(index uint64, flush func(count uint64)) {
 	count := r.relocations.count.Add(1)
+	r.relocations.counted.Notify()
 	r.relocations.unflushed = append(r.relocations.unflushed, index)
 	r.store.Spawn(func() {
 		flush(count)

@@ -26,7 +26,8 @@ const (
 // leads the topology. At other times it moves nothing, however uneven the groups become.
 func (m *Store) Spread() {
 	pause := spreadInterval
-	for base.Sleep(m.Context, pause) == nil {
+	isSpreading := func(s *topology.State) bool { return s.Members() != nil && s.Members().Spreading }
+	for m.Await(m.Context, isSpreading) == nil && base.Sleep(m.Context, pause) == nil {
 		pause = spreadInterval
 		leader, _ := m.Gateways.Get(entry.Topology).Known()
 		if leader == m.Layout.Self() && !m.SpreadSome() {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -15,7 +17,6 @@ import (
 const (
 	// leaderWait is below the 10 s after which the clients for Java, Go and .NET give a request up.
 	leaderWait = 8 * time.Second
-	leaderPoll = 20 * time.Millisecond
 	// maxPostponed bounds the memory of a connection's postponed requests, in bytes. Beyond it, the reader waits.
 	maxPostponed = 64 << 10
 	// These are estimates of the memory that a request and a property need besides their frame.
@@ -26,7 +27,7 @@ const (
 type postponed struct {
 	requests []waitingRequest
 	bytes    int
-	timer    *time.Timer // nil unless a call of resume is due
+	watched  map[entry.GroupID]context.CancelFunc // ends the wait for each group's leader
 }
 
 type waitingRequest struct {
@@ -42,8 +43,8 @@ func (p *postponed) take() []waitingRequest {
 }
 
 func (p *postponed) stop() {
-	if p.timer != nil {
-		p.timer.Stop()
+	for _, cancel := range p.watched {
+		cancel()
 	}
 }
 
@@ -100,19 +101,33 @@ func (c *connection) postpone(ctx context.Context, w waitingRequest) {
 	p := &c.postponed
 	p.requests = append(p.requests, w)
 	p.bytes += w.bytes
-	if p.timer == nil {
-		p.timer = time.AfterFunc(leaderPoll, func() { c.later(func() { c.resume(ctx) }) })
+	q := c.Queue(w.Stream)
+	if q == nil { // The stream was deleted just now.
+		c.later(func() { c.resume(ctx) })
+		return
 	}
+	if p.watched[q.Group] != nil {
+		return // An older request waits for the same leader.
+	}
+	waiting, cancel := context.WithDeadline(ctx, w.since.Add(leaderWait))
+	base.Put(&p.watched, q.Group, cancel)
+	go func() {
+		defer cancel()
+		c.AwaitLeader(waiting, q.Group)
+		c.later(func() {
+			delete(p.watched, q.Group)
+			c.resume(ctx)
+		})
+	}()
 }
 
 // resume answers the postponed requests whose wait is over.
 func (c *connection) resume(ctx context.Context) {
-	c.postponed.timer = nil
 	for _, w := range c.postponed.take() {
 		switch {
 		case !c.mustWait(&w.Request):
 			c.withRequest(w.Request, func() { c.handle(ctx) })
-		case time.Since(w.since) >= leaderWait:
+		case time.Since(w.since) >= leaderWait, ctx.Err() != nil:
 			c.withRequest(w.Request, c.refuseWithoutLeader)
 		default:
 			c.postpone(ctx, w)

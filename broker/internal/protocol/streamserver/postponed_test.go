@@ -48,7 +48,7 @@ func openWithoutLeader(t *testing.T) *streamtest.Client {
 
 func expectAfter(t *testing.T, start time.Time, want time.Duration) {
 	t.Helper()
-	if got := time.Since(start); got < want || got > want+leaderPoll {
+	if got := time.Since(start); got != want {
 		t.Errorf("the answer came after %v, want %v", got, want)
 	}
 }

@@ -42,6 +42,8 @@ type Config struct {
 	// rarely after it has reported that the Client is idle. RequestTick must not block. It may be nil
 	// if Client.Tick is called often anyway.
 	RequestTick func()
+	// OnAccepted is called when a leader has accepted the Client. It must not block, and may be nil.
+	OnAccepted func()
 	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the
 	// channels still own their deliveries.
 	OnOwnership func()
@@ -149,6 +151,9 @@ func NewClient(config Config) *Client {
 	}
 	if c.AfterFunc == nil {
 		c.AfterFunc = func(d time.Duration, f func()) { time.AfterFunc(d, f) }
+	}
+	if c.OnAccepted == nil {
+		c.OnAccepted = func() {}
 	}
 	if c.RequestTick == nil {
 		c.RequestTick = func() {}

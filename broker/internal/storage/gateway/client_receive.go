@@ -36,6 +36,7 @@ func (c *Client) Receive(from string, m *Message) {
 		}
 		c.accepted.Broadcast()
 		c.mu.Unlock()
+		c.OnAccepted()
 	case MsgNotLeader:
 		c.disconnect()
 		c.mu.Unlock()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -84,9 +83,6 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// leaderCheckInterval is how often a waiting caller checks that this broker still leads.
-const leaderCheckInterval = 50 * time.Millisecond
-
 // leading is a helper that runs f on the loop if this broker is the leader. It first waits until the
 // gateways have reported their unacked messages. If confirm is set, it also confirms this broker's
 // leadership before it runs f. Otherwise f sees only durable messages, so it may show their ids. If the
@@ -120,6 +116,7 @@ func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	if confirm {
 		call = g.loop.Call
 	}
+	deposed := g.deposed.Next()
 	called := call(func() {
 		term = g.loop.Term()
 		if !stillLeads() {
@@ -136,16 +133,13 @@ func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	if !called {
 		return raftgroup.ErrStopping
 	}
-	check := time.NewTicker(leaderCheckInterval)
-	defer check.Stop()
 	for {
 		select {
 		case err := <-done:
 			return err
-		case <-check.C: // Poll, because a leader that steps down drops its pending callbacks.
-			if !call(func() { stillLeads() }) && answered.CompareAndSwap(false, true) {
-				return raftgroup.ErrStopping
-			}
+		case <-deposed: // A leader that steps down drops its pending callbacks.
+			deposed = nil
+			answer(cmp.Or(g.loop.EndCause(), raftgroup.ErrNotLeader))
 		case <-ctx.Done():
 			if answered.CompareAndSwap(false, true) {
 				return context.Cause(ctx)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -14,7 +15,8 @@ import (
 // Group is a queue group on this broker. It is a raftgroup.StateMachine, a gateway.Handler
 // and a deadletter.Source.
 type Group struct {
-	config Config
+	deposed base.Signal // this broker has lost the lead, or the loop has ended
+	config  Config
 	// Bodies reads the group's entries.
 	Bodies  Bodies
 	loop    *raftgroup.Loop

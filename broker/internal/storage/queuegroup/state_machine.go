@@ -116,6 +116,7 @@ func (g *Group) Lead(term uint64) {
 // Follow drops the leader-only state.
 func (g *Group) Follow() {
 	g.server.Follow()
+	g.deposed.Notify()
 	g.config.Tap.LostLead()
 	g.cancelDeadLettering()
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
@@ -211,6 +212,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 // connections end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
+	g.deposed.Notify()
 	if g.config.Streams != nil {
 		g.config.Streams.Close()
 	}

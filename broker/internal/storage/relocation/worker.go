@@ -22,6 +22,8 @@ type Config struct {
 	Self string // the broker's name
 	// View runs f with the local topology.
 	View func(f func(*topology.State))
+	// Await waits until a condition holds in the local topology.
+	Await func(context.Context, func(*topology.State) bool) error
 	// Gateway returns this broker's gateway to a group.
 	Gateway func(entry.GroupID) *gateway.Client
 	// Bodies returns a reader of message bodies for one goroutine.
@@ -81,22 +83,26 @@ func (w *Worker) Wake() {
 // Run is the worker's goroutine. It ends with ctx.
 func (w *Worker) Run(ctx context.Context) {
 	defer w.running.Wait()
-	ticker := time.NewTicker(scanInterval)
-	defer ticker.Stop()
-	for {
+	isRelocating := func(s *topology.State) bool { return len(s.Relocating()) > 0 }
+	for ctx.Err() == nil {
+		if !w.scan(ctx) {
+			if w.config.Await(ctx, isRelocating) != nil {
+				return
+			}
+			continue
+		}
 		select {
 		case <-w.wake:
-		case <-ticker.C:
+		case <-time.After(scanInterval):
 		case <-ctx.Done():
-			return
 		}
-		w.scan(ctx)
 	}
 }
 
 // scan starts a carrier (a goroutine that moves the messages) for each relocated queue, and stops
-// the carriers of ended relocations, and of groups that this broker no longer leads.
-func (w *Worker) scan(ctx context.Context) {
+// the carriers of ended relocations, and of groups that this broker no longer leads. It reports whether any
+// queue is being relocated.
+func (w *Worker) scan(ctx context.Context) (busy bool) {
 	var relocating []*topology.Queue
 	w.config.View(func(s *topology.State) { relocating = s.Relocating() })
 	w.mu.Lock()
@@ -119,6 +125,7 @@ func (w *Worker) scan(ctx context.Context) {
 			delete(w.mu.carriers, q.ID)
 		})
 	}
+	return len(relocating) > 0
 }
 
 // switchedAt returns when a queue switched groups. The topology stores that time, so that a new leader of the
