@@ -139,7 +139,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	}
 	if s.stream != nil {
 		if to == Acked {
-			s.stream.bookmark.Ack(message)
+			s.stream.Bookmark.Ack(message)
 		}
 		to = Acked
 	}
@@ -180,7 +180,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
 		s.channel.conn.tally.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
-		return s.stream.bookmark.AppendOp(ops, q), settlements
+		return s.stream.Bookmark.AppendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)

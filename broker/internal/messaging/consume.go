@@ -118,7 +118,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	}
 	s.channelQueue.window = s.newWindow()
 	if stream != nil {
-		s.noAck, s.channelQueue.stream = stream.chunks || m.NoAck, stream
+		s.noAck, s.channelQueue.stream = stream.WholeChunks || m.NoAck, stream
 		ch.run(ctx, func(ctx context.Context) error { return s.attachToStream(ctx, started) })
 		return nil
 	}

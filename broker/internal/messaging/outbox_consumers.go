@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -332,17 +333,18 @@ func (o *outbox) stopPump(r *streamConsumer) {
 
 // deliverFromStream queues a pump's batch, unless ctx has ended. A pump is stopped under the same lock, so no
 // batch follows the stop.
-func (o *outbox) deliverFromStream(ctx context.Context, r *streamConsumer, at *cursor) bool {
+func (o *outbox) deliverFromStream(ctx context.Context, to *consumer, at *streams.Cursor) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if ctx.Err() != nil {
 		return false
 	}
-	r.batch, r.whole, r.unwritten = at.batch, at.whole, len(at.batch)
-	r.values = at.batchValues
-	r.credit.Add(-int64(len(at.batch)))
-	for i := range at.deliveries {
-		o.putDelivery(at.deliveries[i])
+	r := to.stream
+	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
+	r.credit.Add(-int64(len(at.Items)))
+	for i, item := range at.Items {
+		ref := entry.Ref{Index: uint64(i), Size: item.Size}
+		o.putDelivery(delivery{to: to, message: entry.MessageID(item.Offset), ref: ref, remaining: item.Records, isMark: item.IsMark})
 	}
 	return true
 }

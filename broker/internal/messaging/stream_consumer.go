@@ -35,15 +35,9 @@ type StreamSpec struct {
 
 // streamConsumer is the extra state of a stream's consumer.
 type streamConsumer struct {
-	filter  chunks.Filter
-	selects func(stored []byte) bool // see ConsumerSpec
-	pump    *pump                    // the first one; a consumer that pulls keeps it across its goroutines
-	chunks  bool                     // each delivery is a chunk, not a message
-	start   *queueargs.StreamStart
-	reached *atomic.Uint64 // StreamSpec.End; nil for messages
-	marks   *streams.Marks
-
-	bookmark *streams.Bookmark
+	streams.Selection
+	pump  *pump // the first one; a consumer that pulls keeps it across its goroutines
+	start *queueargs.StreamStart
 
 	takesTurns atomic.Bool // it is a single active consumer
 	progress   readerProgress
@@ -62,9 +56,9 @@ type streamConsumer struct {
 	stopped chan struct{}      // closed when that pump has ended
 
 	// The pump sets these fields before it queues a batch. The writer then owns them until it signals written.
-	batch     [][]byte             // a delivery's ref.Index is its index here
-	whole     weak.Pointer[cursor] // has the large messages that the batch lacks: see stream_large.go
-	values    filterValues
+	batch     [][]byte                     // a delivery's ref.Index is its index here
+	whole     weak.Pointer[streams.Cursor] // has the large messages that the batch lacks: see stream_large.go
+	values    streams.FilterValues
 	unwritten int
 	decoder   convert.Decoder
 }
@@ -90,13 +84,16 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
 	}
 	r := &streamConsumer{
-		filter: spec.Filter, selects: m.Selects, chunks: m.Stream != nil, start: spec.Start, reached: spec.End,
+		Selection: streams.Selection{
+			Queue: q.ID, Filter: spec.Filter, Selects: m.Selects, WholeChunks: m.Stream != nil, KeepsValues: ch.conn.link, End: spec.End,
+		},
+		start:    spec.Start,
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
-	if !r.chunks {
-		r.marks = streams.MarksFor(m.Arguments)
+	if !r.WholeChunks {
+		r.Marks = streams.MarksFor(m.Arguments)
 		var err error
-		if r.bookmark, err = streams.BookmarkFor(q, m.Arguments); err != nil {
+		if r.Bookmark, err = streams.BookmarkFor(q, m.Arguments); err != nil {
 			return nil, err
 		}
 	}
@@ -125,10 +122,10 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	if r.start != nil {
 		start, err := s.source().Resolve(ctx, *r.start)
 		if err == nil {
-			err = r.bookmark.Begin(ctx, s.source(), r.marks, &start)
+			err = r.Bookmark.Begin(ctx, s.source(), r.Marks, &start)
 		}
 		if err == nil {
-			err = r.marks.Begin(ctx, s.source(), &start)
+			err = r.Marks.Begin(ctx, s.source(), &start)
 		}
 		if err != nil {
 			r.end()
@@ -213,7 +210,7 @@ func signal(c chan struct{}) {
 
 // content returns a delivery's content, which is valid until the next call. Only the writer calls it.
 func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
-	if r.chunks {
+	if r.WholeChunks {
 		return entry.Content{Body: stored}
 	}
 	if d.isMark {

@@ -35,20 +35,21 @@ func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []de
 		return &oneChunk{chunk: chunk}
 	}
 	c := newClient(s, nil)
-	r := &streamConsumer{chunks: wantsChunks}
+	r := &streamConsumer{Selection: streams.Selection{WholeChunks: wantsChunks}}
 	r.credit.Store(10)
 	chunk, _ := largeChunk(0)
-	p := &pump{consumer: &consumer{channel: &Channel{conn: c}, queue: &topology.Queue{}, stream: r}, reader: &oneChunk{chunk: chunk}}
+	p := (&consumer{channel: &Channel{conn: c}, queue: &topology.Queue{}, stream: r}).pumpFrom(&oneChunk{chunk: chunk}, 0)
 	queued, err := p.deliverBatch(t.Context())
 	testsupport.Must(t, err)
 	runtime.GC()
-	if p.kept.Value() != nil {
+	if queued.Whole.Value() != nil || queued.Size() >= largeBody {
 		t.Fatal("a batch that waits keeps its large chunk in memory")
 	}
 	w := newWriter(t.Context(), c)
 	w.slot.Begin()
 	t.Cleanup(w.slot.End)
-	return w, queued.deliveries
+	out, _ := c.outbox.take(outgoing{})
+	return w, out.deliveries
 }
 
 func TestTheWriterReadsALargeChunkAgain(t *testing.T) {
@@ -89,10 +90,10 @@ func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
 		r := new(streamConsumer)
 		r.credit.Store(messages)
 		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}
-		queued, err := (&pump{consumer: to, reader: &oneChunk{chunk: chunk}}).deliverBatch(t.Context())
+		queued, err := to.pumpFrom(&oneChunk{chunk: chunk}, 0).deliverBatch(t.Context())
 		testsupport.Must(t, err)
-		if got := len(queued.batch); got != want || (want < messages && queued.size() > want*size) {
-			t.Errorf("beside %d bytes, a batch keeps %d messages in %d bytes, want %d messages", held, got, queued.size(), want)
+		if got := len(queued.Items); got != want || (want < messages && queued.Size() > want*size) {
+			t.Errorf("beside %d bytes, a batch keeps %d messages in %d bytes, want %d messages", held, got, queued.Size(), want)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (s *Service) endCutOffReaders() {
 		for _, reader := range c.outbox.allConsumers() {
 			switch {
 			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
-			case reader.stream.chunks, keepsOwners && c.exclusive.mayExist():
+			case reader.stream.WholeChunks, keepsOwners && c.exclusive.mayExist():
 				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
 				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)

@@ -92,7 +92,7 @@ func (s *consumer) describeReader() LiveReader {
 		r.State, r.Position = apitypes.ReaderWaiting, NoPosition
 	}
 	r.Name, _ = s.arguments["x-stream-reader"].(string)
-	if s.stream.chunks {
+	if s.stream.WholeChunks {
 		counts, _, _ := c.outbox.figuresOf(s.channel)
 		r.Name, _ = s.arguments["name"].(string)
 		r.Subscription = &apitypes.StreamSubscription{

@@ -23,7 +23,7 @@ func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	if scope == nil || d.isMark {
 		return
 	}
-	if to.stream != nil && to.stream.chunks {
+	if to.stream != nil && to.stream.WholeChunks {
 		ch.traceChunk(to, body)
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -24,7 +25,7 @@ import (
 
 const (
 	// A writer must reserve memory before it loads a body of largeBody bytes or more.
-	largeBody = 64 << 10
+	largeBody = streams.LargeMessage
 	// bodyTime is how long a write may block before its body is freed for other writers. The time
 	// doubles whenever a body is loaded again, up to maxBodyTime.
 	bodyTime    = 50 * time.Millisecond

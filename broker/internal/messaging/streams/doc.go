@@ -1,7 +1,9 @@
-// Package streams knows where a stream's consumer is, and how fast it may read. It knows no connection: package
-// messaging runs the consumer's goroutine, the pump, and writes its deliveries.
+// Package streams reads a stream for a consumer: what it gets, where it is, and how fast it may read. It knows no
+// connection: package messaging runs the consumer's goroutine, the pump, and writes its deliveries.
 //
 //	source.go     finds offsets and messages in one stream
+//	scanner.go    selects the consumer's messages, one batch at a time
+//	cursor.go     a batch, and the memory that it keeps
 //	bookmark.go   the stored offset of a named reader
 //	marks.go      deliveries that tell a consumer its position
 //	replay.go     the rate that readers of old messages share

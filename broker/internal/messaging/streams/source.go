@@ -79,3 +79,32 @@ func (s Source) locate(ctx context.Context, start queueargs.StreamStart, info qu
 	}
 	return max(start.Offset, info.First)
 }
+
+// rereads bounds the attempts to get a chunk again. Each may ask another broker.
+const rereads = 20
+
+// Reread returns the message or the whole chunk at an offset, and the bytes that it keeps in memory. It returns nil
+// if the stream no longer has it.
+func (s Source) Reread(ctx context.Context, offset uint64, wholeChunk bool) (stored []byte, kept int, err error) {
+	reader := s.Open(s.Queue.Group, s.Queue.ID, offset, 0)
+	var run []byte
+	for attempt := 0; len(run) == 0 && attempt < rereads && ctx.Err() == nil; attempt++ {
+		if run, err = reader.Read(ctx, nil); err != nil {
+			return nil, 0, err
+		}
+	}
+	if len(run) == 0 {
+		return nil, 0, nil
+	}
+	c, _ := chunks.Split(run)
+	if wholeChunk && c.First() == offset {
+		return c.Delivered(), cap(run), nil
+	}
+	for found, stored := range c.Messages(offset) {
+		if found == offset && !wholeChunk {
+			return stored, cap(run), nil
+		}
+		break
+	}
+	return nil, 0, nil
+}

@@ -1,0 +1,90 @@
+package streams
+
+import (
+	"weak"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// LargeMessage is the size in bytes from which a batch that waits for its client doesn't keep a message.
+const LargeMessage = 64 << 10
+
+// Limit says how much memory a batch may keep, in bytes.
+type Limit struct {
+	Run    int // a batch keeps its run of chunks only up to this size
+	Copies int // otherwise it keeps this many copies, give or take one message
+}
+
+// Item is a message, a whole chunk or a mark in a batch.
+type Item struct {
+	Offset  uint64
+	Size    uint32
+	Records uint32 // of a whole chunk
+	IsMark  bool
+}
+
+// FilterValues holds the values that the stream keeps beside a batch's messages, by the message's index.
+type FilterValues map[uint64]string
+
+// Cursor holds a run of chunks, and how far a Scanner has come in it.
+type Cursor struct {
+	buffer  []byte
+	chunks  []byte // those after the current chunk
+	entries []byte // those of the current chunk after the current entry
+	// The current entry has the offsets before "end". Of its messages, those in "messages" are left, from the offset "next" on.
+	messages, unpacked [][]byte
+	next, end          uint64
+	isUnpacked         bool // the entry was compressed
+	unpackedBytes      int
+	values             chunks.Values // of the entries after the current one
+	value              chunks.Value  // of the current entry
+
+	// These fields are the batch. Stored and Values have the indexes of Items.
+	Items  []Item
+	Stored [][]byte
+	Values FilterValues
+	// Whole is set if Stored lacks the large messages. It has them, until the garbage collector takes it.
+	Whole weak.Pointer[Cursor]
+
+	valueBytes int // of Values
+	smallBytes int // of the batch's messages below LargeMessage
+	decoder    convert.Decoder
+}
+
+// unpack makes an entry's messages the next ones.
+func (at *Cursor) unpack(e chunks.Entry) {
+	clear(at.unpacked)
+	at.unpacked = e.Messages(at.unpacked[:0])
+	at.messages, at.isUnpacked, at.unpackedBytes = at.unpacked, e.Compressed(), 0
+	for _, m := range at.messages {
+		at.unpackedBytes += len(m)
+	}
+}
+
+// Size returns the memory of the cursor's chunks and of its unpacked messages.
+func (at *Cursor) Size() int {
+	if !at.isUnpacked {
+		return cap(at.buffer)
+	}
+	return cap(at.buffer) + at.unpackedBytes
+}
+
+// detach returns a cursor with the same batch, which does not keep this cursor's memory.
+func (at *Cursor) detach() *Cursor {
+	detached := &Cursor{
+		buffer: make([]byte, 0, at.smallBytes),
+		Stored: make([][]byte, len(at.Stored)),
+		Values: at.Values,
+		Items:  at.Items,
+		Whole:  weak.Make(at),
+	}
+	for i, stored := range at.Stored {
+		if len(stored) < LargeMessage {
+			from := len(detached.buffer)
+			detached.buffer = append(detached.buffer, stored...)
+			detached.Stored[i] = detached.buffer[from:]
+		}
+	}
+	return detached
+}

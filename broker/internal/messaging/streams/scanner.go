@@ -1,0 +1,184 @@
+package streams
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"weak"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/convert"
+)
+
+// Selection says what a consumer gets of a stream.
+type Selection struct {
+	Queue       entry.QueueID
+	Filter      chunks.Filter
+	Selects     func(stored []byte) bool // a further filter, or nil
+	WholeChunks bool                     // each item is a chunk, not a message
+	KeepsValues bool                     // see Scanner.noteValue
+	Marks       *Marks
+	Bookmark    *Bookmark
+	// End gets an offset that the stream has reached, before each batch. It may be nil.
+	End *atomic.Uint64
+}
+
+// Scanner cuts a stream into batches for one consumer. One goroutine owns it.
+type Scanner struct {
+	Selection
+	Reader  Reader
+	Offset  uint64              // the consumer needs no message before this one
+	OnReach func(offset uint64) // reports the consumer's progress
+	Replay  Replay
+
+	// A consumer may wait for credit in the middle of a run, and for any time. The pointer is weak, so that the
+	// garbage collector may take the run meanwhile. If partial is set, the Scanner then reads it again.
+	kept    weak.Pointer[Cursor]
+	partial bool
+}
+
+// Await waits until Next may find something.
+func (s *Scanner) Await(ctx context.Context) error {
+	if s.needsRun() {
+		return s.Reader.Await(ctx)
+	}
+	return nil
+}
+
+func (s *Scanner) needsRun() bool { return !s.partial && !s.Marks.IsDue(s.Offset) }
+
+// Next returns a cursor with up to n items, or nil if there are none. The batch is valid until the next call.
+func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cursor, error) {
+	at := s.kept.Value()
+	if at == nil {
+		at = new(Cursor)
+		if s.partial {
+			s.Reader.Rewind(s.Offset)
+		}
+		s.kept, s.partial = weak.Make(at), false
+	}
+	if s.needsRun() {
+		run, err := s.Reader.Read(ctx, at.buffer)
+		if len(run) == 0 {
+			if err == nil && s.Reader.End() > s.Offset { // The reader has skipped to the end.
+				s.skipTo(s.Reader.End())
+			}
+			return nil, err
+		}
+		at.buffer, at.chunks, s.Replay.Work = run, run, len(run)
+		if s.End != nil {
+			s.End.Store(s.Reader.End())
+		}
+	}
+	clear(at.Stored) // Unpacked messages would stay alive behind a shorter batch.
+	at.Values, at.valueBytes = nil, 0
+	at.Stored, at.Items, at.smallBytes = at.Stored[:0], at.Items[:0], 0
+	limit := limitNow() // Other batches may have taken memory during the read.
+	s.collect(at, int(min(n, s.Replay.MaxBatch())), limit)
+	s.OnReach(s.Offset)
+	s.Replay.Work += len(at.Stored) * DeliveryBytes
+	s.partial = len(at.chunks)+len(at.entries)+len(at.messages) > 0
+	switch {
+	case len(at.Items) == 0:
+		return nil, nil
+	case at.Size() > limit.Run:
+		return at.detach(), nil
+	}
+	return at, nil
+}
+
+// skipTo passes messages that are removed or too old. A mark says so at once, because no later message may come.
+func (s *Scanner) skipTo(end uint64) {
+	s.OnReach(end)
+	if marks := s.Marks; marks.IsLocated() {
+		marks.Reach(s.Offset, end)
+		s.Offset = end
+	}
+}
+
+// collect fills the batch with up to n deliveries.
+func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
+	add := func(stored []byte, offset uint64, records uint32) {
+		at.Items = append(at.Items, Item{Offset: offset, Size: uint32(len(stored)), Records: records})
+		at.Stored = append(at.Stored, stored)
+		if len(stored) < LargeMessage {
+			at.smallBytes += len(stored)
+		}
+	}
+	for unpacked := false; len(at.Stored) < n; {
+		switch {
+		case at.smallBytes >= limit.Copies && at.Size() > limit.Run, at.valueBytes >= limit.Copies:
+			return
+		case s.Marks.IsDue(s.Offset):
+			add(s.Marks.Take(s.Queue, s.Offset), s.Bookmark.IDOfMark(s.Offset), 0)
+			at.Items[len(at.Items)-1].IsMark = true
+		case len(at.messages) > 0:
+			if at.next >= s.Offset && s.selects(at, at.messages[0]) {
+				s.noteValue(at)
+				add(at.messages[0], at.next, 0)
+			}
+			if at.messages, at.next = at.messages[1:], at.next+1; len(at.messages) == 0 {
+				at.next = at.end // A batch that can't be unpacked has only one message.
+			}
+			s.Offset = max(s.Offset, at.next)
+		case unpacked && len(at.Stored) > 0: // This bounds the memory of unpacked entries.
+			return
+		case len(at.entries) > 0:
+			var e chunks.Entry
+			e, at.entries, _ = chunks.CutEntry(at.entries)
+			at.value = at.values.Next()
+			if at.end = at.next + uint64(e.Records()); at.end > s.Offset {
+				at.unpack(e)
+				unpacked = at.isUnpacked
+			} else {
+				at.next = at.end
+			}
+		case len(at.chunks) > 0:
+			var c chunks.Chunk
+			c, at.chunks = chunks.Split(at.chunks)
+			s.Marks.Reach(s.Offset, c.First())
+			switch {
+			case !s.Filter.MayMatch(c):
+				s.Offset = c.Next()
+			case s.WholeChunks:
+				add(c.Delivered(), c.First(), c.Records())
+				s.Offset = c.Next()
+			default:
+				at.entries, at.next, s.Offset = c.Entries(), c.First(), max(s.Offset, c.First())
+				at.values = c.Values()
+			}
+		default:
+			return
+		}
+	}
+}
+
+// noteValue gives a link the filter value of the batch's next message, because the link's destination may be a
+// stream. Other clients get the message as it was published.
+func (s *Scanner) noteValue(at *Cursor) {
+	if len(at.value) == 0 || !s.KeepsValues {
+		return
+	}
+	if at.Values == nil {
+		at.Values = FilterValues{}
+	}
+	at.Values[uint64(len(at.Stored))] = string(at.value)
+	at.valueBytes += len(at.value)
+}
+
+// selects reports whether the consumer's filter selects a message of a chunk that may match.
+func (s *Scanner) selects(at *Cursor, stored []byte) bool {
+	f := &s.Filter
+	if s.Selects != nil && !s.Selects(stored) {
+		return false
+	}
+	if len(f.Values) == 0 {
+		return true
+	}
+	if value, ok := convert.FilterValue(stored); ok {
+		return slices.Contains(f.Values, string(value))
+	}
+	// The stream protocol gives a filter value beside the message, so only the client can judge such a message.
+	return f.Unfiltered || at.decoder.Decode(stored, -1).RoutingKey == nil
+}
