@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -71,7 +72,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	b.deadLetters.TopologyReady()
-	if err := b.loadDefinitions(topology.WithRequester(ctx, topology.Author{Via: topology.ViaDefinitions})); err != nil {
+	if err := b.loadDefinitions(journal.WithRequester(ctx, journal.Author{Via: journal.ViaDefinitions})); err != nil {
 		return err
 	}
 	if !b.cluster.Alone() {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -38,28 +39,28 @@ func (c *Connection) protocolName() string {
 	return d.Protocol
 }
 
-// requester implements topology.Requester.
+// requester implements journal.Requester.
 type requester struct{ conn *Connection }
 
 func (requester) Journaled() {}
 
-func (r requester) Author() topology.Author {
+func (r requester) Author() journal.Author {
 	c := r.conn
 	if c.essential {
-		return topology.Author{Via: topology.ViaBroker}
+		return journal.Author{Via: journal.ViaBroker}
 	}
 	_, remote := c.peer.Addresses()
 	if c.localLink {
-		return topology.Author{User: topology.OwnerLabel(c.user), Address: remote.String(), Via: topology.ViaLink}
+		return journal.Author{User: topology.OwnerLabel(c.user), Address: remote.String(), Via: journal.ViaLink}
 	}
-	return topology.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
+	return journal.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
 }
 
 // AsAuthor returns a context whose changes of the topology have the client as their author. A request of the
 // HTTP API keeps its own. Safe from any goroutine.
 func (c *Connection) AsAuthor(ctx context.Context) context.Context {
-	if c.inProcess && topology.RequesterOf(ctx) != nil {
+	if c.inProcess && journal.RequesterOf(ctx) != nil {
 		return ctx
 	}
-	return topology.WithRequester(ctx, requester{c})
+	return journal.WithRequester(ctx, requester{c})
 }

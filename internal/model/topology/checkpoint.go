@@ -111,7 +111,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	s.checkpointUsers(w)
 	s.checkpointLinks(w)
 	s.checkpointMigration(w)
-	s.journal.checkpoint(w)
+	s.checkpointJournal(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
 		w.record(binary.AppendUvarint(b, s.sessions[id]))

@@ -30,16 +30,8 @@ func AppendSubmission(dst []byte, session entry.SessionID, sequence uint64, ops 
 	return varint.AppendBytes(dst, ops)
 }
 
-// appendTexts appends each text with its length.
-func appendTexts(dst []byte, texts ...string) []byte {
-	for _, text := range texts {
-		dst = varint.AppendBytes(dst, text)
-	}
-	return dst
-}
-
 func appendStrings(dst []byte, list []string) []byte {
-	return appendTexts(binary.AppendUvarint(dst, uint64(len(list))), list...)
+	return varint.AppendTexts(binary.AppendUvarint(dst, uint64(len(list))), list...)
 }
 
 func parseStrings(r *varint.Reader) (list []string) {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 )
 
 // EventExchange is the name of the exchange for events. A broker declares it if events are turned on.
@@ -25,7 +27,7 @@ type Event struct {
 	// Object is nil, *Queue, *Exchange, Binding, Vhost, Tags, Permission, TopicPermission, Policy, QueuePolicy,
 	// Parameter or Limits. It never holds a password's hash.
 	Object any
-	By     Author
+	By     journal.Author
 }
 
 // Tags are the new tags of a user or a vhost.

@@ -1,6 +1,10 @@
 package topology
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
 
 // Selection selects a part of the topology.
 type Selection struct {
@@ -10,7 +14,7 @@ type Selection struct {
 
 // Has reports whether a queue is selected. A trace's stream never is.
 func (s Selection) Has(vhost, queue string) bool {
-	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue) && !isTraceName(queue)
+	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue) && !traces.IsStream(queue)
 }
 
 // Extract returns a new state with the selected objects that survive a restart of all brokers. It

@@ -77,9 +77,9 @@ func AppendFence(dst []byte, f Fence) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(opFence), byte(f.kind)), f.epoch)
 	switch f.kind {
 	case linkFence:
-		dst = appendTexts(dst, f.link.Vhost, f.link.Kind, f.link.Name, f.link.Upstream, f.broker)
+		dst = varint.AppendTexts(dst, f.link.Vhost, f.link.Kind, f.link.Name, f.link.Upstream, f.broker)
 	case queuesFence:
-		dst = appendTexts(dst, f.vhost)
+		dst = varint.AppendTexts(dst, f.vhost)
 	}
 	return dst
 }

@@ -18,7 +18,7 @@ type ifHolder struct {
 // AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
 // or an op of retained_turns.go. The result is InUse unless the session exists and has that holder.
 func AppendIfHolder(dst []byte, vhost, client string, holder uint64) []byte {
-	return binary.AppendUvarint(appendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
+	return binary.AppendUvarint(varint.AppendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
 }
 
 func parseIfHolder(r *varint.Reader) op {

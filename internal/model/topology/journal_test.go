@@ -6,11 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // comeAndGo declares and deletes a queue in one submission.
-func comeAndGo(t testing.TB, s *State, q Queue, by Author) {
+func comeAndGo(t testing.TB, s *State, q Queue, by journal.Author) {
 	q.ID, q.Vhost = 1, "/"
 	ops, err := AppendDeclareQueue(nil, &q)
 	if err == nil {
@@ -23,9 +24,9 @@ func comeAndGo(t testing.TB, s *State, q Queue, by Author) {
 }
 
 func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
-	s, ann := New(), Author{User: "ann", Via: "STOMP 1.2"}
+	s, ann := New(), journal.Author{User: "ann", Via: "STOMP 1.2"}
 	comeAndGo(t, s, Queue{Name: "orders", Durable: true}, ann)
-	large := amqp.Table{"note": strings.Repeat("ü", maxDetails), "x-expires": int64(1)}
+	large := amqp.Table{"note": strings.Repeat("ü", 1<<10), "x-expires": int64(1)}
 	const rounds = 200
 	for range rounds {
 		comeAndGo(t, s, Queue{Name: "transient", Arguments: large}, ann)
@@ -33,7 +34,7 @@ func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
 		comeAndGo(t, s, Queue{Name: "exclusive", Exclusive: true, Owner: "c"}, ann)
 	}
 	var saved bytes.Buffer
-	if err := s.Checkpoint(&saved); err != nil || saved.Len() > shelfBytes+4096 {
+	if err := s.Checkpoint(&saved); err != nil || saved.Len() > journal.ShelfBytes+4096 {
 		t.Fatalf("got a checkpoint of %d bytes and %v, want about one shelf", saved.Len(), err)
 	}
 	restored, err := Restore(&saved)
@@ -44,14 +45,14 @@ func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
 	if !slices.Equal(entries, slices.Collect(s.journal.After(0))) || restored.journal.Last() != 2+4*rounds {
 		t.Errorf("the restored journal ends at %d, want the same entries, up to %d", restored.journal.Last(), 2+4*rounds)
 	}
-	want := JournalEntry{RemovalsShelf, 2, 7, QueueDeleted, "/", "orders", "type=", ann}
+	want := journal.Entry{journal.RemovalsShelf, 2, 7, QueueDeleted, "/", "orders", "type=", ann}
 	if got := entries[len(entries)-2]; got != want {
 		t.Errorf("the second entry is %+v, want %+v", got, want)
 	}
 }
 
 func BenchmarkJournal(b *testing.B) {
-	for name, by := range map[string]Author{"without": {}, "with": {"ann", "127.0.0.1:50000", "AMQP 0-9-1", "b1"}} {
+	for name, by := range map[string]journal.Author{"without": {}, "with": {"ann", "127.0.0.1:50000", "AMQP 0-9-1", "b1"}} {
 		b.Run(name, func(b *testing.B) {
 			s := New()
 			for b.Loop() {

@@ -106,7 +106,7 @@ func AppendAssignLink(dst []byte, id LinkID, replaces uint64, broker string, rev
 }
 
 func (o assignLink) append(dst []byte) []byte {
-	dst = appendTexts(append(dst, byte(opAssignLink)), o.id.Vhost, o.id.Kind, o.id.Name, o.id.Upstream, o.next.Broker)
+	dst = varint.AppendTexts(append(dst, byte(opAssignLink)), o.id.Vhost, o.id.Kind, o.id.Name, o.id.Upstream, o.next.Broker)
 	return varint.AppendFlags(binary.AppendUvarint(binary.AppendUvarint(dst, o.replaces), o.next.Number), o.next.Revoked)
 }
 

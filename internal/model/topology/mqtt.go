@@ -106,7 +106,7 @@ func AppendRetain(dst []byte, vhost string, m *mqttstate.Retained) []byte {
 
 // AppendDeleteRetained deletes a retained message. The result is InUse unless the key has a message of that version.
 func AppendDeleteRetained(dst []byte, vhost, key string, version uint64) []byte {
-	return binary.AppendUvarint(appendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
+	return binary.AppendUvarint(varint.AppendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
 }
 
 // AppendExpireRetained deletes the retained messages that have expired by the given time, in Unix milliseconds.

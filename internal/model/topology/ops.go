@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -129,7 +131,7 @@ func parseOp(code opCode, r *varint.Reader) op {
 	case opForgetTransient:
 		return forgetTransient{r.Uvarint()}
 	case opJournal:
-		return parseJournalEntry(r)
+		return addToJournal{journal.ParseEntry(r)}
 	case opPutMembers:
 		return parsePutMembers(r)
 	case opRelocateQueue:
@@ -176,9 +178,9 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 	case opSwapRecord:
 		return swapRecord{parseParameter(r), r.Text()}
 	case opSwapMigration:
-		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
+		return swapMigration{migrationstate.Fence(r.Text()), r.Text(), r.Text(), r.Text()}
 	case opPutMigrationValue:
-		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
+		return putMigrationValue{migrationstate.Fence(r.Text()), r.Text(), r.Text()}
 	case opChangeSession, opRetain, opExpireRetained, opDeleteRetained:
 		return parseMQTTOp(code, r)
 	case opSetTopicKeys, opRebindSessions:
@@ -261,7 +263,7 @@ func AppendDeleteUser(dst []byte, name string) []byte {
 
 // AppendPutPermission sets a user's permissions in a vhost.
 func AppendPutPermission(dst []byte, p Permission) []byte {
-	return appendTexts(append(dst, byte(opPutPermission)), p.User, p.Vhost, p.Configure, p.Write, p.Read)
+	return varint.AppendTexts(append(dst, byte(opPutPermission)), p.User, p.Vhost, p.Configure, p.Write, p.Read)
 }
 
 // AppendDeletePermission removes a user's permissions in a vhost.

@@ -1,6 +1,10 @@
 package topology
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
 
 // The broker declares some queues for its own work. Their users can't know that they exist, so a policy or a
 // limit that was meant for other queues would drop messages where nobody looks. Queue.IsInternal finds them all:
@@ -33,7 +37,7 @@ func (q *Queue) IsInternal() bool {
 // IsHidden reports whether no client can list the queue, or reach it by its name.
 func (q *Queue) IsHidden() bool { return isHiddenName(q.Name) }
 
-func isHiddenName(queue string) bool { return isHistoryName(queue) || isTraceName(queue) }
+func isHiddenName(queue string) bool { return isHistoryName(queue) || traces.IsStream(queue) }
 
 // ofQueue returns the policies that apply to a queue, or nil.
 func (ps *policies) ofQueue(q *Queue) *Applied {

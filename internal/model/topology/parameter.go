@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -25,7 +27,7 @@ func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" 
 
 // IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
 func (p *Parameter) IsHidden() bool {
-	return p.Component == RecordComponent || p.Component == TraceComponent
+	return p.Component == RecordComponent || p.Component == traces.Component
 }
 
 // maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
@@ -57,7 +59,7 @@ func (s *State) parametersOf(p *Parameter) map[parameterKey]storedParameter {
 	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) { // Static shovels and their positions have no vhost.
 		return s.parameters
 	}
-	if p.Vhost == "" && p.Component == MigrationComponent && p.Name == MigrationRecord && len(s.migration) > 0 {
+	if p.Vhost == "" && p.Component == MigrationComponent && p.Name == migrationstate.RecordName && s.progress.Fence != "" {
 		return s.migration
 	}
 	if h := s.vhosts[p.Vhost]; h != nil {
@@ -102,7 +104,7 @@ func AppendPutParameter(dst []byte, p Parameter) []byte {
 }
 
 func appendParameter(dst []byte, code opCode, p *Parameter) []byte {
-	return appendTexts(append(dst, byte(code)), p.Vhost, p.Component, p.Name, p.Value)
+	return varint.AppendTexts(append(dst, byte(code)), p.Vhost, p.Component, p.Name, p.Value)
 }
 
 func parseParameter(r *varint.Reader) Parameter {

@@ -29,6 +29,9 @@ func (s *State) Size() (size int64) {
 		size += parametersSize(h.parameters)
 	}
 	size += parametersSize(s.parameters) + parametersSize(s.migration) + assignmentSize*int64(len(s.links.assigned))
+	for _, value := range s.progress.Values() {
+		size += fieldSize + int64(len(value))
+	}
 	return size
 }
 

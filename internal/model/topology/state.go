@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -41,12 +43,13 @@ type State struct {
 	hadPolicies bool
 	parameters  map[parameterKey]storedParameter // the global parameters
 	migration   map[parameterKey]storedParameter // see migration.go
+	progress    migrationstate.State
 	links       links
 	members     *Members
 	definitions string // see Definitions
 	sessionKey  string // see SessionKey
 	topicKeys   TopicKeys
-	journal     Journal
+	journal     journal.Journal
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
@@ -106,10 +109,10 @@ type submission struct {
 	sequence uint64
 	ops      []op
 	limits   mqttstate.Limits // see AppendMQTTLimits
-	author   Author           // see AppendAuthor
+	author   journal.Author   // see AppendAuthor
 }
 
-func (sub *submission) hasAuthor() bool { return sub.author != Author{} }
+func (sub *submission) hasAuthor() bool { return sub.author != journal.Author{} }
 
 func parseBatch(payload []byte) (now int64, list []submission, err error) {
 	if len(payload) == 0 {
@@ -128,7 +131,7 @@ func parseBatch(payload []byte) (now int64, list []submission, err error) {
 			case opMQTTLimits:
 				sub.limits = parseMQTTLimits(&ops)
 			case opAuthor:
-				sub.author = parseAuthor(&ops)
+				sub.author = journal.ParseAuthor(&ops)
 			default:
 				sub.ops = append(sub.ops, parseOp(code, &ops))
 			}
@@ -165,7 +168,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 // policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
-	case JournalEntry: // It must not outdate any route.
+	case addToJournal: // It must not outdate any route.
 		return o.apply(s, fx)
 	case changeMQTT, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
 		return o.apply(s, fx)

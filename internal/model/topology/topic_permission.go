@@ -99,7 +99,7 @@ func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all b
 
 func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte {
 	dst = varint.AppendFlags(append(dst, byte(opPutTopicPermission)), flags...)
-	return appendTexts(dst, p.User, p.Vhost, p.Exchange, p.Write, p.Read)
+	return varint.AppendTexts(dst, p.User, p.Vhost, p.Exchange, p.Write, p.Read)
 }
 
 // TopicPermissions lists all topic permissions, sorted by user, vhost and exchange.

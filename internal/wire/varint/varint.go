@@ -156,3 +156,11 @@ func AppendFlags(dst []byte, flags ...bool) []byte {
 	}
 	return append(dst, b)
 }
+
+// AppendTexts appends each text with its length.
+func AppendTexts(dst []byte, texts ...string) []byte {
+	for _, text := range texts {
+		dst = AppendBytes(dst, text)
+	}
+	return dst
+}

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Author and Journaled implement topology.Requester.
-func (v *viewer) Author() topology.Author {
-	return topology.Author{User: cmp.Or(v.name, topology.Operator), Address: v.address, Via: topology.ViaHTTP}
+// Author and Journaled implement journal.Requester.
+func (v *viewer) Author() journal.Author {
+	return journal.Author{User: cmp.Or(v.name, topology.Operator), Address: v.address, Via: journal.ViaHTTP}
 }
 
 func (v *viewer) Journaled() { v.isJournaled.Store(true) }
@@ -71,10 +72,10 @@ func (q *eventQuery) matches(e *apitypes.Event) bool {
 }
 
 // visibleEvents returns a filter for the viewer's rights. It must see all entries, newest first.
-func visibleEvents(v *viewer) func(*topology.JournalEntry) bool {
+func visibleEvents(v *viewer) func(*journal.Entry) bool {
 	mayAccess := v.cachedMayAccess()
 	deleted := make(map[string]bool) // An earlier vhost of the same name may have belonged to others.
-	return func(e *topology.JournalEntry) bool {
+	return func(e *journal.Entry) bool {
 		if v.has(administrating) {
 			return true
 		}
@@ -91,7 +92,7 @@ func visibleEvents(v *viewer) func(*topology.JournalEntry) bool {
 }
 
 // eventView names the author only to a viewer who may see that user's connections.
-func eventView(v *viewer, e *topology.JournalEntry) apitypes.Event {
+func eventView(v *viewer, e *journal.Entry) apitypes.Event {
 	view := apitypes.Event{
 		ID: e.ID, Time: time.Unix(0, e.Time).UTC().Truncate(time.Millisecond), Kind: e.Kind, Vhost: e.Vhost, Name: e.Name,
 		Details: e.Details, Via: e.By.Via, Node: e.By.Broker,
@@ -108,11 +109,11 @@ func (s *summaryHandlers) events(w http.ResponseWriter, r *http.Request, _ []str
 	if !ok {
 		return
 	}
-	v, journal := viewerOf(r), read(s.topology, (*topology.State).Journal)
+	v, changes := viewerOf(r), read(s.topology, (*topology.State).Journal)
 	isVisible := visibleEvents(v)
-	found := apitypes.Events{Items: []apitypes.Event{}, Last: journal.Last()}
+	found := apitypes.Events{Items: []apitypes.Event{}, Last: changes.Last()}
 	expected := found.Last
-	for e := range journal.After(q.after) {
+	for e := range changes.After(q.after) {
 		found.Missed += expected - e.ID
 		expected = e.ID - 1
 		view := eventView(v, &e)

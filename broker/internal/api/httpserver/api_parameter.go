@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
 // parameterHandlers serves runtime parameters and global parameters.
@@ -154,7 +155,7 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 	if p.Component == topology.RecordComponent {
 		return "moves may not be set using this method"
 	}
-	if p.Component == topology.TraceComponent {
+	if p.Component == traces.Component {
 		return "traces may not be set using this method"
 	}
 	if p.Component == topology.MigrationComponent {

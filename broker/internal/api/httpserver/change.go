@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -170,7 +170,7 @@ func (s *local) logChange(r *http.Request, did string, details ...any) {
 	}
 	kind := strings.TrimPrefix(strings.TrimSuffix(did, " over http"), "a ")
 	kind = strings.ReplaceAll(strings.ReplaceAll(kind, " was ", " "), " ", ".")
-	e := topology.JournalEntry{Shelf: topology.ActionsShelf, Kind: strings.ToLower(kind)}
+	e := journal.Entry{Shelf: journal.ActionsShelf, Kind: strings.ToLower(kind)}
 	var pairs []string
 	for i := 0; i+1 < len(details); i += 2 {
 		key := details[i]

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -22,7 +23,7 @@ type Jobs struct {
 	MQTTSessions MQTTSessions
 	Life         Life
 	// Journal is metadata.Store.Journal. It may be nil.
-	Journal func(context.Context, topology.JournalEntry)
+	Journal func(context.Context, journal.Entry)
 }
 
 // Links is the part of links.Engine that the handlers use.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -82,7 +83,7 @@ func (s *local) withViewer(r *http.Request, id *login.Identity) *http.Request {
 		}
 	}
 	v.address = r.RemoteAddr
-	return r.WithContext(topology.WithRequester(context.WithValue(r.Context(), viewerKey{}, v), v))
+	return r.WithContext(journal.WithRequester(context.WithValue(r.Context(), viewerKey{}, v), v))
 }
 
 // hasOwnRights reports whether the viewer's rights come from outside the topology. The viewer's name must

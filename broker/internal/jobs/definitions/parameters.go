@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
 // planParameters plans the parameters. The importing user becomes the owner of each link that the
@@ -31,7 +32,7 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, "a move of messages is not a definition")
 			return nil
 		}
-		if one.Component == topology.TraceComponent {
+		if one.Component == traces.Component {
 			p.skip(at, "a trace is not a definition")
 			return nil
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -37,7 +38,7 @@ type storedCounts struct {
 // from any goroutine.
 type counts struct {
 	metadata link.Metadata
-	fence    topology.MigrationFence
+	fence    migrationstate.Fence
 	storing  chan struct{} // holds a token while a write runs, so that an old count never overtakes a new one
 	mu       struct {
 		sync.Mutex
@@ -46,7 +47,7 @@ type counts struct {
 	}
 }
 
-func loadCounts(metadata link.Metadata, fence topology.MigrationFence) *counts {
+func loadCounts(metadata link.Metadata, fence migrationstate.Fence) *counts {
 	c := &counts{metadata: metadata, fence: fence, storing: make(chan struct{}, 1)}
 	c.mu.all, c.mu.changed = readCounts(metadata), make(map[queueKey]bool)
 	return c

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -21,7 +22,7 @@ var errNoRights = errors.New("the migration's owner is no administrator any more
 type driver struct {
 	*session
 	metadata link.Metadata
-	fence    topology.MigrationFence
+	fence    migrationstate.Fence
 	// upSince is when the handover last had a reason to wait for links. overlapping is set once it has started some.
 	upSince     time.Time
 	overlapping bool

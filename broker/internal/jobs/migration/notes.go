@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -57,14 +58,14 @@ func notePieces(name, text string) map[string]string {
 }
 
 // putValues stores values by name in one commit.
-func putValues(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence, values map[string]string) error {
+func putValues(ctx context.Context, metadata link.Metadata, fence migrationstate.Fence, values map[string]string) error {
 	if len(values) == 0 {
 		return nil
 	}
 	if err := commit(ctx, metadata, appendValues(nil, fence, values)); err != nil {
 		return err
 	}
-	var current topology.MigrationFence
+	var current migrationstate.Fence
 	metadata.View(func(s *topology.State) { current = s.MigrationFence() })
 	if current != fence {
 		return errReplaced
@@ -72,7 +73,7 @@ func putValues(ctx context.Context, metadata link.Metadata, fence topology.Migra
 	return nil
 }
 
-func appendValues(ops []byte, fence topology.MigrationFence, values map[string]string) []byte {
+func appendValues(ops []byte, fence migrationstate.Fence, values map[string]string) []byte {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		ops = topology.AppendPutMigrationValue(ops, fence, name, values[name])
 	}

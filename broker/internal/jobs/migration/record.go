@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -47,7 +48,7 @@ type record struct {
 	// Remarks lists what the step finish could not do.
 	Remarks []string `json:"remarks,omitempty"`
 
-	fence  topology.MigrationFence
+	fence  migrationstate.Fence
 	stored topology.Parameter // the parameter that the record was read from
 	// hasRights says whether the owner is still an administrator.
 	hasRights bool
@@ -106,7 +107,7 @@ func firstThatFit(texts []string, size int) (kept []string, dropped int) {
 // changeRecord applies a change to the stored record, and repeats that until no other change has come
 // between. So the change must have no effect on a record that it has changed before. An owner other
 // than "" takes the migration over if the present owner is no administrator.
-func changeRecord(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence, owner string, change func(*record) error) error {
+func changeRecord(ctx context.Context, metadata link.Metadata, fence migrationstate.Fence, owner string, change func(*record) error) error {
 	for {
 		r := readRecord(metadata)
 		if r == nil || r.fence != fence {
@@ -144,7 +145,7 @@ func commit(ctx context.Context, metadata link.Metadata, ops []byte) error {
 }
 
 // forget deletes a migration with its counts and notes.
-func forget(ctx context.Context, metadata link.Metadata, fence topology.MigrationFence) error {
+func forget(ctx context.Context, metadata link.Metadata, fence migrationstate.Fence) error {
 	for r := readRecord(metadata); r != nil && r.fence == fence; r = readRecord(metadata) {
 		if err := commit(ctx, metadata, topology.AppendSwapMigration(nil, fence, r.stored.Value, "", "")); err != nil {
 			return err

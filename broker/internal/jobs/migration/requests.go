@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -96,7 +97,7 @@ func (m *Service) Start(ctx context.Context, user string, source apitypes.Migrat
 	if before != nil {
 		ops = topology.AppendSwapMigration(ops, before.fence, before.stored.Value, "", "")
 	}
-	fence := topology.MigrationFence(strings.ToLower(rand.Text()[:12]))
+	fence := migrationstate.Fence(strings.ToLower(rand.Text()[:12]))
 	ops = topology.AppendSwapMigration(ops, fence, "", encode(r), user)
 	if len(source.Definitions)+len(source.Queues) > 0 {
 		supplied := apitypes.MigrationSource{Definitions: source.Definitions, Queues: source.Queues}

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -47,7 +48,7 @@ func definitions(state *topology.State) (list []definition) {
 			continue // Older releases let users store any component.
 		}
 		d.Vhost, d.Name = p.Vhost, p.Name
-		if strings.HasPrefix(d.Stream, topology.TraceStreamPrefix) && check(d.Name, d.TraceRequest) == nil {
+		if strings.HasPrefix(d.Stream, traces.StreamPrefix) && check(d.Name, d.TraceRequest) == nil {
 			list = append(list, d)
 		}
 	}
@@ -157,8 +158,8 @@ func (s *Service) define(ctx context.Context, t apitypes.Trace) (definition, err
 	}
 	t.Running, t.Started = true, time.Now().UTC()
 	t.Ends = t.Started.Add(seconds(t.ForSeconds))
-	d := definition{Trace: t, Stream: fmt.Sprintf("%s%016x", topology.TraceStreamPrefix, base.RandomID())}
-	p := topology.Parameter{Vhost: t.Vhost, Component: topology.TraceComponent, Name: t.Name, Value: d.value()}
+	d := definition{Trace: t, Stream: fmt.Sprintf("%s%016x", traces.StreamPrefix, base.RandomID())}
+	p := topology.Parameter{Vhost: t.Vhost, Component: traces.Component, Name: t.Name, Value: d.value()}
 	if err := s.Metadata.Record(ctx, topology.AppendPutParameter(nil, p)); err != nil {
 		return definition{}, fmt.Errorf("no majority of the brokers has stored the trace yet, and it may start later: %w", err)
 	}

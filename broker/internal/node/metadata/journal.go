@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -23,12 +24,12 @@ func (m *Store) WatchEvents(session entry.SessionID, f func([]topology.Event)) {
 
 // because returns a context for changes that the broker makes by itself.
 func because(ctx context.Context, reason string) context.Context {
-	return topology.WithRequester(ctx, topology.Author{Via: reason})
+	return journal.WithRequester(ctx, journal.Author{Via: reason})
 }
 
 // authorOf returns false if the context has no author.
-func (m *Store) authorOf(ctx context.Context) (author topology.Author, has bool) {
-	r := topology.RequesterOf(ctx)
+func (m *Store) authorOf(ctx context.Context) (author journal.Author, has bool) {
+	r := journal.RequesterOf(ctx)
 	if r == nil {
 		return author, false
 	}
@@ -51,19 +52,19 @@ func (m *Store) withAuthor(ctx context.Context, ops []byte) []byte {
 // tellJournaled calls Requester.Journaled, if the results ask for that.
 func tellJournaled(ctx context.Context, results []topology.OpResult) {
 	if slices.ContainsFunc(results, func(r topology.OpResult) bool { return r.Journaled }) {
-		topology.RequesterOf(ctx).Journaled() // Only a submission with an author has such a result.
+		journal.RequesterOf(ctx).Journaled() // Only a submission with an author has such a result.
 	}
 }
 
 // Journal enters a change outside the topology into the journal, with the context's author. It doesn't wait,
 // because the change is made already, and may have needed no majority.
-func (m *Store) Journal(ctx context.Context, e topology.JournalEntry) {
+func (m *Store) Journal(ctx context.Context, e journal.Entry) {
 	author, has := m.authorOf(ctx)
 	if !has {
 		return
 	}
 	e.By = author
-	topology.RequesterOf(ctx).Journaled()
+	journal.RequesterOf(ctx).Journaled()
 	if m.recording.Add(1) > maxRecording {
 		m.recording.Add(-1)
 		m.OnUnrecorded(1)
@@ -79,16 +80,16 @@ func (m *Store) Journal(ctx context.Context, e topology.JournalEntry) {
 // their queues at each start.
 func (m *Store) recordPurge(ctx context.Context, q *topology.Queue, messages uint64) {
 	author, _ := m.authorOf(ctx)
-	shelf, kept := topology.ShelfOf(q, topology.RemovalsShelf, author)
-	if kept && (messages > 0 || author.Via == topology.ViaHTTP) {
-		m.Journal(ctx, topology.JournalEntry{Shelf: shelf, Kind: "queue.purged", Vhost: q.Vhost, Name: q.Name, Details: fmt.Sprint("messages=", messages)})
+	shelf, kept := topology.ShelfOf(q, journal.RemovalsShelf, author)
+	if kept && (messages > 0 || author.Via == journal.ViaHTTP) {
+		m.Journal(ctx, journal.Entry{Shelf: shelf, Kind: "queue.purged", Vhost: q.Vhost, Name: q.Name, Details: fmt.Sprint("messages=", messages)})
 	}
 }
 
 // recordUnfinished keeps the author of a deletion that the broker may finish later, in its own name.
 func (m *Store) recordUnfinished(ctx context.Context, q *topology.Queue) {
 	author, _ := m.authorOf(ctx)
-	if shelf, kept := topology.ShelfOf(q, topology.RemovalsShelf, author); kept {
-		m.Journal(ctx, topology.JournalEntry{Shelf: shelf, Kind: "queue.deletion.requested", Vhost: q.Vhost, Name: q.Name})
+	if shelf, kept := topology.ShelfOf(q, journal.RemovalsShelf, author); kept {
+		m.Journal(ctx, journal.Entry{Shelf: shelf, Kind: "queue.deletion.requested", Vhost: q.Vhost, Name: q.Name})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -21,7 +22,7 @@ func (m *Store) Expired(id entry.QueueID) {
 			return
 		}
 		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
-		ctx, cancel := context.WithTimeout(because(m.Context, topology.ViaExpiry), removalTimeout)
+		ctx, cancel := context.WithTimeout(because(m.Context, journal.ViaExpiry), removalTimeout)
 		defer cancel()
 		// Ask the group again: this broker may have been paused while the next leader recreated the queue.
 		if err := m.unregisterMissing(ctx, q); err != nil && m.Context.Err() == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -287,7 +288,7 @@ func (m *Store) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boo
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}
 		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
-		if _, err := m.commit(because(ctx, topology.ViaBroker), ops); err != nil {
+		if _, err := m.commit(because(ctx, journal.ViaBroker), ops); err != nil {
 			return err
 		}
 	}
@@ -334,7 +335,7 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 		if q == nil || !q.AutoDelete {
 			return
 		}
-		ctx, cancel := context.WithCancel(because(m.Context, topology.ViaAutoDelete))
+		ctx, cancel := context.WithCancel(because(m.Context, journal.ViaAutoDelete))
 		defer cancel()
 		timeout := time.AfterFunc(autoDeleteTimeout, func() {
 			then()

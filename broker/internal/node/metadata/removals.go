@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -61,7 +62,7 @@ func (m *Store) unregister(ctx context.Context, q *topology.Queue, fence topolog
 // UnregisterMissing removes a queue from the registry if its group no longer has it. The caller has only found
 // the queue missing, so the journal doesn't name it as the author.
 func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
-	return m.unregisterMissing(because(ctx, topology.ViaBroker), q)
+	return m.unregisterMissing(because(ctx, journal.ViaBroker), q)
 }
 
 func (m *Store) unregisterMissing(ctx context.Context, q *topology.Queue) error {
@@ -83,8 +84,8 @@ func (m *Store) unregisterMissing(ctx context.Context, q *topology.Queue) error 
 // tryUnregister makes one attempt to remove queues from the registry. It returns topology.ErrFenced if
 // a repair has come between, so that the groups must be asked again.
 func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues ...*topology.Queue) error {
-	if topology.RequesterOf(ctx) == nil {
-		ctx = because(ctx, topology.ViaBroker)
+	if journal.RequesterOf(ctx) == nil {
+		ctx = because(ctx, journal.ViaBroker)
 	}
 	ops := fencedOps(fence)
 	for _, q := range queues {

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -120,7 +121,7 @@ func (s *Spec) Parameter() topology.Parameter {
 	case s.ID.Kind == topology.MoveLink:
 		p.Component = topology.RecordComponent
 	case s.ID.Kind == topology.MigrationLink:
-		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
+		p.Component, p.Name = topology.MigrationComponent, migrationstate.RecordName
 	}
 	return p
 }

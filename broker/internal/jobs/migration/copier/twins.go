@@ -9,21 +9,22 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// endedQueues returns the queues whose twins must go; see topology.EndedQueue.
-func (c *Copier) endedQueues() (ended []topology.EndedQueue) {
+// endedQueues returns the queues whose twins must go; see migrationstate.EndedQueue.
+func (c *Copier) endedQueues() (ended []migrationstate.EndedQueue) {
 	if c.config.Dial != nil {
 		c.config.Metadata.View(func(s *topology.State) { ended = s.EndedQueues() })
 	}
-	base.Sort(ended, func(a, b topology.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
+	base.Sort(ended, func(a, b migrationstate.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	return ended
 }
 
 // without returns the inventory without the ended queues and their bindings. So compare forgets them, and
 // once their marks are gone, it copies whatever either side has under their names.
-func (in inventory) without(ended []topology.EndedQueue) inventory {
+func (in inventory) without(ended []migrationstate.EndedQueue) inventory {
 	if len(ended) == 0 {
 		return in
 	}
@@ -41,7 +42,7 @@ func (in inventory) without(ended []topology.EndedQueue) inventory {
 // deleteTwins deletes the twins of the ended queues, and clears their marks. A twin stays if a client consumes
 // from it, or if the old broker refuses. The next round then copies it to this cluster again.
 // REQUIRES: the stored memory has forgotten the queues.
-func (c *Copier) deleteTwins(ctx context.Context, ended []topology.EndedQueue, there inventory) (failure error) {
+func (c *Copier) deleteTwins(ctx context.Context, ended []migrationstate.EndedQueue, there inventory) (failure error) {
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
 	defer r.close()
 	var ops []byte

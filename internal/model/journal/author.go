@@ -1,4 +1,4 @@
-package topology
+package journal
 
 import (
 	"context"
@@ -48,15 +48,13 @@ func RequesterOf(ctx context.Context) Requester {
 	return r
 }
 
-// AppendAuthor names the author of the whole submission, whose changes then enter the journal. The op has no
-// result, and may stand anywhere.
-func AppendAuthor(dst []byte, a Author) []byte { return a.append(append(dst, byte(opAuthor))) }
-
-func (a Author) append(dst []byte) []byte {
-	return appendTexts(dst, clip(a.User, maxName), clip(a.Address, maxName), clip(a.Via, maxName), clip(a.Broker, maxName))
+// Append encodes the author.
+func (a Author) Append(dst []byte) []byte {
+	return varint.AppendTexts(dst, clip(a.User, maxName), clip(a.Address, maxName), clip(a.Via, maxName), clip(a.Broker, maxName))
 }
 
-func parseAuthor(r *varint.Reader) Author { return Author{r.Text(), r.Text(), r.Text(), r.Text()} }
+// ParseAuthor undoes Author.Append.
+func ParseAuthor(r *varint.Reader) Author { return Author{r.Text(), r.Text(), r.Text(), r.Text()} }
 
 // clip shortens a text to at most the given number of bytes.
 func clip(text string, most int) string {
