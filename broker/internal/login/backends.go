@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 )
 
@@ -66,7 +67,7 @@ func Open(ctx context.Context, settings map[string]string, log *slog.Logger) (*B
 	config, problems := loginconf.Parse(settings)
 	var errs []error
 	for _, p := range problems {
-		if !p.Harmless {
+		if p.Kind != setting.Needless {
 			errs = append(errs, fmt.Errorf("logins: %s: %s", p.Key, p.Why))
 		} else {
 			log.Warn("a setting for logins has no effect", "setting", p.Key, "why", p.Why)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 )
 
@@ -28,7 +29,7 @@ func (t *translator) addLogins() {
 		if i := slices.IndexFunc(t.logins, func(s Setting) bool { return s.Key == p.Key }); i >= 0 {
 			s = t.logins[i]
 		}
-		t.leaveRisky(s, !p.Harmless && t.given[LoginsFlag] == "", p.Why)
+		t.leaveRisky(s, p.Kind != setting.Needless && t.given[LoginsFlag] == "", p.Why)
 		delete(values, p.Key)
 	}
 	t.certificateLogins = slices.Contains(config.Mechanisms, loginconf.External)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
 	"github.com/mirrormq/mirrormq/internal/text/erlang"
@@ -162,10 +163,10 @@ func (t *translator) addTLSOptions(passed map[string]Setting) tlsconf.Config {
 
 // omitNoted removes the options that a section's listeners can't apply, and records why.
 func (t *translator) omitNoted(config tlsconf.Config, prefix string, passed map[string]Setting) {
-	losses := map[tlsconf.Kind]Loss{tlsconf.Needless: Harmless, tlsconf.Unknown: Notable, tlsconf.Refused: Risky}
+	losses := map[setting.Kind]Loss{setting.Needless: Harmless, setting.Unknown: Notable, setting.Refused: Risky}
 	for _, note := range config.For(prefix, "").Notes {
 		loss, isLost := losses[note.Kind]
-		if !isLost || (note.Kind == tlsconf.Needless && !strings.HasPrefix(note.Key, prefix)) { // Its own section may need it.
+		if !isLost || (note.Kind == setting.Needless && !strings.HasPrefix(note.Key, prefix)) { // Its own section may need it.
 			continue
 		}
 		t.Left = append(t.Left, Left{passed[note.Key], note.Why, loss})

@@ -1,4 +1,6 @@
-// Package setting marks an error with the setting that has caused it. The command serve can then name the
+// Package setting reads settings by their keys: see Reader.
+//
+// It also marks an error with the setting that has caused it. The command serve can then name the
 // line or the variable that holds the setting. A mark changes neither the error's text nor what errors.Is
 // finds in it.
 package setting

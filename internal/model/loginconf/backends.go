@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // Directory holds the settings of the backend ldap.
@@ -44,39 +46,39 @@ func (r *reader) directory() *Directory {
 	d := &Directory{
 		UseTLS: r.yes(p+"use_ssl", false), StartTLS: r.yes(p+"use_starttls", false), TLS: r.tls(p + "ssl_options"),
 		Timeout: r.timeout(p+"timeout", standardTimeout), DialTimeout: cmp.Or(r.milliseconds(p+"timeout", 0), standardTimeout),
-		UserDN:          cmp.Or(r.text(p+"user_dn_pattern"), "${username}"),
-		LookupAttribute: r.optional(p + "dn_lookup_attribute"), LookupBase: r.optional(p + "dn_lookup_base"),
+		UserDN:          cmp.Or(r.Text(p+"user_dn_pattern"), "${username}"),
+		LookupAttribute: r.Optional(p + "dn_lookup_attribute"), LookupBase: r.Optional(p + "dn_lookup_base"),
 		LookupAs: r.account(p + "dn_lookup_bind"), OthersAs: r.account(p + "other_bind"),
 		Vhost: r.query(p + "queries.vhost_access"), Resource: r.query(p + "queries.resource_access"), Topic: r.query(p + "queries.topic_access"),
 		Tags: r.tagQueries(p + "queries.tags"),
 	}
-	d.UserBind, d.GroupBase = cmp.Or(r.optional(p+"user_bind_pattern"), d.UserDN), cmp.Or(r.optional(p+"group_lookup_base"), d.LookupBase)
+	d.UserBind, d.GroupBase = cmp.Or(r.Optional(p+"user_bind_pattern"), d.UserDN), cmp.Or(r.Optional(p+"group_lookup_base"), d.LookupBase)
 	if r.yes(p+"anon_auth", false) {
-		r.note(p+"anon_auth", "a client's empty password is still refused; for anonymous queries, set auth_ldap.other_bind to anon")
+		r.Note(p+"anon_auth", setting.Differs, "a client's empty password is still refused; for anonymous queries, set auth_ldap.other_bind to anon")
 	}
 	port := strconv.Itoa(r.number(p+"port", 389, 65535))
-	for _, host := range r.list(p + "servers") {
+	for _, host := range r.List(p + "servers") {
 		if strings.Contains(host, "/") || strings.Count(host, ":") == 1 {
-			r.refuseBelow(p+"servers", "want a host alone: auth_ldap.port has the port, and auth_ldap.use_ssl turns TLS on")
+			r.RefuseBelow(p+"servers", "want a host alone: auth_ldap.port has the port, and auth_ldap.use_ssl turns TLS on")
 		}
 		d.Servers = append(d.Servers, net.JoinHostPort(host, port))
 	}
 	if len(d.Servers) == 0 {
-		r.refuse(p+"servers.1", "ldap needs a server's host")
+		r.Refuse(p+"servers.1", "ldap needs a server's host")
 	}
 	if d.LookupAttribute != "" && d.LookupBase == "" {
-		r.refuse(p+"dn_lookup_attribute", "it needs auth_ldap.dn_lookup_base")
+		r.Refuse(p+"dn_lookup_attribute", "it needs auth_ldap.dn_lookup_base")
 	}
 	return d
 }
 
 func (r *reader) account(key string) *Account {
-	a := Account{r.text(key + ".user_dn"), r.text(key + ".password")}
+	a := Account{r.Text(key + ".user_dn"), r.Text(key + ".password")}
 	if kind := r.oneOf(key, "as_user", "anon"); a == (Account{}) && kind == "as_user" {
 		return nil
 	}
 	if (a.DN == "") != (a.Password == "") {
-		r.refuseBelow(key, "give both user_dn and password")
+		r.RefuseBelow(key, "give both user_dn and password")
 	}
 	return &a
 }
@@ -141,36 +143,37 @@ const keycloakScopes = "authorization.permissions.scopes"
 func (r *reader) tokens() *Tokens {
 	const p = "auth_oauth2."
 	t := &Tokens{
-		Audience: r.text(p + "resource_server_id"), VerifyAudience: r.yes(p+"verify_aud", true), RequireExpiry: r.yes(p+"require_exp", false),
-		ScopeClaims: append([]string{"scope", keycloakScopes}, strings.Fields(r.text(p+"additional_scopes_key"))...),
-		NameClaims:  append(r.list(p+"preferred_username_claims"), "sub", "client_id"),
+		Audience: r.Text(p + "resource_server_id"), VerifyAudience: r.yes(p+"verify_aud", true), RequireExpiry: r.yes(p+"require_exp", false),
+		ScopeClaims: append([]string{"scope", keycloakScopes}, strings.Fields(r.Text(p+"additional_scopes_key"))...),
+		NameClaims:  append(r.List(p+"preferred_username_claims"), "sub", "client_id"),
 		Aliases:     r.aliases(p + "scope_aliases."),
 	}
 	t.ScopePrefix = t.Audience + "."
-	if r.has(p + "scope_prefix") {
-		t.ScopePrefix = strings.Trim(r.text(p+"scope_prefix"), `'"`)
+	if r.Has(p + "scope_prefix") {
+		t.ScopePrefix = strings.Trim(r.Text(p+"scope_prefix"), `'"`)
 	}
 	if t.Audience == "" {
-		r.refuse(p+"resource_server_id", "oauth2 needs the audience for which tokens are issued")
+		r.Refuse(p+"resource_server_id", "oauth2 needs the audience for which tokens are issued")
 	}
-	if r.text(p+"resource_server_type") != "" {
-		r.note(p+"resource_server_type", "a token's authorization_details give no rights: let the provider issue scopes")
+	if r.Text(p+"resource_server_type") != "" {
+		r.Note(p+"resource_server_type", setting.Differs, "a token's authorization_details give no rights: let the provider issue scopes")
 	}
 	r.oneOf(p+"scope_pattern_syntax", "wildcard")
 	provider := p
-	if name := r.text(p + "default_oauth_provider"); name != "" {
+	if name := r.Text(p + "default_oauth_provider"); name != "" {
 		provider = p + "oauth_providers." + name + "."
 	}
 	r.provider(t, provider)
-	before := len(r.problems)
+	before := len(r.Notes)
 	t.Page = r.page(t, provider)
 	t.HidesForm = t.Page != nil && !t.Page.Passwords
 	// Clients don't depend on the page's sign-in, so its problems close only that way in.
-	for _, problem := range r.problems[before:] {
-		r.note(problem.Key, "nobody can sign in to the page through the provider: "+problem.Why)
-		t.Page = nil
+	for i := before; i < len(r.Notes); i++ {
+		if note := &r.Notes[i]; note.Kind != setting.Differs {
+			note.Kind, note.Why = setting.Differs, "nobody can sign in to the page through the provider: "+note.Why
+			t.Page = nil
+		}
 	}
-	r.problems = r.problems[:before]
 	return t
 }
 
@@ -178,21 +181,21 @@ func (r *reader) tokens() *Tokens {
 // advanced.config has them.
 func (r *reader) provider(t *Tokens, p string) {
 	old := p + "key_config."
-	t.Algorithms = append(r.list(p+"algorithms"), r.list(old+"algorithms")...)
-	t.DefaultKey = r.text(p+"default_key", old+"default_key")
+	t.Algorithms = append(r.List(p+"algorithms"), r.List(old+"algorithms")...)
+	t.DefaultKey = r.Text(p+"default_key", old+"default_key")
 	t.KeysURL = r.url(CheckProviderURL, p+"jwks_uri", p+"jwks_url", old+"jwks_uri", old+"jwks_url")
 	t.TLS = r.tls(p+"https", p+"key_config")
-	t.KeyFiles = r.table(p + "signing_keys.")
+	t.KeyFiles = r.Table(p + "signing_keys.")
 	r.typedKeys(t, old+"signing_keys.")
-	path, query := cmp.Or(r.text(p+"discovery_endpoint_path"), wellKnown), encodeQuery(r.table(p+"discovery_endpoint_params."))
+	path, query := cmp.Or(r.Text(p+"discovery_endpoint_path"), wellKnown), encodeQuery(r.Table(p+"discovery_endpoint_params."))
 	if issuer := r.url(CheckProviderURL, p+"issuer"); issuer != "" {
 		t.Discovery = strings.TrimSuffix(issuer, "/") + "/" + strings.TrimPrefix(path, "/") + query
 	}
 	if t.Discovery == "" && t.KeysURL == "" && len(t.KeyFiles)+len(t.KeyTexts) == 0 {
-		r.refuse(p+"issuer", "oauth2 needs keys: set issuer, jwks_uri or signing_keys")
+		r.Refuse(p+"issuer", "oauth2 needs keys: set issuer, jwks_uri or signing_keys")
 	}
 	if slices.ContainsFunc(t.Algorithms, func(name string) bool { return !slices.Contains(Algorithms, name) }) {
-		r.refuseBelow(p+"algorithms", "the algorithms are "+strings.Join(Algorithms, ", "))
+		r.RefuseBelow(p+"algorithms", "the algorithms are "+strings.Join(Algorithms, ", "))
 	}
 }
 
@@ -200,17 +203,17 @@ func (r *reader) provider(t *Tokens, p string) {
 func (r *reader) typedKeys(t *Tokens, prefix string) {
 	t.KeyTexts = map[string]string{}
 	fields := map[string]map[string]string{}
-	for key, value := range r.table(prefix) {
+	for key, value := range r.Table(prefix) {
 		dot := max(strings.LastIndexByte(key, '.'), 0)
 		switch id, field, isField := strings.Cut(key, ".map."); {
 		case strings.HasPrefix(value, "encrypted:"):
-			r.refuse(prefix+key, "the value is encrypted: write it in plain text")
+			r.Refuse(prefix+key, "the value is encrypted: write it in plain text")
 		case key[dot:] == ".pem_file":
 			t.KeyFiles[key[:dot]] = value
 		case key[dot:] == ".pem", key[dot:] == ".json":
 			t.KeyTexts[key[:dot]] = value
 		case !isField:
-			r.refuse(prefix+key, "want {pem, TEXT}, {pem_file, PATH}, {json, TEXT} or {map, FIELDS}")
+			r.Refuse(prefix+key, "want {pem, TEXT}, {pem_file, PATH}, {json, TEXT} or {map, FIELDS}")
 		case fields[id] == nil:
 			fields[id] = map[string]string{field: value}
 		default:
@@ -228,7 +231,7 @@ var Algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", 
 
 // aliases reads three forms: ALIAS = SCOPES; N.alias with N.scope; and advanced.config's ALIAS.N = SCOPE.
 func (r *reader) aliases(prefix string) map[string][]string {
-	table, aliases := r.table(prefix), map[string][]string{}
+	table, aliases := r.Table(prefix), map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(table)) {
 		alias, dot := key, strings.LastIndexByte(key, '.')
 		if _, err := strconv.Atoi(key[dot+1:]); dot > 0 && err == nil {
@@ -250,19 +253,19 @@ func (r *reader) page(t *Tokens, provider string) *Page {
 		return nil
 	}
 	page := &Page{
-		ClientID: r.text(p + "client_id"), ClientSecret: r.text(p + "client_secret"), Scopes: strings.Fields(cmp.Or(r.text(p+"scopes"), "openid profile")),
+		ClientID: r.Text(p + "client_id"), ClientSecret: r.Text(p + "client_secret"), Scopes: strings.Fields(cmp.Or(r.Text(p+"scopes"), "openid profile")),
 		Discovery: r.url(CheckProviderURL, p+"metadata_url"), AuthorizeURL: authorize, TokenURL: token,
-		AuthorizeParams: r.table(p + "authorization_endpoint_params."), TokenParams: r.table(p + "token_endpoint_params."),
+		AuthorizeParams: r.Table(p + "authorization_endpoint_params."), TokenParams: r.Table(p + "token_endpoint_params."),
 		Passwords: !r.yes(p+"disable_basic_auth", true),
 	}
 	if at := r.url(CheckProviderURL, p+"provider_url"); at != "" {
 		page.Discovery = cmp.Or(page.Discovery, strings.TrimSuffix(at, "/")+"/"+wellKnown)
 	}
 	if key := p + "initiated_logon_type"; r.oneOf(key, "sp_initiated", "idp_initiated") == "idp_initiated" {
-		r.refuse(key, "a sign-in begins at the broker: remove the setting, set management.oauth_client_id, and let the portal link to /login/start")
+		r.Refuse(key, "a sign-in begins at the broker: remove the setting, set management.oauth_client_id, and let the portal link to /login/start")
 	}
 	if page.Discovery = cmp.Or(page.Discovery, t.Discovery); page.ClientID == "" || (page.Discovery == "" && (authorize == "" || token == "")) {
-		r.refuse(p+"enabled", "it needs management.oauth_client_id, and auth_oauth2.issuer or management.oauth_provider_url")
+		r.Refuse(p+"enabled", "it needs management.oauth_client_id, and auth_oauth2.issuer or management.oauth_provider_url")
 	}
 	return page
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // The names of the backends.
@@ -42,7 +43,7 @@ type Config struct {
 	Service   *Service
 	Tokens    *Tokens
 
-	Notes []Problem // the settings that apply, but not exactly as in RabbitMQ
+	Notes []setting.Note // the settings that apply, but not exactly as in RabbitMQ
 }
 
 // Step is one element of the chain of backends.
@@ -53,13 +54,6 @@ type Step struct {
 
 // String returns the backend's name, or a pair as in "ldap+internal".
 func (s Step) String() string { return strings.Join(slices.Compact([]string{s.Authn, s.Authz}), "+") }
-
-// Problem says why a setting can't be applied. It never quotes a value, which may be a secret.
-type Problem struct {
-	Key, Why string
-	// Harmless is set if the broker is as secure without the setting, and lets the same users in.
-	Harmless bool
-}
 
 var (
 	keys = base.LazyRegexp(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
@@ -72,9 +66,9 @@ var (
 // IsKey reports whether a key of rabbitmq.conf is one for Parse.
 func IsKey(key string) bool { return keys().MatchString(key) }
 
-// Parse parses settings by key. The Config must not be used unless all problems are harmless.
-func Parse(settings map[string]string) (Config, []Problem) {
-	r := newReader(settings)
+// Parse parses settings by key. The Config must not be used unless all problems are of the kind setting.Needless.
+func Parse(settings map[string]string) (Config, []setting.Note) {
+	r := &reader{setting.NewReader(settings)}
 	c := Config{
 		Chain: r.chain(), Mechanisms: r.mechanisms(), CacheTime: r.milliseconds("auth_cache.cache_ttl", 15*time.Second),
 		CertificateName:  r.oneOf("ssl_cert_login_from", "distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name"),
@@ -94,12 +88,19 @@ func Parse(settings map[string]string) (Config, []Problem) {
 	if c.uses(OAuth) {
 		c.Tokens = r.tokens()
 	} else if c.TokensOnly || r.yes("management.oauth_enabled", false) {
-		r.refuse(map[bool]string{true: "management.disable_basic_auth", false: "management.oauth_enabled"}[c.TokensOnly], "it needs oauth2 in auth_backends")
+		r.Refuse(map[bool]string{true: "management.disable_basic_auth", false: "management.oauth_enabled"}[c.TokensOnly], "it needs oauth2 in auth_backends")
 	}
 	r.explainUnused(&c)
-	c.Notes = r.notes
-	base.SortStable(r.problems, func(a, b Problem) int { return cmp.Compare(a.Key, b.Key) })
-	return c, r.problems
+	var problems []setting.Note
+	for _, note := range r.Notes {
+		if note.Kind == setting.Differs {
+			c.Notes = append(c.Notes, note)
+		} else {
+			problems = append(problems, note)
+		}
+	}
+	base.SortStable(problems, func(a, b setting.Note) int { return cmp.Compare(a.Key, b.Key) })
+	return c, problems
 }
 
 func (c *Config) uses(backend string) bool {
@@ -112,23 +113,23 @@ func (r *reader) explainUnused(c *Config) {
 		"auth_ldap.": c.Directory == nil, "auth_http.": c.Service == nil, "auth_oauth2.": c.Tokens == nil,
 		"auth_cache.cached_backend": true, "management.oauth_": c.Tokens == nil || c.Tokens.Page == nil,
 	}
-	for key := range r.unread {
-		problem := Problem{key, remedyFor(key), false}
+	for _, key := range r.Unread() {
+		kind, why := setting.Unknown, remedyFor(key)
 		if unneeded().MatchString(key) {
-			problem = Problem{key, "the broker does not need it", true}
+			kind, why = setting.Needless, "the broker does not need it"
 		}
 		if prefix, is := strings.CutSuffix(key, ".hostname_verification"); is {
-			problem = Problem{key, "the broker checks the host name anyway: if the certificate has another name, put that name in " + prefix + ".sni", true}
+			kind, why = setting.Needless, "the broker checks the host name anyway: if the certificate has another name, put that name in "+prefix+".sni"
 		}
 		if strings.HasSuffix(key, ".end_session_endpoint") {
-			problem = Problem{key, "signing out does not end the session at the provider, but the next sign-in asks for the account", true}
+			kind, why = setting.Needless, "signing out does not end the session at the provider, but the next sign-in asks for the account"
 		}
 		for prefix, isIdle := range idle {
 			if isIdle && strings.HasPrefix(key, prefix) {
-				problem = Problem{key, "it belongs to a way of logging in that is not turned on", true}
+				kind, why = setting.Needless, "it belongs to a way of logging in that is not turned on"
 			}
 		}
-		r.problems = append(r.problems, problem)
+		r.Note(key, kind, why)
 	}
 }
 
@@ -148,7 +149,7 @@ func remedyFor(key string) string {
 }
 
 func (r *reader) chain() (chain []Step) {
-	for _, place := range r.below("auth_backends.") {
+	for _, place := range r.Below("auth_backends.") {
 		chain = append(chain, r.step("auth_backends."+place))
 	}
 	if len(chain) == 0 {
@@ -165,7 +166,7 @@ func (r *reader) step(key string) Step {
 	const cache = "auth_cache.cached_backend"
 	if key != cache && (s.Authn == "cache" || s.Authz == "cache") { // Every remote backend is cached anyway.
 		cached := Step{Internal, Internal}
-		if r.has(cache) || len(r.below(cache+".")) > 0 {
+		if r.Has(cache) || len(r.Below(cache+".")) > 0 {
 			cached = r.step(cache)
 		}
 		s.Authn = strings.Replace(s.Authn, "cache", cached.Authn, 1)
@@ -173,11 +174,11 @@ func (r *reader) step(key string) Step {
 	}
 	switch {
 	case s.Authn == "":
-		r.refuseBelow(key, "name the backend that checks logins in "+key+".authn")
+		r.RefuseBelow(key, "name the backend that checks logins in "+key+".authn")
 	case key == cache && (s.Authn == "cache" || s.Authz == "cache"):
-		r.refuseBelow(key, "the cache can't cache itself")
+		r.RefuseBelow(key, "the cache can't cache itself")
 	case s.Authz == OAuth && s.Authn != OAuth:
-		r.refuseBelow(key, "oauth2 takes rights from a token, so it must check the login too")
+		r.RefuseBelow(key, "oauth2 takes rights from a token, so it must check the login too")
 	}
 	return s
 }
@@ -185,15 +186,15 @@ func (r *reader) step(key string) Step {
 // backend returns the backend that the first of the keys names, or "" if none is set.
 func (r *reader) backend(keys ...string) string {
 	for _, key := range keys {
-		if !r.has(key) {
+		if !r.Has(key) {
 			continue
 		}
-		name := strings.TrimPrefix(r.text(key), "rabbit_auth_backend_")
+		name := strings.TrimPrefix(r.Text(key), "rabbit_auth_backend_")
 		if name == "oauth" {
 			name = OAuth
 		}
 		if !slices.Contains([]string{Internal, LDAP, HTTP, OAuth, "cache"}, name) {
-			r.refuse(key, "the backends are internal, ldap, http, oauth2 and cache: move a plugin's rules into a service for the backend http")
+			r.Refuse(key, "the backends are internal, ldap, http, oauth2 and cache: move a plugin's rules into a service for the backend http")
 			return "unknown"
 		}
 		return name
@@ -202,19 +203,19 @@ func (r *reader) backend(keys ...string) string {
 }
 
 func (r *reader) mechanisms() (offered []string) {
-	places := r.below("auth_mechanisms.")
+	places := r.Below("auth_mechanisms.")
 	for _, place := range places {
-		if name := strings.ToUpper(r.text("auth_mechanisms." + place)); name == Plain || name == AMQPlain || name == External || name == Anonymous {
+		if name := strings.ToUpper(r.Text("auth_mechanisms." + place)); name == Plain || name == AMQPlain || name == External || name == Anonymous {
 			offered = append(offered, name)
 		} else {
-			r.problems = append(r.problems, Problem{"auth_mechanisms." + place, "the mechanisms are PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS", true})
+			r.Note("auth_mechanisms."+place, setting.Needless, "the mechanisms are PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS")
 		}
 	}
 	if len(places) == 0 {
 		return []string{Plain, AMQPlain, Anonymous}
 	}
 	if !slices.ContainsFunc(offered, func(name string) bool { return name != Anonymous }) {
-		r.refuse("auth_mechanisms."+places[0], "no client of AMQP 0-9-1 could log in: add PLAIN, AMQPLAIN or EXTERNAL")
+		r.Refuse("auth_mechanisms."+places[0], "no client of AMQP 0-9-1 could log in: add PLAIN, AMQPLAIN or EXTERNAL")
 	}
 	return offered
 }

@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // parse takes settings in the form "key=value; key=value".
-func parse(text string) (Config, []Problem) {
+func parse(text string) (Config, []setting.Note) {
 	settings := map[string]string{}
 	for setting := range strings.SplitSeq(text, "; ") {
 		key, value, _ := strings.Cut(setting, "=")
@@ -63,7 +65,7 @@ func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
 		"auth_mechanisms.1=PLAIN; auth_mechanisms.2=RABBIT-CR":              "harmless auth_mechanisms.2",
 	} {
 		_, problems := parse(text)
-		if key, harmless := strings.CutPrefix(want, "harmless "); len(problems) != 1 || problems[0].Key != key || problems[0].Harmless != harmless {
+		if key, harmless := strings.CutPrefix(want, "harmless "); len(problems) != 1 || problems[0].Key != key || (problems[0].Kind == setting.Needless) != harmless {
 			t.Errorf("%s: got %v, want one problem: %s", text, problems, want)
 		}
 	}
@@ -119,7 +121,7 @@ func FuzzAnAcceptedQueryIsComplete(f *testing.F) {
 
 func TestHostnameVerificationPointsToSNI(t *testing.T) {
 	_, problems := parse(withOAuth + "auth_oauth2.https.hostname_verification=none")
-	if len(problems) != 1 || !problems[0].Harmless || !strings.HasSuffix(problems[0].Why, " auth_oauth2.https.sni") {
+	if len(problems) != 1 || problems[0].Kind != setting.Needless || !strings.HasSuffix(problems[0].Why, " auth_oauth2.https.sni") {
 		t.Errorf("got %v, want one warning that names auth_oauth2.https.sni", problems)
 	}
 }

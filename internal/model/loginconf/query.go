@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/text/erlang"
 )
 
@@ -56,24 +57,24 @@ func isWord(text string) bool {
 
 // term reads a setting that holds one Erlang term.
 func (r *reader) term(key string, parse func(erlang.Term) error) {
-	terms, err := erlang.ParseAll(r.text(key))
+	terms, err := erlang.ParseAll(r.Text(key))
 	if err == nil && len(terms) != 1 {
 		err = errors.New("want one Erlang term")
 	}
-	for _, used := range Placeholder.FindAllStringSubmatch(r.text(key), -1) {
+	for _, used := range Placeholder.FindAllStringSubmatch(r.Text(key), -1) {
 		switch name := used[1]; {
 		case slices.Contains(variables, name):
 		case isWord(name):
 			err = fmt.Errorf("there is no variable %s: want one of %s", name, strings.Join(variables, ", "))
 		default: // Release 0.4.0 starts with such a query.
-			r.note(key, fmt.Sprintf("there is no variable %q, so the part of the query that uses it allows nothing", name))
+			r.Note(key, setting.Differs, fmt.Sprintf("there is no variable %q, so the part of the query that uses it allows nothing", name))
 		}
 	}
 	if err == nil {
 		err = parse(terms[0])
 	}
-	if err != nil && r.has(key) {
-		r.refuse(key, err.Error())
+	if err != nil && r.Has(key) {
+		r.Refuse(key, err.Error())
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // suites12 lists Go's suites for TLS 1.2 with OpenSSL's names, except those with RC4 or 3DES.
@@ -68,11 +70,11 @@ func (r *reader) readVersions() {
 	}
 	switch {
 	case !has12 && !has13 && !hasOlder:
-		r.note(entries[0], Refused, "write tlsv1.2 or tlsv1.3")
+		r.values.Note(entries[0].key, setting.Refused, "write tlsv1.2 or tlsv1.3")
 	case unknown != nil:
-		r.note(entries[0], Differs, "there is no version "+strings.Join(unknown, " or "))
+		r.values.Note(entries[0].key, setting.Differs, "there is no version "+strings.Join(unknown, " or "))
 	case hasOlder:
-		r.note(entries[0], Differs, "the versions before TLS 1.2 stay off")
+		r.values.Note(entries[0].key, setting.Differs, "the versions before TLS 1.2 stay off")
 	}
 }
 
@@ -122,22 +124,22 @@ func (r *reader) readCiphers() {
 	case works12:
 		p.Version, p.Ciphers = tls.VersionTLS12, l.for12
 		if allows13 {
-			r.note(first, Differs, "TLS 1.3 is off, because Go can't limit its ciphers: to turn it on, add "+unlisted)
+			r.values.Note(first.key, setting.Differs, "TLS 1.3 is off, because Go can't limit its ciphers: to turn it on, add "+unlisted)
 		}
 	case allows13 && slices.Contains(l.for13, tls.TLS_AES_128_GCM_SHA256): // Go chooses this one for most clients.
 		p.Version, p.Ciphers = tls.VersionTLS13, l.for13
 		if unlisted != "" {
-			r.note(first, Differs, "a client is refused if Go chooses an unlisted cipher for it: to avoid that, add "+unlisted)
+			r.values.Note(first.key, setting.Differs, "a client is refused if Go chooses an unlisted cipher for it: to avoid that, add "+unlisted)
 		}
 	case allows13:
-		r.note(first, Refused, "only TLS 1.3 is left, whose ciphers Go can't limit: add "+unlisted)
+		r.values.Note(first.key, setting.Refused, "only TLS 1.3 is left, whose ciphers Go can't limit: add "+unlisted)
 		return
 	default:
-		r.note(first, Refused, "the broker has none of these for TLS 1.2: add ECDHE-RSA-AES256-GCM-SHA384 or ECDHE-ECDSA-AES256-GCM-SHA384")
+		r.values.Note(first.key, setting.Refused, "the broker has none of these for TLS 1.2: add ECDHE-RSA-AES256-GCM-SHA384 or ECDHE-ECDSA-AES256-GCM-SHA384")
 		return
 	}
 	if len(l.lacking) > 0 {
-		r.note(first, Differs, "the broker offers the listed ciphers except "+strings.Join(l.lacking, ", "))
+		r.values.Note(first.key, setting.Differs, "the broker offers the listed ciphers except "+strings.Join(l.lacking, ", "))
 	}
 }
 
@@ -160,7 +162,7 @@ func (r *reader) readCurves(option string) {
 	}
 	if curves == nil { // This is no refusal, because RabbitMQ's files with such a list started with earlier releases.
 		for _, e := range entries {
-			r.note(e, Unknown, "the list can't apply, so clients could use other curves: add x25519, secp256r1, secp384r1 or secp521r1, the same to each list")
+			r.values.Note(e.key, setting.Unknown, "the list can't apply, so clients could use other curves: add x25519, secp256r1, secp384r1 or secp521r1, the same to each list")
 		}
 		return
 	}

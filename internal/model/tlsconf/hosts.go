@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
 
 // readWithHosts reads a listener's options, and those that sni_hosts replaces for some host names.
@@ -28,16 +29,16 @@ func (r *reader) readWithHosts() {
 			}
 		}
 	}
-	r.Notes = slices.DeleteFunc(r.Notes, func(n Note) bool { return n.Kind == Needless }) // Another host may need the option.
+	r.Notes = slices.DeleteFunc(r.Notes, func(n setting.Note) bool { return n.Kind == setting.Needless }) // Another host may need the option.
 }
 
 // hostSections takes the entries of sni_hosts, and returns them by host and option.
 func (r *reader) hostSections() map[string]map[string][]entry {
 	sections := map[string]map[string][]entry{}
-	for _, e := range r.list("sni_hosts") {
+	for _, e := range r.options["sni_hosts"] {
 		host, option := SplitHost(e.key)
 		if host == "" {
-			r.note(e, Unknown, "write sni_hosts.HOST.OPTION, with an option such as certfile")
+			r.Notes = append(r.Notes, setting.Note{Key: e.key, Kind: setting.Unknown, Why: "write sni_hosts.HOST.OPTION, with an option such as certfile"})
 			continue
 		}
 		if sections[host] == nil {
@@ -45,6 +46,7 @@ func (r *reader) hostSections() map[string]map[string][]entry {
 		}
 		sections[host][option] = append(sections[host][option], e)
 	}
+	delete(r.options, "sni_hosts")
 	return sections
 }
 
@@ -58,7 +60,7 @@ func SplitHost(key string) (host, option string) {
 	_, rest, _ := strings.Cut(key, "sni_hosts.")
 	parts := strings.Split(rest, ".")
 	for i, word := range slices.Backward(parts) {
-		if kind, _ := whyUnread(word); kind != Unknown || slices.Contains(applied, word) {
+		if kind, _ := whyUnread(word); kind != setting.Unknown || slices.Contains(applied, word) {
 			return strings.ToLower(strings.Join(parts[:i], ".")), word
 		}
 	}

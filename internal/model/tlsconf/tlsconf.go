@@ -46,25 +46,8 @@ type Options struct {
 	Policy certificates.Policy
 	// Hosts has the options for clients that ask for certain host names, which are in lower case.
 	Hosts map[string]Options
-	Notes []Note
+	Notes []setting.Note
 }
-
-// Note says why an option is not applied as written.
-type Note struct {
-	Key, Why string
-	Kind     Kind
-}
-
-// Kind says how much a Note matters.
-type Kind int
-
-// The kinds of notes.
-const (
-	Needless Kind = iota // the option has no effect that clients depend on
-	Differs              // the listener is at least as strict as the option asks
-	Unknown              // there is no such option, or no such curve
-	Refused              // the listener must not open
-)
 
 // Section returns the section of a kind of listener with TLS.
 func Section(l protocolconf.Listener) string {

@@ -26,10 +26,10 @@ func (c Config) options(e endpoint) tlsconf.Options {
 }
 
 // notes returns the notes of all listeners about their TLS options, each once.
-func (c Config) notes() (notes []tlsconf.Note) {
+func (c Config) notes() (notes []setting.Note) {
 	for _, e := range c.secure() {
 		for _, note := range c.options(e).Notes {
-			if note.Kind != tlsconf.Needless && !slices.Contains(notes, note) {
+			if note.Kind != setting.Needless && !slices.Contains(notes, note) {
 				notes = append(notes, note)
 			}
 		}
@@ -74,7 +74,7 @@ func (c Config) checkTLS() error {
 		asking = asking || e.kind.row().AsksForCertificates()
 	}
 	for _, note := range c.notes() {
-		if note.Kind != tlsconf.Differs {
+		if note.Kind != setting.Differs {
 			refuse(tlsconf.Flag, "tls options: %s: %s", note.Key, note.Why)
 		}
 	}
