@@ -76,7 +76,7 @@ type Broker struct {
 	earlyTick chan struct{}     // wakes tickGateways
 	tap       traces.Tap
 
-	majorityInDoubt chan struct{} // wakes watchCutOff
+	majorityInDoubt chan struct{} // wakes watchPartition
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
@@ -91,7 +91,7 @@ type Broker struct {
 	operations    *operations.Source
 	http          *httpserver.Server
 	migrations    *migration.Service
-	link          *membership.Link
+	endpoint      *membership.Endpoint
 	layout        *cluster.Layout
 	cluster       *cluster.Cluster
 	bodies        *bodies.Source

@@ -85,7 +85,7 @@ func (b *Broker) ReloadCertificates() error {
 func (b *Broker) Reload(c Config) error {
 	err := b.ReloadCertificates()
 	if !b.cluster.Alone() {
-		b.link.AcceptSecret(c.ClusterSecret)
+		b.endpoint.AcceptSecret(c.ClusterSecret)
 	}
 	return err
 }

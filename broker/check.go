@@ -200,6 +200,6 @@ func (o *Outlook) checkCertificates() error {
 	if c.mustJoin() {
 		c.Cluster = map[string]string{c.Name: c.Backbone}
 	}
-	link := c.link(sources.cluster)
-	return errors.Join(err, setting.AboutFlag("backbone", link.ValidateLinks()))
+	endpoint := c.backboneConfig(sources.cluster)
+	return errors.Join(err, setting.AboutFlag("backbone", endpoint.ValidateLinks()))
 }

@@ -341,8 +341,8 @@ func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 // result of c.peers.
 func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 }
 
-// link returns the part of c that says how to reach the other brokers.
-func (c Config) link(source *certificates.Source) backbone.Config {
+// backboneConfig returns the part of c that says how to reach the other brokers.
+func (c Config) backboneConfig(source *certificates.Source) backbone.Config {
 	return backbone.Config{
 		Name: c.Name, Peers: c.Cluster, Listen: c.Backbone, Secret: c.ClusterSecret, TLS: source, NATS: c.NATS, Bus: c.Machine.Bus,
 		MaxMessage: int(c.MaxMessageSize) + 64<<20, Logger: c.Logger,

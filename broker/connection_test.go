@@ -356,8 +356,8 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	bt.Call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
 	for id, w := range b.Gateways().All() {
 		if id != entry.Topology {
-			w.LinkBroken(b.Config().Name)
-			w.LinkRestored(b.Config().Name)
+			w.LaneBroken(b.Config().Name)
+			w.LaneRestored(b.Config().Name)
 		}
 	}
 	// The two consumers take turns, so each gets one of the next two messages.

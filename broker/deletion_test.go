@@ -177,7 +177,7 @@ func TestDeleteIfUnusedDropsNoConcurrentConsumer(t *testing.T) {
 		both.Wait()
 		missing, used := refused(t, consumed, amqp091.NotFound), refused(t, deleted, amqp091.PreconditionFailed)
 		if !missing && !used && lost.Load() > lostBefore {
-			return // The consumers of a broker that is cut off don't count: see docs/contributing/failures.md.
+			return // The consumers of a broker that is partitioned don't count: see docs/contributing/failures.md.
 		}
 		if missing == used {
 			t.Fatalf("%s: consume: %v, delete: %v; want exactly one to succeed", name, consumed, deleted)
@@ -215,7 +215,7 @@ func TestCancelWaitsOnlyBrieflyForDeadLetters(t *testing.T) {
 		m.Exclusive, m.AutoDelete = false, true
 		m.Arguments = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 	})
-	reach := cutOffFromLeaders(b, b.Metadata().Queue("/", "dead").Group)
+	reach := partitionedFromLeaders(b, b.Metadata().Queue("/", "dead").Group)
 	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "last"})
 	c.Publish("", "q", "dies")
 	d, _ := c.Delivery()
@@ -273,7 +273,7 @@ func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 		is, _ := raftgroup.Ask(t.Context(), g.Loop(), func() bool { _, there := g.State().Queue(stray); return there })
 		return is
 	}
-	reach := cutOffFromLeaders(b, entry.Topology)
+	reach := partitionedFromLeaders(b, entry.Topology)
 	soon, cancel := context.WithCancel(ctx)
 	cancel()
 	unregistered := map[entry.QueueID]bool{stray: true}

@@ -123,11 +123,11 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger, Machine: Machine{Scale: Scale{KeepRelocated: shortKeep}}}
 	b := newBroker(t.Context(), config.withDefaults(), tuning{})
-	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
+	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
 	var err error
-	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.link, b.pause, nil)); err == nil {
+	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, nil)); err == nil {
 		err = b.cluster.Start(t.Context())
 	}
 	if err != nil {

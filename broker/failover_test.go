@@ -199,5 +199,5 @@ func TestNextConsumerBecomesActiveAfterBrokerLoss(t *testing.T) {
 	}
 	bt.Must(t, d.Ack(false))
 	bt.ExpectRange(t, second, begins+1, 30)
-	_ = connection.CloseDeadline(time.Now()) // The cut-off broker can't detach the consumer.
+	_ = connection.CloseDeadline(time.Now()) // The partitioned broker can't detach the consumer.
 }

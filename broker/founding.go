@@ -67,24 +67,24 @@ func (c Config) beginsAlone() bool {
 }
 
 // enterCluster does what needs other brokers before the layout can be read.
-func (b *Broker) enterCluster(ctx context.Context, link *membership.Link) (err error) {
+func (b *Broker) enterCluster(ctx context.Context, endpoint *membership.Endpoint) (err error) {
 	switch {
 	case b.config.mustJoin():
 		b.life.SetNotReady("the cluster has not admitted this broker yet")
-		err = setting.AboutFlag("join", b.awaitOthers(func() error { return link.Join(ctx, b.config.Join, b.log.Incarnation()) }))
+		err = setting.AboutFlag("join", b.awaitOthers(func() error { return endpoint.Join(ctx, b.config.Join, b.log.Incarnation()) }))
 	case b.config.beginsAlone():
 		b.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
 		hasData := !cluster.IsNew(b.config.dataDirectory())
-		err = b.awaitOthers(func() error { return link.FoundAlone(ctx, b.founding(), hasData) })
+		err = b.awaitOthers(func() error { return endpoint.FoundAlone(ctx, b.founding(), hasData) })
 	case len(b.config.Cluster) != 1:
 		return nil
 	}
 	if err == nil && len(b.config.Cluster) == 1 && cluster.IsNew(b.config.dataDirectory()) {
 		b.life.SetNotReady("this broker has no data, and listens for other brokers")
-		err = b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return link.AwaitFormerCluster(ctx, b.founding()) })
+		err = b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return endpoint.AwaitFormerCluster(ctx, b.founding()) })
 		err = setting.AboutFlag("backbone", err)
 	}
-	b.config.Cluster = link.Config().Peers
+	b.config.Cluster = endpoint.Config().Peers
 	return err
 }
 
@@ -108,7 +108,7 @@ func (b *Broker) awaitOthersFor(patience time.Duration, step func() error) error
 // refuseClients closes the ports for messages until the broker is ready, and tells the broker's owner.
 func (b *Broker) refuseClients() {
 	b.refuseOnce.Do(func() {
-		if why := b.life.CutOff(); why != nil {
+		if why := b.life.Partitioned(); why != nil {
 			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
 		} else {
 			b.logger.Warn("clients are refused while this broker waits", "err", b.life.Readiness())

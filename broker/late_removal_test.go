@@ -62,7 +62,7 @@ type frontStore interface {
 	DeleteOwned(ctx context.Context, owner string) error
 }
 
-// Regression: a client's delete failed because its broker was cut off. Hours later the queue was
+// Regression: a client's delete failed because its broker was partitioned. Hours later the queue was
 // deleted anyway, with all messages that had been confirmed in the meantime.
 func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	t.Parallel()
@@ -73,7 +73,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	c.Publish("", "q", "kept")
 	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
 	wait.For(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q, gateway.Strict); return n == 1 })
-	reachAll := cutOffFromLeaders(b, b.Gateways().Keys()...)
+	reachAll := partitionedFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
 	change := func(ops []byte) error {
@@ -99,24 +99,24 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	}
 }
 
-// cutOffFromLeaders disconnects a broker's gateways from the groups' leaders. The returned function
+// partitionedFromLeaders disconnects a broker's gateways from the groups' leaders. The returned function
 // reconnects them.
-func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func()) {
+func partitionedFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func()) {
 	servers := make(map[entry.GroupID]*gateway.Server)
 	for _, g := range groups {
 		servers[g] = b.Servers().Get(g)
 		b.Servers().Delete(g)
-		b.Gateways().Get(g).LinkBroken(b.Config().Name)
+		b.Gateways().Get(g).LaneBroken(b.Config().Name)
 	}
 	return func() {
 		for g, server := range servers {
 			b.Servers().Put(g, server)
-			b.Gateways().Get(g).LinkRestored(b.Config().Name)
+			b.Gateways().Get(g).LaneRestored(b.Config().Name)
 		}
 	}
 }
 
-// Regression: a broker deleted a queue from its group and was cut off. The queue was still
+// Regression: a broker deleted a queue from its group and was partitioned. The queue was still
 // registered, so another broker recreated it, and clients filled it. Then the first broker came
 // back and unregistered the recreated queue.
 func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
@@ -128,7 +128,7 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	c.Declare("gone", bt.DurableQueue)
 	m, front := b.Metadata(), frontStore(b.Metadata())
 	again, gone := m.Queue("/", "made again"), m.Queue("/", "gone")
-	reach := cutOffFromLeaders(b, entry.Topology)
+	reach := partitionedFromLeaders(b, entry.Topology)
 	for _, q := range []*topology.Queue{again, gone} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		_, err := m.DeleteQueue(ctx, q, false, false)
@@ -164,7 +164,7 @@ func testPendingRemovals(t *testing.T) {
 	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
 	synctest.Wait() // New leaders submit ops of their own. Those end here, and no timer starts more.
-	reach := cutOffFromLeaders(b, entry.Topology)
+	reach := partitionedFromLeaders(b, entry.Topology)
 	told, tell := context.WithCancel(t.Context())
 	tell()
 	for i := range 100 {
@@ -180,9 +180,9 @@ func testPendingRemovals(t *testing.T) {
 	wait.For(t, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
 }
 
-// Regression: if a broker was cut off right after it deleted a queue, the queue stayed registered
+// Regression: if a broker was partitioned right after it deleted a queue, the queue stayed registered
 // for a minute. Publishes to the queue were confirmed and dropped.
-func TestLeaderFinishesDeletionStartedByCutOffBroker(t *testing.T) {
+func TestLeaderFinishesDeletionStartedByPartitionedBroker(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})

@@ -172,9 +172,9 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	bt.Request(t, at, bt.Guest, "GET", "queues/new/q7", "", 200)
 }
 
-// A broker that is cut off from the cluster can stop, even though the messages that it is moving
+// A broker that is partitioned from the cluster can stop, even though the messages that it is moving
 // can't be confirmed.
-func TestCutOffBrokerStopsWhileMovingMessages(t *testing.T) {
+func TestPartitionedBrokerStopsWhileMovingMessages(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)

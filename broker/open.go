@@ -75,26 +75,26 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	return node, checkpoints, nil
 }
 
-// newLink returns the settings with which this broker reaches the others.
-func (b *Broker) newLink(source *certificates.Source) *membership.Link {
-	c := b.config.link(source)
+// newEndpoint returns the settings with which this broker reaches the others.
+func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
+	c := b.config.backboneConfig(source)
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
 	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
-	return membership.NewLink(b.config.dataDirectory(), c)
+	return membership.NewEndpoint(b.config.dataDirectory(), c)
 }
 
-func (b *Broker) clusterConfig(layout *cluster.Layout, link *membership.Link, pauses *pause.Detector, configured map[string]string) cluster.Config {
+func (b *Broker) clusterConfig(layout *cluster.Layout, endpoint *membership.Endpoint, pauses *pause.Detector, configured map[string]string) cluster.Config {
 	c := b.config
 	return cluster.Config{
 		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
-		Link: link.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
+		BackboneSettings: endpoint.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b},
 	}
 }
 
 func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, keep func(*topology.Members) error) *membership.Member {
 	return membership.New(membership.Config{
-		Life: b.life, Link: b.link, Layout: b.layout, Cluster: b.cluster, Metadata: store, Replicas: replicas, KeepMembers: keep,
+		Life: b.life, Endpoint: b.endpoint, Layout: b.layout, Cluster: b.cluster, Metadata: store, Replicas: replicas, KeepMembers: keep,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger, MemoryQueueGrace: b.config.MemoryQueueGrace,
 	})
 }

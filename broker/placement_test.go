@@ -125,7 +125,7 @@ func (w promotionWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// The broker that receives a new replica is cut off as soon as it can vote. While the new replica is
+// The broker that receives a new replica is partitioned as soon as it can vote. While the new replica is
 // unreachable, no other broker may drop its old replica.
 func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()

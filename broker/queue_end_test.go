@@ -27,7 +27,7 @@ func rejectBehindFullWindow(t *testing.T, b *broker.Broker, address string) (rea
 	c.Declare("dead", bt.DurableQueue)
 	c.Declare("work", deadToDead)
 	target := b.Metadata().Queue("/", "dead").Group
-	reach = cutOffFromLeaders(b, target)
+	reach = partitionedFromLeaders(b, target)
 	for _, body := range []string{strings.Repeat("x", gateway.MaxInFlightBytes), "rejected"} {
 		c.Publish("", "work", body)
 		got, _, _ := c.Get("work")
@@ -104,7 +104,7 @@ func TestLastFramesOfALostClientCount(t *testing.T) {
 				c.Delivery()
 			}
 			slow := b.Metadata().Queue("/", "slow").Group
-			cutOffFromLeaders(b, slow)
+			partitionedFromLeaders(b, slow)
 			c.Send(1, &amqp.QueueDeclare{Queue: "slow", Passive: true}, &amqp.BasicReject{DeliveryTag: 1}) // The reader stalls here.
 			c.Publish("", "results", "published")
 			c.Send(1, &amqp.BasicReject{DeliveryTag: 2})

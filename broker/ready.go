@@ -96,7 +96,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 // watchMajority refuses clients if the majority is lost before ctx ends. The rest of the start may then wait for ever.
 func (b *Broker) watchMajority(ctx context.Context) {
 	for base.Sleep(ctx, leaderTimeout) == nil {
-		if b.life.CutOff() != nil {
+		if b.life.Partitioned() != nil {
 			b.refuseClients()
 		}
 	}
@@ -163,7 +163,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if b.life.CutOff() != nil || b.cluster.AwaitsFirstEntry() {
+		if b.life.Partitioned() != nil || b.cluster.AwaitsFirstEntry() {
 			b.refuseClients()
 		}
 	}

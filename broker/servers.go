@@ -126,7 +126,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 // startSteward starts the job that looks after the MQTT sessions without a connection.
 func (b *Broker) startSteward(server *mqttserver.Server) {
 	config := mqttsteward.Config{
-		Broker: b.config.Name, Store: b.metadata, CutOff: b.life.CutOff, Logger: b.logger,
+		Broker: b.config.Name, Store: b.metadata, Partitioned: b.life.Partitioned, Logger: b.logger,
 		Sessions: server.Sessions, PublishWill: server.PublishWill,
 	}
 	b.life.Spawn(func() { mqttsteward.Run(b.life.Context(), config) })

@@ -44,7 +44,7 @@ type simBroker struct {
 	process              *simProcess // nil while the broker is down
 	// upgraded is true if the broker can read formats that the previous release can't.
 	upgraded bool
-	// The field "disturbed" is when this broker was last lost, paused or cut off. Such an event lets other
+	// The field "disturbed" is when this broker was last lost, paused or partitioned. Such an event lets other
 	// brokers reassign this broker's deliveries. The field "bumpy" is when a link last lost a message.
 	// Such a loss must be harmless unless the leader changes.
 	disturbed, bumpy time.Duration
@@ -163,8 +163,8 @@ func (p *simProcess) open() error {
 	}, tuning{afterFunc: p.later})
 	p.broker, b.alarms = b, alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
 	b.layout = cluster.NewLayout(b.config.layout(), p.of.members, 0)
-	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
-	config := b.clusterConfig(b.layout, b.link, b.pause, nil)
+	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
+	config := b.clusterConfig(b.layout, b.endpoint, b.pause, nil)
 	config.Log, config.Jitter = simClusterLog{b.log, p.of.disk}, s.random.Float64
 	config.StartsAlone = len(s.brokers) == 1
 	config.Connect = func(_ context.Context, c backbone.Config) (cluster.Backbone, error) {

@@ -53,7 +53,7 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	b.server = transport.New(b.messaging, nil, b.logger)
 	settings, _ := protocolconf.Parse(map[string]string{"mqtt.prefetch": fmt.Sprint(1 + v.s.random.IntN(10))})
 	server := mqttserver.New(mqttserver.Config{
-		MQTT: settings.MQTT, Transport: b.server, Store: b.metadata, CallContext: b.life.CallContext, CutOff: b.life.CutOff,
+		MQTT: settings.MQTT, Transport: b.server, Store: b.metadata, CallContext: b.life.CallContext, Partitioned: b.life.Partitioned,
 		Pause: b.pause,
 		Settings: transport.Settings{
 			Broker: p.of.name, MaxMessage: 1 << 20, MaxProperties: 1 << 10,

@@ -50,7 +50,7 @@ func (b *simBackbone) renew(key simLinkKey, down bool) {
 	if tell {
 		b.s.tell("%s: link %v to %s is broken", b.p.of.name, key.class, key.name)
 		b.bump(key.name)
-		b.p.broker.cluster.LinkBroken(key.class, key.name)
+		b.p.broker.cluster.LaneBroken(key.class, key.name)
 	}
 }
 
@@ -130,7 +130,7 @@ func (b *simBackbone) arrives(from *simProcess, class backbone.Class, life, numb
 		if reset {
 			b.s.tell("%s: link %v from %s is reset", b.p.of.name, class, from.of.name)
 			b.bump(from.of.name)
-			b.p.broker.cluster.LinkReset(class, from.of.name)
+			b.p.broker.cluster.LaneReset(class, from.of.name)
 		}
 		return
 	}
@@ -174,8 +174,8 @@ func (b *simBackbone) gap(class backbone.Class, to *simProcess, life uint64) {
 	})
 }
 
-// SendLink implements carrier.
-func (b *simBackbone) SendLink(c backbone.Class, to []string, payload ...[]byte) error {
+// SendLane implements carrier.
+func (b *simBackbone) SendLane(c backbone.Class, to []string, payload ...[]byte) error {
 	b.s.beside()
 	defer b.s.besides()
 	joined := b.p.of.asReleased(c, bytes.Join(payload, nil))
@@ -283,10 +283,10 @@ func (b *simBackbone) Heard(from string) time.Time {
 	return simStart.Add(b.p.last[from])
 }
 
-// DeadLink implements carrier. In the simulation all links to a peer die together.
+// DeadLane implements carrier. In the simulation all links to a peer die together.
 func (b *simBackbone) HasLeft(string) bool                    { return false }
 func (b *simBackbone) IsQuiet(string) bool                    { return false }
-func (b *simBackbone) DeadLink(string) (backbone.Class, bool) { return 0, false }
+func (b *simBackbone) DeadLane(string) (backbone.Class, bool) { return 0, false }
 func (b *simBackbone) Detour(string) string                   { return "" }
 
 // credited handles credit from the receiver.
@@ -295,7 +295,7 @@ func (b *simBackbone) credited(key simLinkKey, l *simOut, consumed uint64) {
 	room := key.class != backbone.Transfer || l.written+l.queued-l.consumed < simWindow
 	if l.refused && l.open && room && b.s.now >= l.fullUntil {
 		l.refused = false
-		b.p.broker.cluster.LinkWritable(key.class, key.name)
+		b.p.broker.cluster.LaneWritable(key.class, key.name)
 	}
 }
 

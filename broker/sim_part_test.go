@@ -13,11 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Only the majority side of a partition can change the members. The cut-off broker is removed, and
-// learns of its removal when it reconnects. Changes that it requested while cut off never take effect.
-func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
+// Only the majority side of a partition can change the members. The partitioned broker is removed, and
+// learns of its removal when it reconnects. Changes that it requested while partitioned never take effect.
+func TestABrokerIsRemovedWhileItIsPartitioned(t *testing.T) {
 	plan := simPlan{
-		name: "a cut-off broker is removed", brokers: 5, founders: 5, replicas: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
+		name: "a partitioned broker is removed", brokers: 5, founders: 5, replicas: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
 	for _, seed := range []uint64{1, 2, 0}[:min(3, 1+*simSeeds/100)] { // The shortest run comes first. Only `make sim` runs all three.
@@ -60,12 +60,12 @@ func (s *simulation) playPart() {
 	})
 	s.playFor(time.Second)
 	if known := alone.process.broker.metadata.Members(); countActive(known) != 5 {
-		s.fatalf("broker %s is cut off and has the member list %+v, want an unchanged list", alone.name, known)
+		s.fatalf("broker %s is partitioned and has the member list %+v, want an unchanged list", alone.name, known)
 	}
 	known := other.process.broker.metadata.Members()
 	for i := range known.Brokers {
 		if b := &known.Brokers[i]; (b.State == topology.Removed) != (b.Name == alone.name) {
-			s.fatalf("broker %s is cut off, and the others have the member list %+v, want only that broker removed", alone.name, known)
+			s.fatalf("broker %s is partitioned, and the others have the member list %+v, want only that broker removed", alone.name, known)
 		}
 	}
 }

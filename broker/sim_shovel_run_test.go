@@ -86,11 +86,11 @@ func TestSimulatedShovelsLeaveALostBrokerInTime(t *testing.T) {
 				starts, own := s.shovels.starts, s.shovels.on(lost)
 				s.isolate(lost)
 				if c.crashes {
-					lost.crash() // It restarts, still cut off, with a topology that assigns shovels to it.
+					lost.crash() // It restarts, still partitioned, with a topology that assigns shovels to it.
 				}
 				s.playFor(10 * time.Second)
 				if s.shovels.on(lost) > 0 {
-					s.fatalf("%s runs shovels 10 s after it was cut off, want none", lost.name)
+					s.fatalf("%s runs shovels 10 s after it was partitioned, want none", lost.name)
 				}
 				s.playFor(4900 * time.Millisecond)
 				if s.shovels.starts != starts {

@@ -74,7 +74,7 @@ var (
 //	sim_model_test.go     the reference model
 //	sim_group_test.go     the model's groups
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
-//	sim_part_test.go      a run in which a broker is removed while it is cut off
+//	sim_part_test.go      a run in which a broker is removed while it is partitioned
 //	sim_shovel_test.go    runs without clients, in which the brokers assign and run shovels
 //	sim_device_test.go    runs in which MQTT devices use the real servers
 //	sim_history_test.go   runs in which queues are bound to a recent-history exchange

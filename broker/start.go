@@ -83,12 +83,12 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)
 
-	b.link = b.newLink(b.certificates.cluster)
-	if b.layout, err = b.openLayout(ctx, b.link, b.log); err != nil {
+	b.endpoint = b.newEndpoint(b.certificates.cluster)
+	if b.layout, err = b.openLayout(ctx, b.endpoint, b.log); err != nil {
 		return err
 	}
 	b.pause = pause.New(time.Now)
-	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.link, b.pause, configuredCluster)); err != nil {
+	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, configuredCluster)); err != nil {
 		return err
 	}
 	b.bodies = b.cluster.Bodies()
@@ -157,7 +157,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.operations.Traces.Begin()
 	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
-	b.life.Run(b.watchCutOff)
+	b.life.Run(b.watchPartition)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)
 	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })

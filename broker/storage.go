@@ -33,11 +33,11 @@ func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 
 // openLayout reads the cluster's members from the data directory. A new broker with Config.Join
 // first joins its cluster.
-func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *log.Log) (*cluster.Layout, error) {
+func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, store *log.Log) (*cluster.Layout, error) {
 	if err := b.config.dataDirectory().Repair(b.logger); err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
-	if err := b.enterCluster(ctx, link); err != nil {
+	if err := b.enterCluster(ctx, endpoint); err != nil {
 		return nil, err
 	}
 	lastGroup := -1

@@ -163,7 +163,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 // round tries each broker once. It stops if a broker refuses the login or the vhost, since all other
 // brokers would do the same. A broker may refuse a login by just closing the socket. But a dying
 // broker also closes the socket, so this counts as a refusal only after two brokers have done it.
-// A broker that is cut off from its cluster gets a second attempt, after all others have failed.
+// A broker that is partitioned from its cluster gets a second attempt, after all others have failed.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0
@@ -174,7 +174,7 @@ func (l *link) round(ctx context.Context, lost string) (*session, error) {
 		if err == nil {
 			return s, nil
 		}
-		if errors.Is(err, errCutOff) {
+		if errors.Is(err, errPartitioned) {
 			brokers = append(brokers, brokers[i])
 			continue
 		}
@@ -189,7 +189,7 @@ func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	return nil, errors.Join(errs...)
 }
 
-// attempt connects to one broker. If needsMajority is set, it returns errCutOff for a broker without one.
+// attempt connects to one broker. If needsMajority is set, it returns errPartitioned for a broker without one.
 func (l *link) attempt(ctx context.Context, to endpoint, needsMajority bool) (*session, error) {
 	s, err := openSession(ctx, l.config, to, l.role, func(state State, reason error) {
 		if state == Blocked {
@@ -203,9 +203,9 @@ func (l *link) attempt(ctx context.Context, to endpoint, needsMajority bool) (*s
 		return nil, err
 	}
 	l.endpoints.learn(to, clusterNodes(s.conn.Properties))
-	if needsMajority && s.beganCutOff() {
+	if needsMajority && s.beganPartitioned() {
 		s.close()
-		return nil, errCutOff
+		return nil, errPartitioned
 	}
 	if err := l.prepare(ctx, s); err != nil {
 		s.close()

@@ -26,7 +26,7 @@ type session struct {
 	done chan struct{} // closed when the connection is gone
 	err  error         // why the connection ended; set before session.done is closed
 
-	warned   chan struct{} // holds a token after the broker has said that it is cut off
+	warned   chan struct{} // holds a token after the broker has said that it is partitioned
 	warnedAt atomic.Pointer[time.Time]
 
 	mu struct {
@@ -94,7 +94,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 		config.TLSClientConfig = c.TLS.Clone() // Clone the TLS config, because amqp091-go sets the server's name in it.
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
-	config.Properties[hearsCutOffProperty] = true
+	config.Properties[hearsPartitionProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
 	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {
@@ -117,7 +117,7 @@ func (s *session) watch(closed <-chan *amqp091.Error, blocked <-chan amqp091.Blo
 				blocked = nil
 				continue
 			}
-			if b.Reason == cutOffMark {
+			if b.Reason == partitionMark {
 				s.noteWarning()
 				continue
 			}

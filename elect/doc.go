@@ -26,7 +26,7 @@
 //     sends its position to the others.
 //  2. A mirror that has not heard from the leader for 200 ms (JoinTimeout) joins the round, and
 //     sends its position too. A mirror that still hears from the leader sends an objection. A round
-//     needs a majority, so a single cut-off mirror cannot depose the leader.
+//     needs a majority, so a single partitioned mirror cannot depose the leader.
 //  3. Once every living peer has answered, or after 50 ms (GatherTimeout), each mirror
 //     ranks the positions. The best mirror campaigns at once, and retries until there is a leader.
 //     Each further mirror campaigns 150 ms later (CampaignStagger) than the one before it.

@@ -125,20 +125,20 @@ func TestAPausedLeaderComesBackAsAMirror(t *testing.T) {
 	}
 }
 
-func TestALeaderThatIsCutOffStepsDownAndFollowsAfterHealing(t *testing.T) {
+func TestALeaderThatIsPartitionedStepsDownAndFollowsAfterHealing(t *testing.T) {
 	w := newWorld(t, 1, 3, 0)
 	old := w.settle()
 	w.isolate(old)
 	w.run(2 * time.Second)
 	if old.role == raft.StateLeader {
-		t.Error("the cut-off leader still leads after 2 s")
+		t.Error("the partitioned leader still leads after 2 s")
 	}
 	_, l := w.leaderless(old)
 	clear(w.cut)
 	w.steady(l, 5*time.Second)
 }
 
-func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
+func TestOnePartitionedMirrorCannotDeposeTheLeader(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		for seed := range uint64(testsupport.Size(*scenarioSeeds, 1)) {
 			w := newWorld(t, seed+1, size, 0)
@@ -147,7 +147,7 @@ func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 			w.cut[[2]int{l.id, deaf.id}] = true
 			w.steady(l, 20*time.Second)
 			if deaf.elector.Status().Round == 0 {
-				t.Error("the cut-off mirror opened no election round")
+				t.Error("the partitioned mirror opened no election round")
 			}
 			w.tell(deaf, l.name, false, 0) // The mirror's backbone now also reports the leader as down.
 			w.steady(l, 5*time.Second)

@@ -20,7 +20,7 @@ var (
 // chaos is a simulated cluster (a world) with random faults.
 type chaos struct {
 	*world
-	// back maps each dead, paused, hung or cut-off node to the time at which the node recovers.
+	// back maps each dead, paused, hung or partitioned node to the time at which the node recovers.
 	back map[*node]time.Time
 
 	promotions int

@@ -85,16 +85,16 @@ type channel struct {
 // full reports whether the prefetch is used up.
 func (ch *channel) full() bool { return ch.prefetch > 0 && ch.unacked >= ch.prefetch }
 
-// link adds a consumer to the lists of its channel and its queue.
-func (c *consumer) link() {
+// enlist adds a consumer to the lists of its channel and its queue.
+func (c *consumer) enlist() {
 	c.channelIndex = len(c.channel.consumers)
 	c.channel.consumers = append(c.channel.consumers, c)
 	c.queueIndex = len(c.queue.consumers)
 	c.queue.consumers = append(c.queue.consumers, c)
 }
 
-// unlink is the opposite of link.
-func (c *consumer) unlink() {
+// delist is the opposite of link.
+func (c *consumer) delist() {
 	members := c.channel.consumers
 	last := len(members) - 1
 	members[c.channelIndex] = members[last]

@@ -274,14 +274,14 @@ func (d *Dispatcher) addConsumer(c *consumer) {
 		d.slots = append(d.slots, nil)
 	}
 	d.slots[c.slot-firstSlot] = c
-	c.link()
+	c.enlist()
 }
 
 // removeConsumer forgets a consumer. REQUIRES: it is detached and has nothing unacked.
 func (d *Dispatcher) removeConsumer(c *consumer) {
 	d.slots[c.slot-firstSlot] = nil
 	d.freeSlots = append(d.freeSlots, c.slot)
-	c.unlink()
+	c.delist()
 }
 
 // joinServiceQueue puts a consumer into its queue's serviceQueue, if the consumer can receive and is

@@ -146,7 +146,7 @@ func TestAskRetriesUntilABrokerAnswers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)
 	// Only b2 dials. If both dial at once, each server may close the other's connection as a duplicate.
-	// On a busy machine that can repeat until a link counts as dead, with or without Ask.
+	// On a busy machine that can repeat until a lane counts as dead, with or without Ask.
 	c.configs["b1"].Peers["b2"] = freePorts(t, 1)[0]
 	b1 := c.start("b1") // Like an earlier release, b1 accepts no join requests.
 	config, addresses := c.asker()

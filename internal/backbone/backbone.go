@@ -29,8 +29,8 @@ type Backbone struct {
 	members  *membership
 	detours  detours
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the peer's epoch if the peer hears this broker, else 0
-	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a link to the peer is dead
-	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
+	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a lane to the peer is dead
+	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead lane, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
 	left     [maxBrokers]atomic.Bool   // by broker number: see HasLeft
 	quiet    atomic.Uint64             // bit n is set while this broker and broker n are a quiet pair
@@ -169,12 +169,12 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 	return nil
 }
 
-// SendLink joins the pieces of payload into one message, and appends the message to the links of
-// several peers. The message is published once for all links that can accept it now. SendLink never
+// SendLane joins the pieces of payload into one message, and appends the message to the lanes of
+// several peers. The message is published once for all lanes that can accept it now. SendLane never
 // blocks. It copies the pieces into a pooled buffer, in O(bytes) time. A *SendError lists the peers
 // that did not get the message, each with ErrDown, ErrFull or ErrHeld. The errors ErrUnknownPeer,
 // ErrTooLarge and ErrClosed apply to all peers.
-func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
+func (b *Backbone) SendLane(c Class, to []string, payload ...[]byte) error {
 	if b.closing.Load() {
 		return ErrClosed
 	}
@@ -202,8 +202,8 @@ func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
 	return b.conns[c].out.send(recipients, total, payload)
 }
 
-// Writable reports whether SendLink would accept a message of this size in bytes now. If not,
-// Handler.LinkWritable is called later.
+// Writable reports whether SendLane would accept a message of this size in bytes now. If not,
+// Handler.LaneWritable is called later.
 func (b *Backbone) Writable(c Class, to string, size int) bool {
 	n, ok := b.other(to)
 	return ok && !b.closing.Load() &&
@@ -224,9 +224,9 @@ func (b *Backbone) Heard(from string) time.Time {
 	return b.began.Add(time.Duration(b.heard[n].Load()))
 }
 
-// DeadLink reports whether a link to a peer is dead although the peer is alive, and returns that
-// link's traffic class. A peer with such a link counts as down.
-func (b *Backbone) DeadLink(to string) (Class, bool) {
+// DeadLane reports whether a lane to a peer is dead although the peer is alive, and returns that
+// lane's traffic class. A peer with such a lane counts as down.
+func (b *Backbone) DeadLane(to string) (Class, bool) {
 	n, ok := b.other(to)
 	dead := b.dead[n].Load()
 	return Class(dead - 1), ok && dead > 0
@@ -247,7 +247,7 @@ func (b *Backbone) Detour(to string) string {
 	return ""
 }
 
-// isLinkedDirectly reports whether broker n is up without a detour, and all links to it are open.
+// isLinkedDirectly reports whether broker n is up without a detour, and all lanes to it are open.
 func (b *Backbone) isLinkedDirectly(n uint8) bool {
 	for _, c := range b.conns {
 		if _, opening := c.out.closedFor(n, time.Now()); opening {
@@ -257,7 +257,7 @@ func (b *Backbone) isLinkedDirectly(n uint8) bool {
 	return b.epochs[n].Load() != 0 && !b.detours.has(n)
 }
 
-// routeLost makes this broker find out at once whether a peer is down, and which of its links lost frames.
+// routeLost makes this broker find out at once whether a peer is down, and which of its lanes lost frames.
 // Asking all peers would cost frames by the square of the cluster's size, just when it elects leaders.
 func (b *Backbone) routeLost(to string) {
 	if n, isPeer := b.other(to); isPeer {
@@ -270,15 +270,15 @@ func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.bega
 
 // Consumed gives credit back to a peer for payload bytes that the Backbone's owner has consumed.
 // The owner must report every message, including messages that it dropped and messages from before
-// a LinkReset.
+// a LaneReset.
 func (b *Backbone) Consumed(c Class, from string, bytes int) {
 	if n, ok := b.other(from); ok {
 		b.conns[c].in.consumed(n, bytes)
 	}
 }
 
-// Reopen lets a broken link accept messages again (see Config.HoldBroken). The Backbone's owner calls
-// it after LinkBroken, and then resends, in order, the messages that may have been lost.
+// Reopen lets a broken lane accept messages again (see Config.HoldBroken). The Backbone's owner calls
+// it after LaneBroken, and then resends, in order, the messages that may have been lost.
 func (b *Backbone) Reopen(c Class, to string) {
 	if n, ok := b.other(to); ok {
 		b.conns[c].out.reopen(n)
@@ -286,7 +286,7 @@ func (b *Backbone) Reopen(c Class, to string) {
 }
 
 // Leave announces a planned stop and waits until every peer that is up has acknowledged the
-// announcement. If ctx ends first, Leave returns ctx's error. Links neither send nor receive
+// announcement. If ctx ends first, Leave returns ctx's error. Lanes neither send nor receive
 // afterwards. The caller must still call Close.
 func (b *Backbone) Leave(ctx context.Context) error {
 	if b.closing.Swap(true) {

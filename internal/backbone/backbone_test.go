@@ -38,7 +38,7 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 	testsupport.ExpectError(t, "Send to self", b1.b.Send(Beats, "b1", nil), ErrUnknownPeer)
 }
 
-func TestLinkKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
+func TestLaneKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
@@ -46,7 +46,7 @@ func TestLinkKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
 	const n = 300
 	for k := range n {
 		to := [][]string{{"b2", "b3"}, {"b2"}, {"b3", "b2"}}[k%3]
-		testsupport.Must(t, b1.b.SendLink(Replication, to, []byte("message "), fmt.Append(nil, k)))
+		testsupport.Must(t, b1.b.SendLane(Replication, to, []byte("message "), fmt.Append(nil, k)))
 	}
 	c.live["b2"].awaitCount(t, "message", "b1", n)
 	c.live["b3"].awaitCount(t, "message", "b1", n*2/3)
@@ -105,13 +105,13 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 			r.mu.Unlock()
 		}
 	}
-	testsupport.ExpectError(t, "sending 257 MiB", b1.b.SendLink(Replication, []string{"b2"}, make([]byte, 257<<20)), ErrTooLarge)
+	testsupport.ExpectError(t, "sending 257 MiB", b1.b.SendLane(Replication, []string{"b2"}, make([]byte, 257<<20)), ErrTooLarge)
 	if n := b1.count("broken", "b2") + b1.count("broken", "b3"); *suite && n != 0 {
 		t.Errorf("%d links broke, want 0", n)
 	}
 }
 
-func TestLinkFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
+func TestLaneFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	c.startAll(func(r *recorder) { r.take = false })
@@ -119,25 +119,25 @@ func TestLinkFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
 	payload := make([]byte, 64<<10)
 	sent := 0
 	for {
-		err := b1.b.SendLink(Gateway, []string{"b2"}, payload)
+		err := b1.b.SendLane(Gateway, []string{"b2"}, payload)
 		if err == nil {
 			sent++
 			continue
 		}
 		var refused *SendError
 		if !errors.As(err, &refused) || !errors.Is(err, ErrFull) || refused.Refusals[0].To != "b2" {
-			t.Fatalf("SendLink returned %v, want a *SendError with ErrFull for b2", err)
+			t.Fatalf("SendLane returned %v, want a *SendError with ErrFull for b2", err)
 		}
 		break
 	}
 	if want := (1 << 20) / (64<<10 + messageCost); sent != want {
 		t.Errorf("the link accepted %d messages, want %d", sent, want)
 	}
-	// Links to other peers and of other classes are not affected.
-	if err := b1.b.SendLink(Gateway, []string{"b2", "b3"}, payload); !errors.Is(err, ErrFull) || len(err.(*SendError).Refusals) != 1 {
+	// Lanes to other peers and of other classes are not affected.
+	if err := b1.b.SendLane(Gateway, []string{"b2", "b3"}, payload); !errors.Is(err, ErrFull) || len(err.(*SendError).Refusals) != 1 {
 		t.Errorf("sending to a full link and a free one returned %v, want one ErrFull", err)
 	}
-	if err := b1.b.SendLink(Replication, []string{"b2"}, payload); err != nil {
+	if err := b1.b.SendLane(Replication, []string{"b2"}, payload); err != nil {
 		t.Error(err)
 	}
 	b2.awaitCount(t, "message", "b1", sent+1)
@@ -145,7 +145,7 @@ func TestLinkFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
 	told := b1.count("writable", "b2")
 	b2.b.Consumed(Gateway, "b1", sent*len(payload))
 	b1.awaitCount(t, "writable", "b2", told+1)
-	if err := b1.b.SendLink(Gateway, []string{"b2"}, payload); err != nil {
+	if err := b1.b.SendLane(Gateway, []string{"b2"}, payload); err != nil {
 		t.Error(err)
 	}
 }
@@ -154,21 +154,21 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b1 := c.live["b1"]
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("before")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2", "b3"}, []byte("before")))
 	c.live["b2"].awaitCount(t, "message", "b1", 1)
 
 	killed := time.Now()
 	c.stop("b3")
 	b1.wantDownWithin(t, "b3", killed, 500*time.Millisecond)
 	b1.awaitCount(t, "broken", "b3", 1)
-	if err := b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("without b3")); !errors.Is(err, ErrDown) {
+	if err := b1.b.SendLane(Replication, []string{"b2", "b3"}, []byte("without b3")); !errors.Is(err, ErrDown) {
 		t.Errorf("sending to a peer that is down returned %v, want ErrDown", err)
 	}
 	c.live["b2"].awaitCount(t, "message", "b1", 2)
 
 	b3 := c.start("b3")
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b3"}, []byte("after")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b3"}, []byte("after")))
 	b3.awaitCount(t, "message", "b1", 1)
 	// On a busy machine, the two may lose each other again while their routes are built.
 	lostAgain := b3.count("down", "b1") > 0 || b1.count("down", "b3") > 1
@@ -178,8 +178,8 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	if n := c.live["b2"].count("reset", "b1"); n != 0 {
 		t.Errorf("b2 got %d resets, want 0", n)
 	}
-	// In the other direction, b1 had links from b3's earlier process, so b1 must see resets.
-	testsupport.Must(t, b3.b.SendLink(Replication, []string{"b1"}, []byte("hello")))
+	// In the other direction, b1 had lanes from b3's earlier process, so b1 must see resets.
+	testsupport.Must(t, b3.b.SendLane(Replication, []string{"b1"}, []byte("hello")))
 	b1.awaitCount(t, "message", "b3", 1)
 	if n := b1.count("reset", "b3"); n < classes || (n > classes && !lostAgain) {
 		t.Errorf("b1 got %d resets, want one per class", n)
@@ -203,7 +203,7 @@ func TestLeaveWaitsForAllPeers(t *testing.T) {
 		}
 		r.mu.Unlock()
 	}
-	testsupport.ExpectError(t, "SendLink after Leave", c.live["b3"].b.SendLink(Gateway, []string{"b1"}, nil), ErrClosed)
+	testsupport.ExpectError(t, "SendLane after Leave", c.live["b3"].b.SendLane(Gateway, []string{"b1"}, nil), ErrClosed)
 	c.stop("b3")
 	c.start("b3")
 	c.awaitMesh()

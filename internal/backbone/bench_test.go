@@ -31,7 +31,7 @@ func (c *counter) Message(class Class, from string, payload []byte) {
 	}
 }
 
-func (c *counter) LinkWritable(Class, string) {
+func (c *counter) LaneWritable(Class, string) {
 	select {
 	case c.writable <- struct{}{}:
 	default:
@@ -70,7 +70,7 @@ func benchmarkMirrors(b *testing.B, size int) {
 		for !b1.b.Writable(Replication, "b2", size) || !b1.b.Writable(Replication, "b3", size) {
 			<-b1.writable
 		}
-		testsupport.Must(b, b1.b.SendLink(Replication, to, payload))
+		testsupport.Must(b, b1.b.SendLane(Replication, to, payload))
 	}
 	for _, name := range to {
 		for counters[name].messages.Load() < int64(b.N) {
@@ -92,12 +92,12 @@ func BenchmarkRoundTrip(b *testing.B) {
 				back <- struct{}{}
 				return
 			}
-			r.b.SendLink(class, []string{from}, payload)
+			r.b.SendLane(class, []string{from}, payload)
 		}
 	})
 	payload := make([]byte, 1<<10)
 	for b.Loop() {
-		if err := c.live["b1"].b.SendLink(Replication, []string{"b2"}, payload); err != nil {
+		if err := c.live["b1"].b.SendLane(Replication, []string{"b2"}, payload); err != nil {
 			b.Fatal(err)
 		}
 		<-back
@@ -111,7 +111,7 @@ func cpu() time.Duration {
 }
 
 // BenchmarkBeatBesideBulk measures the mean and p99 round trip time of a message of the class Beats,
-// while the links of the class Replication are full.
+// while the lanes of the class Replication are full.
 func BenchmarkBeatBesideBulk(b *testing.B) {
 	c := newCluster(b, 3, nil)
 	back := make(chan struct{}, 1)
@@ -129,7 +129,7 @@ func BenchmarkBeatBesideBulk(b *testing.B) {
 				return
 			default:
 			}
-			if b1.b.SendLink(Replication, to, payload) == nil {
+			if b1.b.SendLane(Replication, to, payload) == nil {
 				continue
 			}
 			select {

@@ -67,7 +67,7 @@ type Config struct {
 
 	// Handler gets everything that arrives. Required.
 	Handler Handler
-	// HoldBroken lists the traffic classes whose links, once broken, refuse messages with ErrHeld until
+	// HoldBroken lists the traffic classes whose lanes, once broken, refuse messages with ErrHeld until
 	// Reopen is called. This lets the owner resend lost messages, in order, before any newer ones.
 	HoldBroken []Class
 
@@ -80,12 +80,12 @@ type Config struct {
 	Part int
 	// MaxMessage bounds a message in bytes. Default 256 MiB.
 	MaxMessage int
-	// Window bounds, for each link, the bytes that are in flight or not yet consumed by the receiver's
+	// Window bounds, for each lane, the bytes that are in flight or not yet consumed by the receiver's
 	// owner. Each message counts as its length plus 64 bytes. A very large message (more than three
 	// quarters of the window) is accepted as soon as at most a quarter of the window is in use, so that
-	// even a busy link accepts it. Default 16 MiB.
+	// even a busy lane accepts it. Default 16 MiB.
 	Window int
-	// Transit bounds, for each link, the bytes that have been written but have not arrived yet. Keep it
+	// Transit bounds, for each lane, the bytes that have been written but have not arrived yet. Keep it
 	// small enough that these bytes pass through the route within the route's write deadline (Silence),
 	// even on a slow network or a busy machine. Default 4 MiB.
 	Transit int
@@ -104,7 +104,7 @@ type Config struct {
 	// External NATS has no quiet pairs, because only a hello reveals a killed broker there.
 	Watched func() (names []string, enabled bool)
 	// Silence is how long a peer may send nothing before it counts as down. On a busy machine it is
-	// three times as long, and the timeouts of routes and links are multiples of it. Default 1 s.
+	// three times as long, and the timeouts of routes and lanes are multiples of it. Default 1 s.
 	Silence time.Duration
 
 	// Logger receives messages for the operator. Default: none.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// conn is the connection to NATS for one traffic class, with that class's links.
+// conn is the connection to NATS for one traffic class, with that class's lanes.
 type conn struct {
 	class Class
 	b     *Backbone
@@ -138,7 +138,7 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 			c.in.data(h.sender, h.epoch, rest)
 		}
 	default:
-		c.receiveLink(h, rest)
+		c.receiveLane(h, rest)
 	}
 }
 
@@ -178,9 +178,9 @@ func (c *conn) receiveKnock(h head, rest []byte) {
 	c.b.members.post(event{kind: eventKnock, peer: h.sender, pair: v.pair, deaf: v.deaf})
 }
 
-// receiveLink handles a link's control frame. It ignores the frame unless the frame has the current
+// receiveLane handles a lane's control frame. It ignores the frame unless the frame has the current
 // epochs of both the sender and the recipient.
-func (c *conn) receiveLink(h head, rest []byte) {
+func (c *conn) receiveLane(h head, rest []byte) {
 	v, err := parseControl(h.kind, rest)
 	if err != nil {
 		c.b.malformed(c.class, h.sender)
@@ -231,7 +231,7 @@ func (c *conn) disconnected(err error) {
 }
 
 // failed logs asynchronous errors. Most are about messages that NATS dropped because this broker
-// was slow. The link detects such a loss from the gap in its sequence numbers.
+// was slow. The lane detects such a loss from the gap in its sequence numbers.
 func (c *conn) failed(err error) {
 	c.b.config.Logger.Warn("NATS reports an error", "class", c.class.String(), "err", err)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Detours. While the route between two brokers is cut, a third broker that both can reach relays
-// their frames. This relay only forwards the frames. A link's sequence numbers, acks and credit work
+// their frames. This relay only forwards the frames. A lane's sequence numbers, acks and credit work
 // end to end, so losses on a detour are detected like any other losses.
 //
 // Brokers periodically send each other small frames called hellos. A hello says whether its sender
@@ -23,7 +23,7 @@ const (
 	// If the peer was merely paused or slow, its direct hellos arrive together with the relayed ones.
 	provedAfter = 200 * time.Millisecond
 	// If this process has been paused, busyProvedAfter replaces provedAfter for a period of busyFor.
-	// On a busy machine hellos are late on every path, and each change of path breaks the links.
+	// On a busy machine hellos are late on every path, and each change of path breaks the lanes.
 	busyProvedAfter = 2 * time.Second
 	busyFor         = 10 * time.Second
 	// directFor is how long the direct route must work before it is used again.
@@ -231,7 +231,7 @@ func (b *Backbone) wrapForRelay(c Class, to, via uint8, frame []byte) item {
 func (c *conn) publishOnDetours(i item, set uint64) item {
 	for left := set; left != 0; left &= left - 1 {
 		n := uint8(bits.TrailingZeros64(left))
-		// The ends of the link detect any loss.
+		// The ends of the lane detect any loss.
 		_ = c.bus.publish(c.b.wrapForRelay(c.class, n, uint8(c.b.detours.via[n].Load()), i.bytes))
 	}
 	i.to &^= set

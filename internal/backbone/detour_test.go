@@ -120,21 +120,21 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	}
 }
 
-// sendAll sends a message to several brokers. It retries each link until the link has room. On a busy
+// sendAll sends a message to several brokers. It retries each lane until the lane has room. On a busy
 // machine a peer may be down for a moment while its routes are rebuilt.
 func (r *recorder) sendAll(t testing.TB, class Class, to []string, message ...[]byte) {
 	t.Helper()
 	wait.Until(t, "room on the links", func() error {
 		var refused *SendError
-		err := r.b.SendLink(class, to, message...)
+		err := r.b.SendLane(class, to, message...)
 		if err != nil && !errors.As(err, &refused) {
-			t.Fatalf("SendLink returned %v, want nil or a *SendError", err)
+			t.Fatalf("SendLane returned %v, want nil or a *SendError", err)
 		}
 		to = nil
 		if refused != nil {
 			for _, refusal := range refused.Refusals {
 				if !errors.Is(refusal.Err, ErrFull) && !errors.Is(refusal.Err, ErrDown) {
-					t.Fatalf("SendLink returned %v, want only refusals with ErrFull or ErrDown", err)
+					t.Fatalf("SendLane returned %v, want only refusals with ErrFull or ErrDown", err)
 				}
 				to = append(to, refusal.To)
 			}
@@ -144,8 +144,8 @@ func (r *recorder) sendAll(t testing.TB, class Class, to []string, message ...[]
 }
 
 // awaitArrival waits until the receiver has the given total of messages from r. On a busy machine the
-// path may change again, and some messages may be lost. In that case r sees LinkBroken and sends
-// replacements. The argument broken is the number of LinkBroken calls before the messages were sent.
+// path may change again, and some messages may be lost. In that case r sees LaneBroken and sends
+// replacements. The argument broken is the number of LaneBroken calls before the messages were sent.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name

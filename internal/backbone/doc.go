@@ -1,11 +1,11 @@
 // Package backbone carries bytes between brokers. It offers datagrams, which may be lost, and
-// links, which are ordered, numbered and flow-controlled. It knows nothing of raft, groups or
+// lanes, which are ordered, numbered and flow-controlled. It knows nothing of raft, groups or
 // queues. Package cluster owns the Backbone and implements [Handler].
 //
 // The transport is NATS: either a server embedded in each broker, with routes that form a full
 // mesh, or an external NATS cluster. NATS delivers at most once and silently drops messages when a
-// buffer is full, so this package implements the guarantees of a link. The receiver reports any gap
-// in the numbers, and the sender tells its owner that messages may be lost (Handler.LinkBroken).
+// buffer is full, so this package implements the guarantees of a lane. The receiver reports any gap
+// in the numbers, and the sender tells its owner that messages may be lost (Handler.LaneBroken).
 // Nothing is retransmitted, because only the owner knows how to recover: raft probes again; a
 // gateway resends its submissions, and the state machine drops the duplicates.
 //
@@ -31,7 +31,7 @@
 // Each [Class] has its own NATS account and client connection. With the embedded server, it also has
 // its own TCP connection for each pair of brokers. So heartbeats (beats) never queue behind bulk
 // traffic. One class's connection may be closed while the others are open. A peer therefore counts
-// as up only while the links of all classes can be opened: see membership.checkLinks.
+// as up only while the lanes of all classes can be opened: see membership.checkLinks.
 // Backbone.watchRoutes repairs connections that would stay closed forever; its comment explains how
 // that can happen. When all routes between two brokers are lost, one of them redials at once (redial.go).
 //
@@ -45,7 +45,7 @@
 //
 // Each broker has a number, also called its slot. The founders, which created the cluster, are
 // numbered in the order of their names. A broker that joins later gets a higher slot, up to 63,
-// and keeps it. No broker is ever renumbered, so existing links are not disturbed. Package cluster
+// and keeps it. No broker is ever renumbered, so existing lanes are not disturbed. Package cluster
 // reports joins and removals (AddPeer, RemovePeer); a [roster] is a snapshot of the members.
 //
 // A broker that joins or starts dials all the brokers that it knows. A running NATS server does not
@@ -113,7 +113,7 @@
 // quiet. Hellos between founders omit the hash, and also omit the flags if none is set.
 //
 // A peer is up when its hello echoes the local broker's epoch, which proves that both directions work.
-// However, a peer counts as down while one of its links stays closed.
+// However, a peer counts as down while one of its lanes stays closed.
 //
 // # Quiet pairs
 //
@@ -131,9 +131,9 @@
 // Some hellos follow a frame of padding. So a route that loses large packets, as with a wrong MTU, counts as
 // cut. Knocks let both ends log that cause (padding.go). Older releases ignore both kinds of frame.
 //
-// # Generations of a link
+// # Generations of a lane
 //
-// A link is one direction of a class between two brokers. Its frames are numbered within a
+// A lane is one direction of a class between two brokers. Its frames are numbered within a
 // generation:
 //
 //  1. The sender opens a generation with an "open" frame, which it repeats until the frame is acked.

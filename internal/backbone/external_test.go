@@ -69,7 +69,7 @@ func (s *externalServer) kill() {
 	}
 }
 
-func TestLinksWorkOverExternalNATS(t *testing.T) {
+func TestLanesWorkOverExternalNATS(t *testing.T) {
 	s := newExternalServer(t)
 	c := newCluster(t, 3, func(c *Config) {
 		defaultSilence(c)
@@ -97,13 +97,13 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	s.kill()
 	b1.awaitDown(t, "b2")
 	b1.awaitCount(t, "broken", "b2", 1)
-	testsupport.ExpectError(t, "SendLink without NATS", b1.b.SendLink(Replication, []string{"b2"}, nil), ErrDown)
+	testsupport.ExpectError(t, "SendLane without NATS", b1.b.SendLane(Replication, []string{"b2"}, nil), ErrDown)
 	s.start()
 	c.awaitMesh()
 	b1.deliver(t, []byte("again"), b2)
 }
 
-// deliver sends a message until its receivers have it. It repeats the message only on a link that has broken, which
+// deliver sends a message until its receivers have it. It repeats the message only on a lane that has broken, which
 // can happen just after a peer has come up: an older hello then takes the peer down for a moment.
 //
 // A receiver may get the message only once for each send. That check waits for the end of the test, so that it
@@ -141,10 +141,10 @@ func (r *recorder) deliver(t *testing.T, payload []byte, receivers ...*recorder)
 	})
 }
 
-// offer calls SendLink once, and returns the peers whose links have accepted the message.
+// offer calls SendLane once, and returns the peers whose lanes have accepted the message.
 func (r *recorder) offer(t *testing.T, to []string, payload []byte) []string {
 	t.Helper()
-	err := r.b.SendLink(Replication, to, payload)
+	err := r.b.SendLane(Replication, to, payload)
 	var refused *SendError
 	if !errors.As(err, &refused) {
 		testsupport.Must(t, err)
@@ -223,7 +223,7 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 	b1, names := c.live["b1"], []string{"b2", "b3", "b4"}
 	const n = 300
 	for k := range n {
-		testsupport.Must(t, b1.b.SendLink(Gateway, names[:1+k%3], fmt.Append(nil, k)))
+		testsupport.Must(t, b1.b.SendLane(Gateway, names[:1+k%3], fmt.Append(nil, k)))
 	}
 	for i, name := range names {
 		c.live[name].awaitCount(t, "message", "b1", n*(3-i)/3)

@@ -23,7 +23,7 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	b1.wantDownWithin(t, "b2", cut, 500*time.Millisecond)
 	b2.wantDownWithin(t, "b1", cut, 500*time.Millisecond)
 	// b3 still receives from b1 and b2, but relays nothing between them.
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b3"}, []byte("still here")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b3"}, []byte("still here")))
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 	testsupport.ExpectError(t, "Send across the cut", b1.b.Send(Gateway, "b2", nil), ErrDown)
 
@@ -33,11 +33,11 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	b2.awaitUp(t, "b1")
 	t.Logf("the peer was up again after %v", time.Since(healed))
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2"}, []byte("again")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2"}, []byte("again")))
 	b2.awaitCount(t, "message", "b1", 1)
 }
 
-func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
+func TestABrokerIsDownWhileTheLaneOfAClassIsDead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, shortSilence)
 	var dead atomic.Bool
@@ -46,21 +46,21 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	})
 	b1, b2 := c.live["b1"], c.live["b2"]
 	dead.Store(true)
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("lost")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("lost")))
 	b1.await(t, "a dead replication link", func() bool {
-		class, is := b1.b.DeadLink("b2")
+		class, is := b1.b.DeadLane("b2")
 		return is && class == Replication
 	})
 	b1.awaitDown(t, "b2")
 	b2.awaitDown(t, "b1")
-	if err := b1.b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
-		t.Errorf("while the replication link is dead, SendLink on the gateway link returned %v, want ErrDown", err)
+	if err := b1.b.SendLane(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
+		t.Errorf("while the replication link is dead, SendLane on the gateway link returned %v, want ErrDown", err)
 	}
 	dead.Store(false)
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2"}, []byte("again")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2"}, []byte("again")))
 	b2.awaitCount(t, "message", "b1", 1)
-	if _, is := b1.b.DeadLink("b2"); is {
+	if _, is := b1.b.DeadLane("b2"); is {
 		t.Error("a link is still reported as dead")
 	}
 }
@@ -90,11 +90,11 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 	w := c.wire()
 	c.startAll()
 	b1, b2 := c.live["b1"], c.live["b2"]
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("arrives")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("arrives")))
 	b2.awaitCount(t, "message", "b1", 1)
 	cut := time.Now()
 	w.between("b1", "b2", proxy.Drops)
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("swallowed")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2", "b3"}, []byte("swallowed")))
 	b1.wantDownWithin(t, "b2", cut, 1600*time.Millisecond)
 	b2.wantDownWithin(t, "b1", cut, 1600*time.Millisecond)
 	b1.awaitCount(t, "broken", "b2", 1)
@@ -102,10 +102,10 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 
 	w.between("b1", "b2", proxy.Passes)
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("again")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("again")))
 	b2.awaitCount(t, "message", "b1", 2)
 	if n := b2.count("reset", "b1"); n < 1 {
-		t.Error("b2 got no LinkReset although messages were lost")
+		t.Error("b2 got no LaneReset although messages were lost")
 	}
 }
 
@@ -122,12 +122,12 @@ func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	payload := make([]byte, 256<<10)
 	sent := 0
 	for {
-		err := b1.b.SendLink(Replication, []string{"b2"}, payload)
+		err := b1.b.SendLane(Replication, []string{"b2"}, payload)
 		if errors.Is(err, ErrFull) || errors.Is(err, ErrDown) {
 			break
 		}
 		if err != nil {
-			t.Fatalf("SendLink returned %v, want nil, ErrFull or ErrDown", err)
+			t.Fatalf("SendLane returned %v, want nil, ErrFull or ErrDown", err)
 		}
 		sent++
 	}
@@ -143,14 +143,14 @@ func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
+func TestAHeldLaneRefusesUntilItIsReopened(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, func(c *Config) { c.HoldBroken = []Class{Gateway} })
 	w := c.wire()
 	c.startAll()
 	b1 := c.live["b1"]
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2"}, []byte("one")))
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("one")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2"}, []byte("one")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("one")))
 	c.live["b2"].awaitCount(t, "message", "b1", 2)
 	w.between("b1", "b2", proxy.Broken)
 	b1.awaitCount(t, "broken", "b2", 2)
@@ -158,10 +158,10 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 	w.between("b1", "b2", proxy.Passes)
 	c.awaitSteady("b1", "b2")
 	b1.awaitOpen(t, Replication, "b2")
-	testsupport.ExpectError(t, "SendLink on a held link", b1.b.SendLink(Gateway, []string{"b2"}, []byte("two")), ErrHeld)
+	testsupport.ExpectError(t, "SendLane on a held link", b1.b.SendLane(Gateway, []string{"b2"}, []byte("two")), ErrHeld)
 	b1.b.Reopen(Gateway, "b2")
 	b1.awaitOpen(t, Gateway, "b2")
-	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("two")); err != nil {
+	if err := b1.b.SendLane(Gateway, []string{"b2"}, []byte("two")); err != nil {
 		t.Error(err)
 	}
 	c.live["b2"].awaitCount(t, "message", "b1", 3)
@@ -178,7 +178,7 @@ func TestLostFrameIsDetected(t *testing.T) {
 			b1, b2 := c.live["b1"], c.live["b2"]
 			out := b1.b.conns[Gateway].out
 			number := func(k int) {
-				testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2"}, binary.LittleEndian.AppendUint32(nil, uint32(k))))
+				testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2"}, binary.LittleEndian.AppendUint32(nil, uint32(k))))
 			}
 			number(1)
 			b2.awaitCount(t, "message", "b1", 1)

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// frame is one encoded data frame, shared by all links that send it. It returns to the pool
-// when the last link has written it. Invariant: the bytes of a queued frame do not change.
+// frame is one encoded data frame, shared by all lanes that send it. It returns to the pool
+// when the last lane has written it. Invariant: the bytes of a queued frame do not change.
 type frame struct {
 	buffer  []byte // room for NATS's PUB line and a header, then the payload, then room for lineEnd
 	bytes   []byte // the part of the buffer that is sent

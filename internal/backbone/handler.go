@@ -30,41 +30,41 @@ func (c Class) String() string {
 	return fmt.Sprintf("class(%d)", uint8(c))
 }
 
-// Handler receives messages, and events about links and peers. Its methods run on the backbone's
+// Handler receives messages, and events about lanes and peers. Its methods run on the backbone's
 // goroutines, concurrently for different classes and peers. They must only enqueue work, because a
-// blocked method stalls its whole class. They may call Send, SendLink, Consumed and Reopen, but not
+// blocked method stalls its whole class. They may call Send, SendLane, Consumed and Reopen, but not
 // Leave or Close. The handler owns each payload.
 type Handler interface {
 	// Datagram delivers one payload that the peer passed to Send or Broadcast.
 	Datagram(c Class, from string, payload []byte)
-	// Message delivers the next message on the link from a peer, in the order of the peer's SendLink
+	// Message delivers the next message on the lane from a peer, in the order of the peer's SendLane
 	// calls. The handler must call Backbone.Consumed for each message.
 	Message(c Class, from string, payload []byte)
-	// LinkReset reports that an incoming link has restarted with a new generation, so messages may be
+	// LaneReset reports that an incoming lane has restarted with a new generation, so messages may be
 	// missing at this point in the stream. It runs on the goroutine that calls Message.
-	LinkReset(c Class, from string)
-	// LinkBroken reports that messages already passed to SendLink for the peer may have been lost. The
+	LaneReset(c Class, from string)
+	// LaneBroken reports that messages already passed to SendLane for the peer may have been lost. The
 	// loss may begin at any point in the stream, and include all later messages.
-	LinkBroken(c Class, to string)
-	// LinkWritable reports that half of a link's window is free again, after the link refused a
+	LaneBroken(c Class, to string)
+	// LaneWritable reports that half of a lane's window is free again, after the lane refused a
 	// message with ErrFull.
-	LinkWritable(c Class, to string)
+	LaneWritable(c Class, to string)
 	// PeerUp says that this broker and a peer hear each other. PeerUp and PeerDown are
 	// called on one goroutine for all peers.
 	PeerUp(name string, incarnation uint64)
 	// PeerDown says that a peer has announced that it is stopping, that the route to it is lost, or that
-	// it was silent for Config.Silence. The peer's links are already broken when PeerDown is called.
+	// it was silent for Config.Silence. The peer's lanes are already broken when PeerDown is called.
 	PeerDown(name string)
 }
 
-// Errors of Send and SendLink.
+// Errors of Send and SendLane.
 var (
-	// ErrFull is returned when the receiver has not consumed enough earlier messages. LinkWritable
+	// ErrFull is returned when the receiver has not consumed enough earlier messages. LaneWritable
 	// signals when to retry.
 	ErrFull = errors.New("backbone: the connection to the other broker is full")
 	// ErrDown is returned when the peer is not up.
 	ErrDown = errors.New("backbone: peer is down")
-	// ErrHeld is returned for a broken link until Reopen is called (Config.HoldBroken).
+	// ErrHeld is returned for a broken lane until Reopen is called (Config.HoldBroken).
 	ErrHeld = errors.New("backbone: the connection to the other broker is broken and not reopened")
 	// ErrTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
 	// MaxPayload.
@@ -75,7 +75,7 @@ var (
 	ErrClosed = errors.New("backbone: closed")
 )
 
-// Refusal is one recipient whose link did not take a message.
+// Refusal is one recipient whose lane did not take a message.
 type Refusal struct {
 	To  string
 	Err error

@@ -119,15 +119,15 @@ func (r *recorder) Message(c Class, from string, payload []byte) {
 	}
 }
 
-func (r *recorder) LinkReset(c Class, from string) {
+func (r *recorder) LaneReset(c Class, from string) {
 	r.note(happening{what: "reset", class: c, peer: from})
 }
 
-func (r *recorder) LinkBroken(c Class, to string) {
+func (r *recorder) LaneBroken(c Class, to string) {
 	r.note(happening{what: "broken", class: c, peer: to})
 }
 
-func (r *recorder) LinkWritable(c Class, to string) {
+func (r *recorder) LaneWritable(c Class, to string) {
 	r.note(happening{what: "writable", class: c, peer: to})
 }
 
@@ -316,7 +316,7 @@ func (c *cluster) start(name string, prepare ...func(r *recorder)) *recorder {
 	return r
 }
 
-// startEach starts every broker, but waits for no link.
+// startEach starts every broker, but waits for no lane.
 func (c *cluster) startEach(prepare ...func(r *recorder)) {
 	c.t.Helper()
 	for name := range c.configs {
@@ -324,7 +324,7 @@ func (c *cluster) startEach(prepare ...func(r *recorder)) {
 	}
 }
 
-// startAll starts every broker and waits until all links between them are open.
+// startAll starts every broker and waits until all lanes between them are open.
 func (c *cluster) startAll(prepare ...func(r *recorder)) {
 	c.t.Helper()
 	c.startEach(prepare...)
@@ -378,7 +378,7 @@ func (c *cluster) awaitSteady(a, b string) {
 	c.live[b].awaitOpen(c.t, Beats, a)
 }
 
-// awaitOpen waits until a link accepts messages.
+// awaitOpen waits until a lane accepts messages.
 func (r *recorder) awaitOpen(t testing.TB, class Class, to string) {
 	t.Helper()
 	what := fmt.Sprintf("the %s link from %s to %s to open", class, r.b.config.Name, to)
@@ -394,8 +394,8 @@ func (c *cluster) stop(name string) {
 	}
 }
 
-// linkStatus is the sending end of a link.
-type linkStatus struct {
+// laneStatus is the sending end of a lane.
+type laneStatus struct {
 	Open bool
 	// Waiting is the part of the window in use: the bytes that the peer has not consumed, plus 64 for
 	// each message. InTransit is the number of bytes that were written but have not arrived. Queued is
@@ -404,12 +404,12 @@ type linkStatus struct {
 	Queued             int
 }
 
-func (o *outgoing) status(n uint8) linkStatus {
+func (o *outgoing) status(n uint8) laneStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := &o.mu.links[n]
-	return linkStatus{
-		Open: l.state == linkOpen, Waiting: l.cost - l.consumed,
+	return laneStatus{
+		Open: l.state == laneOpen, Waiting: l.cost - l.consumed,
 		InTransit: int64(l.sent - l.received), Queued: l.queue.len(),
 	}
 }

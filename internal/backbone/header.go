@@ -48,7 +48,7 @@ type head struct {
 	epoch  uint64
 }
 
-// target is one recipient of a data frame, with the generation of the link to that recipient and
+// target is one recipient of a data frame, with the generation of the lane to that recipient and
 // the frame's number in that generation.
 type target struct {
 	recipient  uint8

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// way identifies one direction of a link between two brokers, for one traffic class. It stays the same
-// when the link breaks and reopens.
+// way identifies one direction of a lane between two brokers, for one traffic class. It stays the same
+// when the lane breaks and reopens.
 type way struct {
 	class    Class
 	from, to string
@@ -23,7 +23,7 @@ type ledger struct {
 	last    map[way]uint64          // last number that arrived
 	missing map[way]map[uint64]bool // numbers of accepted messages after the last arrival; true if a loss was reported
 	skipped map[way]map[uint64]bool // numbers of accepted messages before the last arrival that were lost without a report
-	mayGap  map[way]bool            // the receiver got a LinkReset, or has just started
+	mayGap  map[way]bool            // the receiver got a LaneReset, or has just started
 
 	faults                             []string
 	accepted, arrived, excused, broken int
@@ -109,7 +109,7 @@ func (l *ledger) arrive(w way, number uint64) {
 			continue
 		}
 		if !l.mayGap[w] {
-			l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived, but message %d was skipped without a LinkReset", w, number, skipped))
+			l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived, but message %d was skipped without a LaneReset", w, number, skipped))
 		}
 		if !explained {
 			if l.skipped[w] == nil {
@@ -122,8 +122,8 @@ func (l *ledger) arrive(w way, number uint64) {
 	l.last[w], l.mayGap[w] = number, false
 }
 
-// excuse marks the messages sent so far as possibly lost. A link may lose them if the sender has been
-// told that the link broke.
+// excuse marks the messages sent so far as possibly lost. A lane may lose them if the sender has been
+// told that the lane broke.
 func (l *ledger) excuse(w way) {
 	l.excused += len(l.skipped[w])
 	delete(l.skipped, w)
@@ -135,7 +135,7 @@ func (l *ledger) excuse(w way) {
 	}
 }
 
-// born records a broker's start. The first message on each of its incoming links may have any number.
+// born records a broker's start. The first message on each of its incoming lanes may have any number.
 func (l *ledger) born(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,7 +22,7 @@ func TestLocalClientReconnects(t *testing.T) {
 	b1, b2 := c.live["b1"], c.live["b2"]
 	b1.b.RemovePeer("b3")
 	b1.awaitNoDials(t, "b3") // The server has now reloaded its options.
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("before")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("before")))
 	b2.awaitCount(t, "message", "b1", 1)
 	clients, err := embeddedOf(b1.b).Connz(&server.ConnzOptions{})
 	if err != nil || len(clients.Conns) != classes {
@@ -32,10 +32,10 @@ func TestLocalClientReconnects(t *testing.T) {
 		testsupport.Must(t, embeddedOf(b1.b).DisconnectClientByID(client.Cid))
 	}
 	b1.awaitCount(t, "broken", "b2", 1)
-	// A link may reopen more than once, as each side notices the disconnect. Resend lost messages.
+	// A lane may reopen more than once, as each side notices the disconnect. Resend lost messages.
 	again := func(from, to *recorder) {
 		to.await(t, "a message after the disconnect", func() bool {
-			_ = from.b.SendLink(Replication, []string{to.b.config.Name}, []byte("after"))
+			_ = from.b.SendLane(Replication, []string{to.b.config.Name}, []byte("after"))
 			return string(to.last("message", from.b.config.Name).payload) == "after"
 		})
 	}

@@ -9,11 +9,11 @@ import (
 
 const (
 	tickEvery  = 50 * time.Millisecond
-	idleTick   = 100 * time.Millisecond // replaces tickEvery while no link has data in flight
+	idleTick   = 100 * time.Millisecond // replaces tickEvery while no lane has data in flight
 	aloneTick  = time.Second            // replaces tickEvery while there are no peers
 	helloEvery = 100 * time.Millisecond
 	lateAfter  = 250 * time.Millisecond // a tick this late means that the process was paused
-	// deadFactor multiplies Config.Silence. A link that stays closed for that long is dead. A route
+	// deadFactor multiplies Config.Silence. A lane that stays closed for that long is dead. A route
 	// reconnects in 1 s.
 	deadFactor = 3
 )
@@ -162,7 +162,7 @@ func (m *membership) handle(e event, now time.Time) {
 		} else {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 			if !p.up && !m.b.detours.has(e.peer) {
-				return // The links would open over the cut route, and that would take the peer down again.
+				return // The lanes would open over the cut route, and that would take the peer down again.
 			}
 		}
 		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it no longer hears this broker, or was restarted")
@@ -269,7 +269,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	}
 	for _, n := range others {
 		if m.peers[n].up && (hasBit(opening, n) || m.b.epochs[n].Load() == 0) {
-			m.checkLinks(n, now)
+			m.checkLanes(n, now)
 		}
 	}
 	m.tickQuiet(now, patience, overdue)
@@ -277,11 +277,11 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	return interval
 }
 
-// checkLinks marks a peer as down if its link in any traffic class is dead, even though the peer's
+// checkLinks marks a peer as down if its lane in any traffic class is dead, even though the peer's
 // hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
-// not have noticed the dead link, so this broker still accepts the peer's messages. This broker also
-// keeps trying to open the links.
-func (m *membership) checkLinks(n uint8, now time.Time) {
+// not have noticed the dead lane, so this broker still accepts the peer's messages. This broker also
+// keeps trying to open the lanes.
+func (m *membership) checkLanes(n uint8, now time.Time) {
 	closed, longest := 0, time.Duration(0)
 	var class Class
 	for _, c := range m.b.conns {

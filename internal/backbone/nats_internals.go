@@ -199,7 +199,7 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 	return dead
 }
 
-// restartEmbedded starts a new server at the same address. All links break. This broker's own
+// restartEmbedded starts a new server at the same address. All lanes break. This broker's own
 // connections to the server reconnect by themselves.
 func (b *Backbone) restartEmbedded() {
 	listen := b.Addr()
@@ -289,7 +289,7 @@ const askerName = "asks-to-join-"
 // (docs.nats.io, "NATS Cluster Protocol"). Ask uses a route, for the class Beats only, instead of
 // running a server. With its own route, Ask can wait until the connection is registered before closing
 // it. A connection closed earlier may stay registered forever (see watchRoutes), and the other broker
-// would have to break all its links to clear that registration.
+// would have to break all its lanes to clear that registration.
 type route struct {
 	net.Conn
 	broker  string // the name that the other end announced

@@ -199,7 +199,7 @@ func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 			t.Parallel() // Call Parallel late, because no other test may run during leaveDeadRoute.
 			w.between("b1", "b2", proxy.Passes)
 			c.awaitMesh()
-			testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("again")))
+			testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("again")))
 			b2.awaitCount(t, "message", "b1", 1)
 		})
 	}

@@ -74,7 +74,7 @@ func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) cha
 		p.up, p.epoch, p.incarnation, p.heardAt = true, epoch, incarnation, now
 		return change{down: replaced, up: true, answer: true}
 	case p.up && epoch == p.epoch:
-		// The peer no longer hears this broker. Messages may be lost, and the peer has reset its links.
+		// The peer no longer hears this broker. Messages may be lost, and the peer has reset its lanes.
 		p.up = false
 		return change{down: true, answer: true}
 	}

@@ -5,7 +5,7 @@ import "time"
 // Quiet pairs. If all brokers sent each other ten hellos a second, an idle broker's cost would grow with
 // the cluster. So a broker watches only a few peers (Config.Watched), and its hellos offer the others to
 // be quiet. A pair is quiet while both ends offer that. It then exchanges a hello every quietHelloEvery,
-// and probes no idle link.
+// and probes no idle lane.
 //
 // A broker that finds any peer overdue sends an alert to all others, and no pair is quiet for alertFor.
 // The watching pairs connect all brokers, so each side of a partition has a broker that sends an alert.

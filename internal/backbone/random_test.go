@@ -13,10 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
-// while routes break, drop bytes or stall. A link's messages must arrive in order and at most once.
-// If a message is lost, the receiver must get LinkReset before the next message. The sender must get
-// LinkBroken at some time after sending the lost message. MIRRORMQ_TEST_SEED repeats a run's random choices,
+// TestRandomTrafficThroughFaultsLosesNothingSilently sends on all lanes while brokers restart and
+// while routes break, drop bytes or stall. A lane's messages must arrive in order and at most once.
+// If a message is lost, the receiver must get LaneReset before the next message. The sender must get
+// LaneBroken at some time after sending the lost message. MIRRORMQ_TEST_SEED repeats a run's random choices,
 // but not its timing. MIRRORMQ_TEST_DURATION sets the length of the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	t.Parallel()
@@ -98,7 +98,7 @@ func (x *chaos) send() {
 		size = 64<<10 - x.random.IntN(100)
 	}
 	head := x.ledger.sending(class, from, to)
-	err := r.b.SendLink(class, to, head, x.filler[:size])
+	err := r.b.SendLane(class, to, head, x.filler[:size])
 	x.ledger.sent(class, from, to, head, err)
 }
 
@@ -142,7 +142,7 @@ func (x *chaos) finish() {
 	x.ledger.report(x.t)
 }
 
-// owed describes a link that has outstanding credit, or returns nil.
+// owed describes a lane that has outstanding credit, or returns nil.
 func (c *cluster) owed() error {
 	for name, r := range c.live {
 		for _, n := range r.b.roster().others {

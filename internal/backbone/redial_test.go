@@ -56,7 +56,7 @@ func TestALostRouteCausesFramesOnlyToItsBroker(t *testing.T) {
 	peers := map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:1", "c": "127.0.0.1:1"}
 	b := newBackbone(Config{Name: "a", Peers: peers, Handler: newRecorder()}.withDefaults())
 	for _, c := range b.conns {
-		c.out.mu.links[1].state, c.out.mu.links[2].state = linkOpen, linkOpen
+		c.out.mu.links[1].state, c.out.mu.links[2].state = laneOpen, laneOpen
 	}
 	logger := newServerLogger(loggerOf(t), b.routeLost)
 	logger.Noticef("Router connection closed: Authentication Timeout")

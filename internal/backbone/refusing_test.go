@@ -16,9 +16,9 @@ func (refusing) publish(item) error { return errRefused }
 func (refusing) flush() error       { return nil }
 func (refusing) close()             {}
 
-// A sender may hold a lock that its LinkBroken handler needs, so the handler must run on another
+// A sender may hold a lock that its LaneBroken handler needs, so the handler must run on another
 // goroutine.
-func TestLinkBrokenIsNotCalledOnTheSendersGoroutine(t *testing.T) {
+func TestLaneBrokenIsNotCalledOnTheSendersGoroutine(t *testing.T) {
 	var held sync.Mutex
 	r := newRecorder()
 	r.watch = func(happening) {
@@ -38,13 +38,13 @@ func TestLinkBrokenIsNotCalledOnTheSendersGoroutine(t *testing.T) {
 	defer c.w.close()
 
 	held.Lock()
-	err := b.SendLink(Gateway, []string{"b2"}, []byte("lost"))
+	err := b.SendLane(Gateway, []string{"b2"}, []byte("lost"))
 	held.Unlock()
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.awaitCount(t, "broken", "b2", 1)
-	if err := b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrHeld) {
-		t.Errorf("SendLink on a broken link returned %v, want ErrHeld", err)
+	if err := b.SendLane(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrHeld) {
+		t.Errorf("SendLane on a broken link returned %v, want ErrHeld", err)
 	}
 }

@@ -91,8 +91,8 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 	if err != nil {
 		return err
 	}
-	// NATS silently drops messages beyond this limit. Config.Transit keeps the links below the limit,
-	// and datagrams have their own bound. A link detects a dropped frame as a gap.
+	// NATS silently drops messages beyond this limit. Config.Transit keeps the lanes below the limit,
+	// and datagrams have their own bound. A lane detects a dropped frame as a gap.
 	limit := int64(config.Transit+2*config.MaxPayload+maxDatagramBytes) * maxBrokers
 	if err := sub.SetPendingLimits(-1, int(min(limit, math.MaxInt))); err != nil {
 		return err

@@ -93,7 +93,7 @@ func (x *traffic) send(from string, r *recorder) {
 			size = 40_000 // More than a frame.
 		}
 		head := x.sending(class, from, to)
-		x.sent(class, from, to, head, r.b.SendLink(class, to, head, make([]byte, size)))
+		x.sent(class, from, to, head, r.b.SendLane(class, to, head, make([]byte, size)))
 		select {
 		case <-ticker.C:
 		case <-x.stop:
@@ -112,8 +112,8 @@ func (x *traffic) between(from, to string) (n uint64) {
 	return n
 }
 
-// An overloaded machine can also break links, so the test makes several attempts.
-func TestJoinsAndRemovalsDoNotDisturbOtherLinks(t *testing.T) {
+// An overloaded machine can also break lanes, so the test makes several attempts.
+func TestJoinsAndRemovalsDoNotDisturbOtherLanes(t *testing.T) {
 	t.Parallel()
 	const attempts = 4
 	for attempt := range attempts {
@@ -177,7 +177,7 @@ func joinAndLeave(t *testing.T) (lost int) {
 		t.Errorf("b1 has %d peers, and %d frames were malformed; want 3 and 0", peers, malformed.Load())
 	}
 	frames := b1.frames.Load()
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2", "b4", "b5"}, x.sending(Gateway, "b1", nil)))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2", "b4", "b5"}, x.sending(Gateway, "b1", nil)))
 	c.awaitIdle()
 	if n := b1.frames.Load() - frames; n != 1 {
 		t.Errorf("one message to a founder and two brokers that joined later took %d frames, want 1", n)
@@ -214,7 +214,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	c.startAll()
 	b1, b2, b3 := c.live["b1"], c.live["b2"], c.live["b3"]
 	w.between("b1", "b3", proxy.Silent)
-	for b1.b.SendLink(Transfer, []string{"b2", "b3"}, make([]byte, 100_000)) == nil {
+	for b1.b.SendLane(Transfer, []string{"b2", "b3"}, make([]byte, 100_000)) == nil {
 	}
 	b1.b.RemovePeer("b3")
 	b2.b.RemovePeer("b3")
@@ -222,12 +222,12 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	if n := b1.count("down", "b3"); n != 1 {
 		t.Errorf("b1 was told %d times that b3 is down, want 1", n)
 	}
-	testsupport.ExpectError(t, "sending to a removed broker", b1.b.SendLink(Transfer, []string{"b3"}, nil), ErrUnknownPeer)
-	if l := b1.b.conns[Transfer].out.status(2); l != (linkStatus{}) {
+	testsupport.ExpectError(t, "sending to a removed broker", b1.b.SendLane(Transfer, []string{"b3"}, nil), ErrUnknownPeer)
+	if l := b1.b.conns[Transfer].out.status(2); l != (laneStatus{}) {
 		t.Errorf("the removed link's status is %+v, want the zero value", l)
 	}
 	// b3 is unaware of its removal. It keeps sending until it sees its peers as down.
-	for b3.b.SendLink(Gateway, []string{"b1", "b2"}, []byte("still here")) == nil {
+	for b3.b.SendLane(Gateway, []string{"b1", "b2"}, []byte("still here")) == nil {
 	}
 	b3.awaitCount(t, "down", "b1", 1)
 	b3.awaitCount(t, "down", "b2", 1)
@@ -248,7 +248,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	}
 	c.start("b3")
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Transfer, []string{"b3"}, []byte("again")))
+	testsupport.Must(t, b1.b.SendLane(Transfer, []string{"b3"}, []byte("again")))
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 }
 
@@ -285,7 +285,7 @@ func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 	c.awaitNew("b4")
 	for _, name := range []string{"b1", "b2"} {
 		r := c.live[name]
-		testsupport.Must(t, r.b.SendLink(Gateway, []string{"b4"}, []byte("for b4")))
+		testsupport.Must(t, r.b.SendLane(Gateway, []string{"b4"}, []byte("for b4")))
 		b4.awaitCount(t, "message", name, 1)
 	}
 	for _, name := range []string{"b1", "b2"} {
@@ -311,7 +311,7 @@ func TestRestartedFounderReconnectsToJoinedBrokers(t *testing.T) {
 	b3.awaitDown(t, "b1")
 	b1 := c.start("b1")
 	c.awaitMesh()
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2", "b3"}, []byte("back")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2", "b3"}, []byte("back")))
 	b3.awaitCount(t, "message", "b1", 1)
 	c.live["b2"].awaitCount(t, "message", "b1", 1)
 }
@@ -328,7 +328,7 @@ func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
 	b1.awaitDetour(t, "b2")
 	b2.awaitDetour(t, "b1")
 	b1.awaitOpen(t, Gateway, "b2")
-	testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2", "b3"}, []byte("around")))
+	testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2", "b3"}, []byte("around")))
 	b2.awaitCount(t, "message", "b1", 1)
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 	// Without b3 there is no relay.

@@ -51,7 +51,7 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 	b1, b2 := c.live["b1"], c.live["b2"]
 	c.awaitSteady("b1", "b2")
 	b1.awaitOpen(t, Replication, "b2")
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("sealed")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("sealed")))
 	b2.awaitCount(t, "message", "b1", 1)
 	refused.await(t)
 	for _, r := range []*recorder{b1, b2} {
@@ -61,7 +61,7 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 		r.b.RemovePeer("b3")
 		r.awaitNoDials(t, "b3")
 	}
-	testsupport.Must(t, b1.b.SendLink(Replication, []string{"b2"}, []byte("without b3")))
+	testsupport.Must(t, b1.b.SendLane(Replication, []string{"b2"}, []byte("without b3")))
 	b2.awaitCount(t, "message", "b1", 2)
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// routeUser is the user name for all routes (links between the embedded servers). The password is
+// routeUser is the user name for all routes (lanes between the embedded servers). The password is
 // derived from the cluster's secret.
 const routeUser = "mirrormq"
 

@@ -3,7 +3,7 @@ package backbone
 import "sync"
 
 // Limits of the send queues of one traffic class. Data frames have a separate limit: Config.Transit
-// per link.
+// per lane.
 const (
 	maxControls      = 4096
 	maxDatagrams     = 4096
@@ -22,8 +22,8 @@ type item struct {
 }
 
 // writer publishes the messages of one traffic class on its own goroutine. A publish may block on the
-// embedded server, but Send and SendLink must never block. Control frames overtake data. Otherwise a
-// link that is full in one direction would delay the credit that the other direction needs to send.
+// embedded server, but Send and SendLane must never block. Control frames overtake data. Otherwise a
+// lane that is full in one direction would delay the credit that the other direction needs to send.
 type writer struct {
 	publish func(item)
 	flush   func() // called after each burst of publishes

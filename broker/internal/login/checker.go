@@ -90,7 +90,7 @@ func (c *Checker) backend(name string) backend {
 // ends. Errors are marked with base.Logged, and wrap base.ErrLoginUnchecked if the login may be right.
 func (c *Checker) Authenticate(ctx context.Context, given Credentials) (id *Identity, err error) {
 	from, wrong := networkOf(given.Remote), true
-	endTurn, err := c.awaitTurn(ctx, from, given.User)
+	endTurn, err := c.awaitSlot(ctx, from, given.User)
 	if err == nil {
 		if id, wrong, err = c.verify(ctx, &given, nil); err == nil {
 			err = cmp.Or(c.admit(id, given.Remote), c.admitPage(id, given.Origin))

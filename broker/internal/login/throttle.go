@@ -70,9 +70,9 @@ func networkOf(remote net.Addr) netip.Prefix {
 	return network
 }
 
-// awaitTurn waits until a password may be checked. It returns the function that ends the
+// awaitSlot waits until a password may be checked. It returns the function that ends the
 // turn, or nil if the address needs no turns.
-func (t *throttle) awaitTurn(ctx context.Context, from netip.Prefix, user string) (end func(), err error) {
+func (t *throttle) awaitSlot(ctx context.Context, from netip.Prefix, user string) (end func(), err error) {
 	g, same, err := t.beginWaiting(from, user)
 	if g == nil {
 		return nil, err

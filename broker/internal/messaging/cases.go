@@ -22,7 +22,7 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 // each look takes a lock.
 func (ch *Channel) noteUnroutable(r *route) {
 	c := ch.conn
-	if r.counts == nil || c.link || ch.incoming.retained || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
+	if r.counts == nil || c.isLink || ch.incoming.retained || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
 		return
 	}
 	exchange, key, details := string(r.exchange), string(r.key), ch.details()
@@ -33,7 +33,7 @@ func (ch *Channel) noteUnroutable(r *route) {
 // noteRedelivery notes a redelivered message, if it has returned many times.
 func (s *Service) noteRedelivery(d *delivery) {
 	to, returns := d.to, max(d.deliveries, uint32(d.acquired))
-	if returns < incidents.ManyReturns || to.channel.conn.link {
+	if returns < incidents.ManyReturns || to.channel.conn.isLink {
 		return
 	}
 	s.incidents.AddReturned(to.queue.ID, d.message, func() apitypes.Case {

@@ -52,7 +52,7 @@ type Channel struct {
 	tx          *transaction
 	lastQueue   string      // the last declared queue, which an empty name stands for
 	replies     *consumer   // the last consumer of direct replies
-	link        *linkCredit // nil unless the channel's consumer pulls; set before that consumer starts
+	pull        *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	uncommitted uncommitted
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool

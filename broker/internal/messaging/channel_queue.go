@@ -31,7 +31,7 @@ type channelQueue struct {
 	deduplicates bool
 	early        bool // settlements may take effect before their fsync, under these policies
 	policies     *topology.Applied
-	// moved is the answer of hasMoved, for this value of Metadata.Relocations.
+	// moved is the answer of hasRelocated, for this value of Metadata.Relocations.
 	moved       bool
 	relocations uint64
 
@@ -95,7 +95,7 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 func (s *channelQueue) readDeduplication() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
-	s.early = promisesNothing(s.queue) && !s.channel.conn.link
+	s.early = promisesNothing(s.queue) && !s.channel.conn.isLink
 }
 
 // deadLetters reports whether the queue currently has a dead-letter exchange.
@@ -174,7 +174,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
-		if s.channel.link == nil {
+		if s.channel.pull == nil {
 			s.stream.grant(int(n))
 		}
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)

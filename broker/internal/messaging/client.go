@@ -66,8 +66,8 @@ type clientInfo struct {
 	hidesClosing bool
 	inProcess    bool
 	essential    bool
-	link         bool // the client is a link: see entry.LinkProperty
-	localLink    bool // the client is a link that runs on this broker
+	isLink       bool // the client is a link: see entry.LinkProperty
+	isLocalLink  bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
 }
 
@@ -82,8 +82,8 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		info.id = topology.BrokerOwnerPrefix + info.id
 	}
 	_, remote := peer.Addresses()
-	info.link = info.properties[entry.LinkProperty] == true
-	info.localLink = info.inProcess && remote.Network() == entry.LinkNetwork
-	info.bridge = info.localLink && info.properties[entry.BridgeProperty] == true
+	info.isLink = info.properties[entry.LinkProperty] == true
+	info.isLocalLink = info.inProcess && remote.Network() == entry.LinkNetwork
+	info.bridge = info.isLocalLink && info.properties[entry.BridgeProperty] == true
 	return info
 }

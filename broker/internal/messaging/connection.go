@@ -239,10 +239,10 @@ func (c *Connection) Send(encode Encode) { c.outbox.send(encode) }
 // SendHeartbeat queues a heartbeat unless something else is about to be written. Safe from any goroutine.
 func (c *Connection) SendHeartbeat() { c.outbox.sendHeartbeat() }
 
-// SendInTurn is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
+// SendInOrder is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
 // may use what the Sink's AppendDelivery uses, and may call this package. The size gives the bytes that encode
 // keeps in memory; they count as unread output. Safe from any goroutine.
-func (c *Connection) SendInTurn(size int, encode Encode) { c.outbox.sendInTurn(size, encode) }
+func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.sendInOrder(size, encode) }
 
 // Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
 func (c *Connection) Resume() { c.outbox.recheckStale() }

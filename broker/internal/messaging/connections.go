@@ -46,7 +46,7 @@ func newConnections(limit int) *connections {
 }
 
 // add adds a connection, or returns why it is refused: there are too many connections, or the
-// broker is stopping or cut off.
+// broker is stopping or partitioned.
 func (r *connections) add(c *Connection) *amqp.Error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

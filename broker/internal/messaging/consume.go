@@ -81,7 +81,7 @@ type ConsumerSpec struct {
 // Consume starts a consumer. Output that the callback sends precedes the first delivery.
 func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag string)) error {
 	if m.Puller != nil {
-		ch.link = &linkCredit{Puller: m.Puller}
+		ch.pull = &pullCredit{Puller: m.Puller}
 	}
 	if m.Queue == replyTo {
 		return ch.consumeReplyTo(ctx, m, started)

@@ -49,7 +49,7 @@ func (s *Service) PoliciesChanged(queues []*topology.Queue) {
 // the queue's current record.
 func (s *channelQueue) timeout(q *topology.Queue) time.Duration {
 	c := s.channel.conn
-	if c.link || s.stream != nil {
+	if c.isLink || s.stream != nil {
 		return 0 // A link holds messages for as long as its destination refuses them. A stream's consumer withholds nothing.
 	}
 	return queueargs.ConsumerTimeout(q, s.ownTimeout, c.service.config.ConsumerTimeout)

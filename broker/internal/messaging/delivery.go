@@ -43,7 +43,7 @@ func (d *delivery) withCounts(properties []byte) []byte {
 	if d.deliveries > 0 && (retries || d.to.queue.Type == "quorum") {
 		add("x-delivery-count", int64(d.deliveries))
 	}
-	if retries && !d.to.channel.conn.link { // A link would pass the header on.
+	if retries && !d.to.channel.conn.isLink { // A link would pass the header on.
 		add("x-acquired-count", int64(d.acquired))
 	}
 	return properties

@@ -95,7 +95,7 @@ func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared 
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
-	if settled := b.settled; b.published > 0 && slices.ContainsFunc(settled, (*channelQueue).hasMoved) {
+	if settled := b.settled; b.published > 0 && slices.ContainsFunc(settled, (*channelQueue).hasRelocated) {
 		b.settled = nil // The confirms must not wait for another group.
 		b.flush()
 		b.settled = settled

@@ -7,7 +7,7 @@ import (
 )
 
 // The cluster deletes the in-memory queues of a broker that it can't reach. If that broker was only paused or
-// cut off, its clients are still connected. No library expects an exclusive queue to end under its connection,
+// partitioned, its clients are still connected. No library expects an exclusive queue to end under its connection,
 // and many ignore a cancel. But all recover from a broker's stop, so these clients get the error of a stop.
 
 // QueuesLost closes the connections that own or consume queues which the topology has dropped from this
@@ -40,6 +40,6 @@ func (c *Connection) closeForLost(q *topology.Queue) {
 	if !hasVhost || !c.life.isRunning() { // CloseOrphans tells the clients of a deleted vhost.
 		return
 	}
-	const text = "%s was paused or cut off, so the cluster has deleted its in-memory queue '%s' in vhost '%s': connect again"
+	const text = "%s was paused or partitioned, so the cluster has deleted its in-memory queue '%s' in vhost '%s': connect again"
 	c.life.forceClosed(amqp.ConnectionForced(text, c.service.config.Name, q.Name, q.Vhost).OfKind(amqp.KindShutdown))
 }

@@ -50,7 +50,7 @@ func (r requester) Author() journal.Author {
 		return journal.Author{Via: journal.ViaBroker}
 	}
 	_, remote := c.peer.Addresses()
-	if c.localLink {
+	if c.isLocalLink {
 		return journal.Author{User: topology.OwnerLabel(c.user), Address: remote.String(), Via: journal.ViaLink}
 	}
 	return journal.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}

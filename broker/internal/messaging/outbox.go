@@ -72,7 +72,7 @@ type outbox struct {
 }
 
 // channelOutput is one channel's share of the outbox. The outbox's mutex guards it, so only the outbox's
-// methods use it, and tally.moveTo, which they call.
+// methods use it, and tally.advanceTo, which they call.
 type channelOutput struct {
 	counts         figures.Counters
 	confirms       confirms
@@ -125,11 +125,11 @@ func (o *outbox) sendHeartbeat() {
 	}
 }
 
-// sendInTurn implements Connection.SendInTurn.
-func (o *outbox) sendInTurn(size int, encode Encode) {
+// sendInOrder implements Connection.SendInOrder.
+func (o *outbox) sendInOrder(size int, encode Encode) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.putSegment(segment{inTurn: encode}, size)
+	o.putSegment(segment{inOrder: encode}, size)
 }
 
 // putSegment queues a segment that keeps so many bytes in memory. REQUIRES: mu held.
@@ -252,7 +252,7 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	last.reset()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	last.tally.moveTo(&o.mu.totals)
+	last.tally.relocateTo(&o.mu.totals)
 	o.mu.unwritten, o.mu.writing = 0, false
 	o.mu.unreadConsumers = 0
 	o.room.Broadcast()

@@ -31,7 +31,7 @@ type inFlight struct {
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	counted.moveTo(&o.mu.totals)
+	counted.relocateTo(&o.mu.totals)
 	if !o.mustNotWait() && !(o.mu.submissions.Fits(size) && to.fits(size)) {
 		return false
 	}
@@ -319,7 +319,7 @@ func (o *outbox) count(t *tally) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	t.moveTo(&o.mu.totals)
+	t.relocateTo(&o.mu.totals)
 }
 
 // totals returns the connection's counters.

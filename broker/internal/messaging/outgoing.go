@@ -25,7 +25,7 @@ type outgoing struct {
 	control    []byte
 	deliveries []delivery
 	segments   []segment // the order in which control bytes and deliveries are written
-	ends       int       // number of consumers' ends in deliveries, plus the calls of SendInTurn, weighted by their sizes
+	ends       int       // number of consumers' ends in deliveries, plus the calls of SendInOrder, weighted by their sizes
 	// The writer holds back some deliveries (see stale.go). recheckStale is set when a group's leader
 	// has reported who owns those deliveries.
 	recheckStale bool
@@ -33,11 +33,11 @@ type outgoing struct {
 	tally tally
 }
 
-// segment is a run of control bytes, a run of deliveries (a count), or the arguments of SendInTurn or SendBody.
+// segment is a run of control bytes, a run of deliveries (a count), or the arguments of SendInOrder or SendBody.
 // Invariant: exactly one field is set.
 type segment struct {
 	control, deliveries int
-	inTurn              Encode
+	inOrder             Encode
 	body                *bodyOutput
 }
 

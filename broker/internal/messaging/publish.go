@@ -311,7 +311,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 		if tag != 0 {
 			t.buffer.confirmTo(ch, tag, mandatory, shared)
 		}
-		if t.isEarly(tag, r, options, c.link) {
+		if t.isEarly(tag, r, options, c.isLink) {
 			t.buffer.early++
 		}
 		if len(t.buffer.ops) >= flushBytes {
@@ -339,7 +339,7 @@ func (ch *Channel) enqueueAssembled() {
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
 	tag, mandatory := ch.nextTag(), in.mandatory
 	named := in.named
-	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.link)
+	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.isLink)
 	c.tally.published(ch, in.route, in.size)
 	if c.service.isTapped() {
 		ch.tracePublish(in.route, tag, in.properties, ops[len(ops)-int(in.size):])

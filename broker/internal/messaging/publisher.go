@@ -62,7 +62,7 @@ func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 		return ops
 	}
 	user := p.client.user
-	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.localLink {
+	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.isLocalLink {
 		user = queue.MoveUser
 	}
 	if p.isTracked(o) {

@@ -247,7 +247,7 @@ func (ch *Channel) queueDeclared(ctx context.Context, q *topology.Queue, created
 // the queue still waits, so that its own messages reach it before the answer.
 func (ch *Channel) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
 	switch {
-	case ch.conn.link:
+	case ch.conn.isLink:
 		return gateway.Strict
 	case m.Passive || ch.conn.outbox.mayConsumeFrom(ch, q.ID):
 		return gateway.Leased

@@ -33,7 +33,7 @@ func TestLinksGetStrictCounts(t *testing.T) {
 		backend := &countingBackend{Metadata: s.metadata}
 		s.metadata = backend
 		ch := &Channel{conn: newClient(s, nil)}
-		ch.conn.link = c.link
+		ch.conn.isLink = c.link
 		testsupport.Must(t, ch.queueDeclared(t.Context(), state.Queue("/", "q"), false, QueueSpec{Passive: c.passive}, func(QueueInfo) {}))
 		if backend.reading != c.want {
 			t.Errorf("link: %t, passive: %t: the reading is %d, want %d", c.link, c.passive, backend.reading, c.want)

@@ -24,8 +24,8 @@ import (
 // longer has that queue, a refresh follows: see namedRoutes. That doesn't hold for a queue whose group may miss its
 // end: see topology.Queue.MayOutliveName.
 
-// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is cut off.
-// A broker that wakes from a pause is cut off for a moment.
+// shortPatience is how long a publish waits for a refresh if its connection closes, or its broker is partitioned.
+// A broker that wakes from a pause is partitioned for a moment.
 const shortPatience = time.Second
 
 // errOutdated fails a publish that may have missed a queue.
@@ -76,8 +76,8 @@ func (ch *Channel) refreshRoute(hasMoreKeys bool) (err error) {
 }
 
 // awaitRefresh reports whether the topology has all changes that were committed before the connection's latest
-// input arrived. It gives up after the publish timeout, or sooner if this broker is cut off.
-func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
+// input arrived. It gives up after the publish timeout, or sooner if this broker is partitioned.
+func (c *Connection) awaitRefresh(evenIfPartitioned bool) bool {
 	r, s := &c.refresh, c.service
 	input, _ := c.peer.Traffic()
 	if input != r.input || input == 0 { // A client within the process counts no input.
@@ -85,7 +85,7 @@ func (c *Connection) awaitRefresh(evenIfCutOff bool) bool {
 	}
 	for !base.IsClosed(r.done) {
 		changed, closing := s.config.Cluster.NextChange(), c.outbox.closing.Next()
-		left := c.patienceForRefresh(evenIfCutOff)
+		left := c.patienceForRefresh(evenIfPartitioned)
 		if left <= 0 {
 			break
 		}
@@ -109,13 +109,13 @@ func (r *refresh) cover(input uint64, peer Peer, m Metadata) {
 }
 
 // patienceForRefresh returns how much longer the reader may wait, unless the connection or the cluster changes.
-func (c *Connection) patienceForRefresh(evenIfCutOff bool) time.Duration {
+func (c *Connection) patienceForRefresh(evenIfPartitioned bool) time.Duration {
 	patience, waited := c.service.config.PublishTimeout, time.Since(c.refresh.since)
 	if patience <= 0 {
 		patience = math.MaxInt64
 	}
 	// The first condition spares the usual wait the other checks.
-	if waited < shortPatience || c.outbox.isClosing() || (!evenIfCutOff && c.service.isCutOff()) {
+	if waited < shortPatience || c.outbox.isClosing() || (!evenIfPartitioned && c.service.isPartitioned()) {
 		patience = min(patience, shortPatience)
 	}
 	return patience - waited
@@ -133,12 +133,12 @@ func (r *refresh) wait(most time.Duration, changed, closing <-chan struct{}) {
 	}
 }
 
-// isCutOff reports whether the other brokers may have added queues and bindings that this broker
+// isPartitioned reports whether the other brokers may have added queues and bindings that this broker
 // doesn't know.
-func (s *Service) isCutOff() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
+func (s *Service) isPartitioned() bool { return s.config.Cluster.LacksMajority(entry.Topology) }
 
 // LacksMajority reports whether this broker can't reach a majority of the brokers, so that declares would fail.
-func (s *Service) LacksMajority() bool { return s.isCutOff() }
+func (s *Service) LacksMajority() bool { return s.isPartitioned() }
 
 // namedRoutes lists the routes of a submission's publishes that name their queue. If the group has lost such a
 // queue, a new one may have its name. The message was then meant for that one, and must not be confirmed.
@@ -161,7 +161,7 @@ func (n *namedRoutes) add(r *route) {
 // check refreshes the topology. It returns errOutdated if that fails, or if one of the names leads elsewhere now.
 func (n *namedRoutes) check(s *Service, vhost string) (err error) {
 	patience := gateway.CallTimeout
-	if s.isCutOff() {
+	if s.isPartitioned() {
 		patience = shortPatience
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

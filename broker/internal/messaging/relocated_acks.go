@@ -15,7 +15,7 @@ import (
 // it has requeued the message, which may have followed its queue to another group. So once the queue has begun
 // to move, the settlement follows it too, group by group, and counts as stored only after the last.
 //
-// The local topology is recent enough for that, although this broker may have been cut off. A queue switches
+// The local topology is recent enough for that, although this broker may have been partitioned. A queue switches
 // groups only after every broker has seen its hold, and the earlier submissions of all brokers are applied.
 
 var errUnknownGroup = errors.New("this broker doesn't know the queue's new group yet")
@@ -72,9 +72,9 @@ type relocatedAcks struct {
 	messages []entry.Range
 }
 
-// hasMoved reports whether the queue has begun to leave the group that made the deliveries. It reads the
+// hasRelocated reports whether the queue has begun to leave the group that made the deliveries. It reads the
 // topology only after a step of some relocation.
-func (s *channelQueue) hasMoved() bool {
+func (s *channelQueue) hasRelocated() bool {
 	service := s.channel.conn.service
 	if count := service.metadata.Relocations(); count != s.relocations {
 		s.relocations = count
@@ -85,7 +85,7 @@ func (s *channelQueue) hasMoved() bool {
 
 // appendRelocated must precede appendOps.
 func (s *channelQueue) appendRelocated(acks []relocatedAcks) []relocatedAcks {
-	if !s.hasMoved() || len(s.acked)+len(s.refused) == 0 {
+	if !s.hasRelocated() || len(s.acked)+len(s.refused) == 0 {
 		return acks
 	}
 	return append(acks, relocatedAcks{s.queue, slices.Concat(s.acked, s.refused)})

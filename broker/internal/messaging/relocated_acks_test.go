@@ -50,7 +50,7 @@ func (u *movingQueue) expectEnd(committed bool) {
 	u.ch.Await()
 }
 
-// A broker that is cut off may know only the hold, while the queue has switched.
+// A broker that is partitioned may know only the hold, while the queue has switched.
 func TestAnAckFollowsItsQueueFromTheHoldOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := commitAck(t, topology.Home{Group: 1, Next: 2})

@@ -132,9 +132,9 @@ func (s *consumer) spec() queue.Consumer {
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
 		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
-		OfLink:       c.link,
-		NeedsDurable: c.link || s.identities != nil,
-		Pulls:        s.channel.link != nil && s.stream == nil,
+		OfLink:       c.isLink,
+		NeedsDurable: c.isLink || s.identities != nil,
+		Pulls:        s.channel.pull != nil && s.stream == nil,
 	}
 }
 

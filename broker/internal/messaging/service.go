@@ -33,7 +33,7 @@ type Config struct {
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
-	PausesMinority   bool            // whether the broker calls SendAway when it is cut off
+	PausesMinority   bool            // whether the broker calls SendAway when it is partitioned
 	Cluster          Cluster
 	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.

@@ -109,7 +109,7 @@ func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i]
-		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.link != nil { // A link has numbered its transfers already.
+		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil { // A link has numbered its transfers already.
 			w.written(e)
 			continue
 		}

@@ -85,7 +85,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 	}
 	r := &streamConsumer{
 		Selection: streams.Selection{
-			Queue: q.ID, Filter: spec.Filter, Selects: m.Selects, WholeChunks: m.Stream != nil, KeepsValues: ch.conn.link, End: spec.End,
+			Queue: q.ID, Filter: spec.Filter, Selects: m.Selects, WholeChunks: m.Stream != nil, KeepsValues: ch.conn.isLink, End: spec.End,
 		},
 		start:    spec.Start,
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
@@ -217,7 +217,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 		return entry.Content{Properties: stored}
 	}
 	decode := (*convert.Decoder).Decode
-	if d.to.channel.link != nil {
+	if d.to.channel.pull != nil {
 		decode = (*convert.Decoder).DecodeWhole
 	}
 	m := decode(&r.decoder, stored, int64(d.message))
@@ -244,7 +244,7 @@ func (w *writer) writtenFromStream(d *delivery) {
 		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)
 		to.uncredited = 0
 		signal(to.stream.written)
-		if to.channel.link != nil {
+		if to.channel.pull != nil {
 			w.list(to)
 		}
 	}

@@ -32,7 +32,7 @@ func (s *Service) BrokerLost() {
 	if l.timer != nil {
 		l.timer.Stop()
 	}
-	l.timer = time.AfterFunc(gateway.ReaderGrace, s.endCutOffReaders)
+	l.timer = time.AfterFunc(gateway.ReaderGrace, s.endPartitionedReaders)
 }
 
 // grace returns how much longer requests may wait for the lost broker.
@@ -42,12 +42,12 @@ func (l *lastLoss) grace() time.Duration {
 	return gateway.ReaderGrace - time.Since(l.at)
 }
 
-// endCutOffReaders costs O(connections + consumers).
-func (s *Service) endCutOffReaders() {
+// endPartitionedReaders costs O(connections + consumers).
+func (s *Service) endPartitionedReaders() {
 	// SendAway is about to close all connections, and a library would not restore a cancelled reader afterwards.
-	keepsOwners := !s.config.PausesMinority || !s.isCutOff()
+	keepsOwners := !s.config.PausesMinority || !s.isPartitioned()
 	for _, c := range s.connections.unsorted() {
-		if c.link {
+		if c.isLink {
 			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
 		}
 		for _, reader := range c.outbox.allConsumers() {

@@ -91,7 +91,7 @@ func (p *pump) endRead(at *streams.Cursor) {
 			r.batch, r.values, at = nil, nil, nil
 		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
 			at = nil
-			if c.outbox.awaitQueued() && p.channel.link == nil { // Those of a link may still be held back.
+			if c.outbox.awaitQueued() && p.channel.pull == nil { // Those of a link may still be held back.
 				r.batch = nil
 			}
 		case <-heldBack:
@@ -109,7 +109,7 @@ func (p *pump) endRead(at *streams.Cursor) {
 func (p *pump) deliverBatch(ctx context.Context) (queued *streams.Cursor, err error) {
 	c := p.channel.conn
 	at, err := p.scanner.Next(ctx, p.stream.credit.Load(), c.service.held.batchLimit)
-	if p.channel.link != nil { // The next goroutine continues after this batch.
+	if p.channel.pull != nil { // The next goroutine continues after this batch.
 		ctx = p.stream.context
 	}
 	if at == nil || !c.outbox.deliverFromStream(ctx, p.consumer, at) {

@@ -74,7 +74,7 @@ func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 // stuckConsumers returns up to incidents.MaxCases consumers that hold messages and settle none.
 func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 	for _, c := range s.connections.unsorted() {
-		if c.link {
+		if c.isLink {
 			continue // A link holds messages while its destination refuses them, and reports that itself.
 		}
 		for _, ch := range c.channels.open() {

@@ -99,7 +99,7 @@ func TestAStuckConsumerIsNamedUnlessItMayHoldMessages(t *testing.T) {
 		from := &channelQueue{channel: ch, queue: &topology.Queue{Name: "q"}}
 		ch.out.tags = map[string]*consumer{"worker": {tag: "worker", channelQueue: from}}
 		conn.channels.add(ch)
-		s.config.ConsumerTimeout, conn.link = c.timeout, c.link
+		s.config.ConsumerTimeout, conn.isLink = c.timeout, c.link
 		s.connections.add(conn)
 		ch.unacked.add(from, 1, 1)
 		s.stuckConsumers(now)

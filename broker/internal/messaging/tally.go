@@ -7,7 +7,7 @@ import (
 )
 
 // Each goroutine counts the messages that it handles in a private tally. The goroutine adds the tally
-// to the shared counters (moveTo) when it already holds the outbox's mutex for other work. The
+// to the shared counters (advanceTo) when it already holds the outbox's mutex for other work. The
 // reader does so when it submits, and the writer when it takes the next batch. So counting needs no
 // lock or atomic operation per message.
 // The shared counters are:
@@ -93,8 +93,8 @@ func (t *tally) entry(ch *Channel, exchange *exchangeCounts) *tallied {
 	return &t.entries[len(t.entries)-1]
 }
 
-// moveTo adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's mutex is held.
-func (t *tally) moveTo(sum *totals) {
+// advanceTo adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's mutex is held.
+func (t *tally) relocateTo(sum *totals) {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		sum.published.Add(&t.sizes)
 		t.sizes = figures.Published{}

@@ -17,7 +17,7 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 	if scope == nil || uint64(len(body)) != ch.incoming.size { // The body began to arrive before the trace, and was dropped.
 		return
 	}
-	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.link}
+	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.isLink}
 	if m.IsOfFirehose() {
 		return
 	}

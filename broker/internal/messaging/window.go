@@ -3,7 +3,7 @@ package messaging
 import "sync/atomic"
 
 // window keeps a consumer to its prefetch when its group can't. The group doesn't count the messages that the
-// client holds from the queue's former group, or that it has taken back from a broker that was cut off. So it
+// client holds from the queue's former group, or that it has taken back from a broker that was partitioned. So it
 // delivers too many, and the writer holds those back until the client has settled others.
 //
 // A consumer passes its window on to its replacement. The nil window has no limit.
@@ -17,7 +17,7 @@ type window struct {
 
 // newWindow returns nil for a consumer without a prefetch, and for one that keeps its own account.
 func (s *consumer) newWindow() *window {
-	if s.prefetch == 0 || s.noAck || s.stream != nil || s.channel.link != nil {
+	if s.prefetch == 0 || s.noAck || s.stream != nil || s.channel.pull != nil {
 		return nil
 	}
 	return &window{limit: int32(min(s.prefetch, 1<<31-1))}

@@ -141,8 +141,8 @@ func (w *writer) writeSegments(out *outgoing) error {
 				return err
 			}
 		}
-		if s.inTurn != nil {
-			w.buffer = s.inTurn(w.buffer)
+		if s.inOrder != nil {
+			w.buffer = s.inOrder(w.buffer)
 		}
 		for i := range deliveries[:s.deliveries] {
 			if err := w.encode(&deliveries[i]); err != nil {
@@ -172,7 +172,7 @@ func (w *writer) encode(d *delivery) error {
 	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
 		return nil
 	}
-	if (channel.link != nil && !channel.link.HasRoom()) || !to.channelQueue.window.admits(channel) {
+	if (channel.pull != nil && !channel.pull.HasRoom()) || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
 	}
@@ -208,8 +208,8 @@ func (w *writer) encode(d *delivery) error {
 // appendDelivery gives a delivery its tag, and lets the protocol append it.
 func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody []byte) error {
 	to, channel := d.to, d.to.channel
-	if channel.link != nil {
-		channel.link.credit.Use(1)
+	if channel.pull != nil {
+		channel.pull.credit.Use(1)
 		to.granted = max(to.granted-1, 0)
 	}
 	e := encoded{delivery: d, from: len(w.buffer)}
@@ -272,7 +272,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
-// message is skipped. Otherwise this broker lags, is cut off, or has a damaged disk. The writer then logs
+// message is skipped. Otherwise this broker lags, is partitioned, or has a damaged disk. The writer then logs
 // the error, reports it to the client and closes the connection, so that the message is requeued.
 func (w *writer) unreadable(d *delivery, err error) error {
 	q := d.to.queue
@@ -402,7 +402,7 @@ func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil
 		to.listed = false
-		if to.channel.link != nil {
+		if to.channel.pull != nil {
 			to.afterPull()
 		} else if to.noAck || to.uncredited >= to.maxUnwritten/4 {
 			to.channelQueue.buffer.group.Credit(to.id, to.uncredited, to.unsettled)

@@ -69,7 +69,7 @@ var (
 // isEncoded reports whether load returns the whole message as the body. Only a consumer that pulls gets the
 // sections, and they can be as large as a body.
 func (d *delivery) isEncoded(content *entry.Content) bool {
-	return len(content.Sections) >= largeBody && d.to.channel.link != nil
+	return len(content.Sections) >= largeBody && d.to.channel.pull != nil
 }
 
 // load is like content. If the message is large outside its body, it lets the protocol encode all of it.
@@ -81,7 +81,7 @@ func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err er
 		return content, stored, err
 	}
 	w.growBody(2 * int(d.ref.Size))
-	content.Body = d.to.channel.link.Encode(Delivery{
+	content.Body = d.to.channel.pull.Encode(Delivery{
 		Redelivered: d.redelivered, Exchange: content.Exchange, RoutingKey: content.RoutingKey,
 		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body, of: d,
 	})
@@ -94,7 +94,7 @@ func (w *writer) appendLargeBody(u unfinished) error {
 	defer func() { w.large.bytes = nil }()
 	channel := u.delivery.to.channel
 	for w.large.timeout = bodyTime; u.from < u.size; {
-		if channel.link != nil && !channel.link.HasRoomForPiece() {
+		if channel.pull != nil && !channel.pull.HasRoomForPiece() {
 			u.delivery = new(*u.delivery) // The batch's memory is reused.
 			w.unfinished = append(w.unfinished, u)
 			u.delivery.to.noteHeldBack()

@@ -228,14 +228,14 @@ func (b *blow) failSync() {
 	disk.FailNextSync()
 }
 
-func (b *blow) cutPair() { b.cut("is cut off from", b.World.Cut, b.peer.Host) }
+func (b *blow) cutPair() { b.cut("is partitioned from", b.World.Cut, b.peer.Host) }
 
 func (b *blow) isolate() {
 	others := b.otherHosts()
 	if b.random.IntN(3) == 0 {
 		others = append(others, world.OutsideHost)
 	}
-	b.cut("is cut off from", b.World.Cut, others...)
+	b.cut("is partitioned from", b.World.Cut, others...)
 }
 
 // cutOneWay makes a broker mute or deaf, for one other broker or for all.
@@ -263,7 +263,7 @@ func (b *blow) cut(verb string, separate func(victim, other string), others ...s
 	b.Fault("%s %s %v for %v", h.Name, verb, others, b.length)
 	for _, end := range b.hosts {
 		if end == h || slices.Contains(others, end.Host) {
-			b.Ledger.CutOff(end.Name, b.World.Now()+b.length)
+			b.Ledger.Partitioned(end.Name, b.World.Now()+b.length)
 		}
 	}
 	for _, other := range others {
@@ -277,7 +277,7 @@ func (b *blow) cut(verb string, separate func(victim, other string), others ...s
 
 func (b *blow) breakRoute() {
 	b.Fault("the route between %s and %s breaks", b.victim.Name, b.peer.Name)
-	b.Ledger.CutOff(b.victim.Name, b.World.Now())
-	b.Ledger.CutOff(b.peer.Name, b.World.Now())
+	b.Ledger.Partitioned(b.victim.Name, b.World.Now())
+	b.Ledger.Partitioned(b.peer.Name, b.World.Now())
 	b.bus.Break(b.victim.Host, b.peer.Host)
 }

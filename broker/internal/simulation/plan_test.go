@@ -37,7 +37,7 @@ const quietEvery = 50
 
 const observedEvery = 4
 
-// In the seeds that end in pausingDigit, a cut-off broker sends its clients away.
+// In the seeds that end in pausingDigit, a partitioned broker sends its clients away.
 const pausingDigit = 7
 
 func drawPlan(seed uint64) plan {

@@ -44,7 +44,7 @@ func TestAReplacedConnectionChangesNothing(t *testing.T) {
 		next[id].Publish("retain=1 qos=1 payload=new topic=state/" + id)
 	}
 	for id, packet := range late {
-		former[id].Socket.Write(mqtttest.Parse(packet).Encode(5)) // A broker that was cut off for long has closed the socket.
+		former[id].Socket.Write(mqtttest.Parse(packet).Encode(5)) // A broker that was partitioned for long has closed the socket.
 	}
 	c.setWires(proxy.Passes)
 	for _, client := range former {

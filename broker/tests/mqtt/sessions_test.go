@@ -158,7 +158,7 @@ func interruptSubscriber(c *cluster, version uint64, id string, step int) {
 }
 
 // The leader gives the messages of a lost broker to the next consumer, which may be the same one.
-func TestQoS2ComesOnceAfterItsBrokerWasCutOff(t *testing.T) {
+func TestQoS2ComesOnceAfterItsBrokerWasPartitioned(t *testing.T) {
 	c := startCluster(t)
 	s, publisher := c.at(3).connect("receive-maximum=2 "+persistent+"c").Subscribe("t:2"), c.at(1).clean()
 	publisher.Publish("topic=t qos=2 payload=1")

@@ -56,7 +56,7 @@ var errOvertaken = errors.New("a later change has overtaken this one")
 var errLeaves = errors.New("it stops when it is removed, so it can't report the result")
 
 // ask calls fn for the first broker that responds, will not be shut down by this change, and is not
-// cut off from the other brokers.
+// partitioned from the other brokers.
 func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api.Client, *apitypes.Cluster) error) error {
 	return api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		v := &apitypes.Cluster{}
@@ -66,16 +66,16 @@ func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api.Client
 		if v.Name == o.leaves {
 			return exit.Errorf(exit.Connect, "name another broker with --url", "%s is at %s: %w", o.leaves, a.Host(), errLeaves)
 		}
-		if isCutOff(v) && len(brokerurl.InUse(c).Addresses) > 1 {
+		if isPartitioned(v) && len(brokerurl.InUse(c).Addresses) > 1 {
 			return exit.Errorf(exit.Timeout, "start the brokers that are down", "%s: %w", v.Name, api.ErrCutOff)
 		}
 		return fn(ctx, a, v)
 	})
 }
 
-// isCutOff reports whether the queried broker is isolated, so that it can't make or observe a
+// isPartitioned reports whether the queried broker is isolated, so that it can't make or observe a
 // change.
-func isCutOff(v *apitypes.Cluster) bool {
+func isPartitioned(v *apitypes.Cluster) bool {
 	return !hasMajority(v) && slices.ContainsFunc(v.Groups, func(g apitypes.ClusterGroup) bool { return g.Kind == "topology" && g.Leader == "" })
 }
 

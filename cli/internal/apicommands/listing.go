@@ -18,7 +18,7 @@ type listing[T any] struct {
 	columns  []string
 	row      func(*T) []string
 	// key returns the key of an object that belongs to a client, such as a connection. A
-	// broker that is cut off from the others knows only its own clients, so the command asks all
+	// broker that is partitioned from the others knows only its own clients, so the command asks all
 	// listed brokers and merges the results by key. The function is nil for cluster-wide objects.
 	key func(*T) string
 }

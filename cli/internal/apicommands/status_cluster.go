@@ -103,8 +103,8 @@ func BrokerState(b *apitypes.Broker) string {
 		return "IN ANOTHER CLUSTER: keep one cluster, and empty the other's data directories"
 	case b.DataLost:
 		return "WITHOUT ITS DATA: kept out, see mirrormq replace"
-	case b.DeadLink != "":
-		return "CUT OFF: it lives, but its " + b.DeadLink + " connection stays closed"
+	case b.DeadLane != "":
+		return "CUT OFF: it lives, but its " + b.DeadLane + " connection stays closed"
 	case !b.Running:
 		return "DOWN"
 	case b.Alarm != "":

@@ -98,7 +98,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "can't reach the loopback address of b2") {
 		t.Errorf("want a warning about b2's loopback address, got %v: %s", err, out.String())
 	}
-	v.Brokers[1].DeadLink = "replication"
+	v.Brokers[1].DeadLane = "replication"
 	out.Reset()
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "its replication connection stays closed") {
 		t.Errorf("want a warning about the replication link, got %v: %s", err, out.String())

@@ -59,7 +59,7 @@ func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 	p.Stderr.WaitFor(t, "b2 may be stopped")
 }
 
-func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
+func TestTheNextBrokerIsAskedIfOneIsSilentOrPartitioned(t *testing.T) {
 	t.Parallel()
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
@@ -71,9 +71,9 @@ func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
 	defer silent.Close()
 	alone := threeBrokers("active")
 	alone.Groups[0].Kind, alone.Groups[0].Leader, alone.Brokers[1].Running, alone.Brokers[2].Running = "topology", "", false, false
-	cutOff := (&changingCluster{views: []apitypes.Cluster{alone}, code: http.StatusServiceUnavailable}).serve(t)
+	partitioned := (&changingCluster{views: []apitypes.Cluster{alone}, code: http.StatusServiceUnavailable}).serve(t)
 	well := (&changingCluster{views: []apitypes.Cluster{viewOf(0)}}).serve(t)
-	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no longer a member")
+	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+partitioned+","+well).Want(t, exit.OK, "b3 is no longer a member")
 	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
-	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "can't reach a majority")
+	clitest.Run(t, "", "remove", "b3", "--api", partitioned+","+partitioned).Want(t, exit.Timeout, "can't reach a majority")
 }

@@ -9,7 +9,7 @@ import (
 type Cluster struct {
 	Name      string `json:"name"` // the responding broker's name
 	AckQuorum string `json:"ack_quorum"`
-	// Paused says that the responding broker keeps its clients away, because it is or was cut off.
+	// Paused says that the responding broker keeps its clients away, because it is or was partitioned.
 	Paused bool `json:"paused,omitempty"`
 
 	Brokers    []Broker       `json:"brokers"`
@@ -71,9 +71,9 @@ type Broker struct {
 	DataLost bool `json:"data_lost,omitempty"`
 	// OtherCluster is set if the broker is excluded because it belongs to another cluster.
 	OtherCluster bool `json:"other_cluster,omitempty"`
-	// DeadLink names a link that the responding broker can't open to this member: "beats", "replication",
+	// DeadLane names a link that the responding broker can't open to this member: "beats", "replication",
 	// "gateway" or "transfer". In that case Running is false, although the member is alive.
-	DeadLink string `json:"dead_link,omitempty"`
+	DeadLane string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
 	// to this broker is cut.
 	Detour string `json:"detour,omitempty"`

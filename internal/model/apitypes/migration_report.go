@@ -28,7 +28,7 @@ type OldBroker struct {
 	Nodes       int    `json:"nodes,omitempty"` // 0 if unknown
 	URI         string `json:"uri,omitempty"`   // "" with the management API alone
 	API         string `json:"api,omitempty"`   // "" with AMQP alone
-	// NodesDown names the nodes that are down, or cut off from others.
+	// NodesDown names the nodes that are down, or partitioned from others.
 	NodesDown []string `json:"nodes_down,omitempty"`
 }
 

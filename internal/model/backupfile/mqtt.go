@@ -9,14 +9,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// Devices holds a vhost's MQTT sessions and retained messages.
-type Devices struct {
+// MQTTState holds a vhost's MQTT sessions and retained messages.
+type MQTTState struct {
 	Sessions []*mqttstate.Session // a backup keeps only their client ids, expiries and subscriptions
 	Retained []*mqttstate.Retained
 }
 
-// Devices writes the MQTT sessions and retained messages, by vhost. Call it before Messages.
-func (w *Writer) MQTTState(byVhost map[string]Devices) error {
+// MQTTState writes the MQTT sessions and retained messages, by vhost. Call it before Messages.
+func (w *Writer) MQTTState(byVhost map[string]MQTTState) error {
 	pieces := &pieceWriter{sections: &w.sections, kind: kindMQTT}
 	var record []byte
 	for _, vhost := range slices.Sorted(maps.Keys(byVhost)) {
@@ -37,19 +37,19 @@ func (w *Writer) MQTTState(byVhost map[string]Devices) error {
 	return pieces.flush()
 }
 
-// takeDevices adds the records of one section to r.Devices.
-func (r *Reader) takeDevices(payload []byte) error {
+// takeMQTTState adds the records of one section to r.Devices.
+func (r *Reader) takeMQTTState(payload []byte) error {
 	in := varint.NewReader(payload)
 	for in.Len() > 0 && !in.Failed() {
 		vhost, isRetained := in.Text(), false
-		d := r.Devices[vhost]
+		d := r.MQTTState[vhost]
 		in.Flags(&isRetained)
 		if isRetained {
 			d.Retained = append(d.Retained, mqttstate.ParseRetained(&in))
 		} else {
 			d.Sessions = append(d.Sessions, new(mqttstate.ParseChange(&in).Session))
 		}
-		r.Devices[vhost] = d
+		r.MQTTState[vhost] = d
 	}
 	if err := in.Err(errors.New("a malformed section of MQTT")); err != nil {
 		return r.sections.damaged(r.sections.at, "preceded by "+err.Error())

@@ -14,9 +14,9 @@ import (
 
 // Reader reads a backup. It checks each part before returning that part.
 type Reader struct {
-	Head     Head
-	Topology *topology.State
-	Devices  map[string]Devices // by vhost
+	Head      Head
+	Topology  *topology.State
+	MQTTState map[string]MQTTState // by vhost
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
@@ -31,7 +31,7 @@ type Reader struct {
 //
 // Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
 func NewReader(r io.Reader) (*Reader, error) {
-	b := &Reader{sections: sectionReader{r: r}, Devices: make(map[string]Devices)}
+	b := &Reader{sections: sectionReader{r: r}, MQTTState: make(map[string]MQTTState)}
 	if err := b.sections.begin(); err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (r *Reader) next() (k kind, payload []byte, err error) {
 		case kindBCC, kindAMQP10:
 			r.hidden[slices.Index(hiddenKinds[:], k)] = bytes.Clone(payload)
 		case kindMQTT:
-			if err := r.takeDevices(payload); err != nil {
+			if err := r.takeMQTTState(payload); err != nil {
 				return 0, nil, err
 			}
 		}

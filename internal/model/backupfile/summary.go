@@ -41,7 +41,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	byID := make(map[entry.QueueID]*Queue)
 	for _, v := range r.Topology.Vhosts() {
 		s.Vhosts++
-		s.Sessions, s.Retained = s.Sessions+len(r.Devices[v.Name].Sessions), s.Retained+len(r.Devices[v.Name].Retained)
+		s.Sessions, s.Retained = s.Sessions+len(r.MQTTState[v.Name].Sessions), s.Retained+len(r.MQTTState[v.Name].Retained)
 		s.Bindings += len(r.Topology.Bindings(v.Name))
 		for _, x := range r.Topology.Exchanges(v.Name) {
 			if !x.Predeclared {

@@ -30,7 +30,7 @@ const sparkplugDot = "___"
 // AppendKey appends the routing key of a topic, or the pattern of a filter.
 func (f KeyForm) AppendKey(dst, topic []byte) []byte {
 	if f&Sparkplug != 0 {
-		dst, topic = moveNamespace(dst, topic, ".", sparkplugDot, '/')
+		dst, topic = convertNamespace(dst, topic, ".", sparkplugDot, '/')
 	}
 	for _, c := range topic {
 		switch {
@@ -53,7 +53,7 @@ func (f KeyForm) Key(topic string) string { return string(f.AppendKey(nil, []byt
 // AppendTopic appends the topic of a routing key. It can work in place.
 func (f KeyForm) AppendTopic(dst, key []byte) []byte {
 	if f&Sparkplug != 0 {
-		dst, key = moveNamespace(dst, key, sparkplugDot, ".", '.')
+		dst, key = convertNamespace(dst, key, sparkplugDot, ".", '.')
 	}
 	for _, c := range key {
 		switch {
@@ -67,9 +67,9 @@ func (f KeyForm) AppendTopic(dst, key []byte) []byte {
 	return dst
 }
 
-// moveNamespace moves the beginning of a first level such as spBv1.0 from a text to dst, and replaces its dot.
+// convertNamespace moves the beginning of a first level such as spBv1.0 from a text to dst, and replaces its dot.
 // It leaves other texts alone.
-func moveNamespace(dst, text []byte, dot, newDot string, separator byte) (_, rest []byte) {
+func convertNamespace(dst, text []byte, dot, newDot string, separator byte) (_, rest []byte) {
 	if !bytes.HasPrefix(text, []byte("spAv")) && !bytes.HasPrefix(text, []byte("spBv")) {
 		return dst, text
 	}

@@ -183,7 +183,7 @@ type State struct {
 	sessions map[string]*Session
 	queues   queueIndex
 	retained retainedList
-	turns    Turns
+	tickets  Tickets
 	usage    Usage
 }
 
@@ -242,7 +242,7 @@ func (s *State) Apply(c *Change) (applied bool) {
 		base.Put(&s.sessions, next.Client, next)
 	}
 	if next == nil || next.ID != c.IfHolder {
-		s.turns.forget(c.IfHolder)
+		s.tickets.forget(c.IfHolder)
 	}
 	s.queues.replace(old, next)
 	return true

@@ -82,7 +82,7 @@ import (
 //	    gateway.MsgCatchUp and MsgSlowDown
 //	    the op queue.KeptLetter
 //	    limits on MQTT's state in a submission (mqtt_limits.go)
-//	    turns of the writers of retained messages (retained_turns.go)
+//	    tickets of the writers of retained messages (retained_tickets.go)
 //	    the form of the routing keys of MQTT's topics (topic_keys.go)
 //	    the user in an MQTT will
 //	    offers to be quiet in the backbone's hellos, and its alerts

@@ -16,7 +16,7 @@ type ifHolder struct {
 }
 
 // AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
-// or an op of retained_turns.go. The result is InUse unless the session exists and has that holder.
+// or an op of retained_tickets.go. The result is InUse unless the session exists and has that holder.
 func AppendIfHolder(dst []byte, vhost, client string, holder uint64) []byte {
 	return binary.AppendUvarint(varint.AppendTexts(append(dst, byte(opIfHolder)), vhost, client), holder)
 }
@@ -27,8 +27,8 @@ func parseIfHolder(r *varint.Reader) op {
 	case opRetain, opBind, opUnbind:
 		o.then = parseOp(code, r)
 		o.retains = code == opRetain
-	case opBeginTurn, opEndTurn:
-		o.then = parseTurn(code, o.vhost, o.holder, r)
+	case opBeginTicket, opEndTicket:
+		o.then = parseTicket(code, o.vhost, o.holder, r)
 	case opWithdrawRetained:
 		o.then = parseWithdrawRetained(o.vhost, r)
 	default:
@@ -43,7 +43,7 @@ func (o ifHolder) apply(s *State, fx *Effects) OpResult {
 	}
 	if c, is := o.then.(changeMQTT); is && o.retains {
 		d := s.MQTTState(c.vhost)
-		d.Turns().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
+		d.Tickets().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)
 }

@@ -66,8 +66,8 @@ const (
 	opRelocationStep     opCode = 53
 	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
 	opMQTTLimits         opCode = 55 // belongs to its whole submission: see AppendMQTTLimits
-	opBeginTurn          opCode = 56 // only after opIfHolder, like the next two
-	opEndTurn            opCode = 57
+	opBeginTicket        opCode = 56 // only after opIfHolder, like the next two
+	opEndTicket          opCode = 57
 	opWithdrawRetained   opCode = 58
 	opSetTopicKeys       opCode = 59
 	opRebindSessions     opCode = 60

@@ -56,7 +56,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 		}
 		for _, p := range plans {
 			p.rebind(s, fx)
-			p.moveRetained()
+			p.rekeyRetained()
 			p.disconnect(o.Changed, fx)
 		}
 	}
@@ -148,8 +148,8 @@ func (p *rekeying) rebind(s *State, fx *Effects) {
 	}
 }
 
-// moveRetained deletes first, because one message's old key may be another's new key.
-func (p *rekeying) moveRetained() {
+// rekeyRetained deletes first, because one message's old key may be another's new key.
+func (p *rekeying) rekeyRetained() {
 	var moved []*mqttstate.Retained
 	for i, old := range p.retained {
 		if p.rekeyed[i] != old {

@@ -1,5 +1,5 @@
 // Package applications runs programs that are written with real frameworks on three brokers, while
-// brokers are killed, paused, drained and cut off. Every confirmed job must get done. `make suite
+// brokers are killed, paused, drained and partitioned. Every confirmed job must get done. `make suite
 // NAME=applications` runs the tests, and docs/from-rabbitmq/frameworks.md reports them.
 //
 // The folders python, node and watermill hold the programs. Each takes its role as its argument, and

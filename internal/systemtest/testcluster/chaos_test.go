@@ -37,7 +37,7 @@ func (r *run) between(low, high time.Duration) time.Duration {
 // one is the step that injects a random fault into one broker, for a random time.
 func (r *run) one() {
 	r.t.Helper()
-	faults := []Fault{Killed, Killed, Paused, Paused, CutOff, Unheard, Mute, Deaf, Stopped, Lost}
+	faults := []Fault{Killed, Killed, Paused, Paused, Partitioned, Unheard, Mute, Deaf, Stopped, Lost}
 	lasts := r.between(0, 800*time.Millisecond)
 	if r.random.IntN(2) == 0 {
 		lasts = r.between(time.Second, 6*time.Second)
@@ -55,7 +55,7 @@ func (r *run) two() {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, 2*recoverTime)
 	defer cancel()
-	faults := []Fault{Killed, Paused, CutOff, Unheard}
+	faults := []Fault{Killed, Paused, Partitioned, Unheard}
 	order := r.random.Perm(len(r.cluster.Brokers))
 	first, second := r.cluster.Brokers[order[0]], r.cluster.Brokers[order[1]]
 	f, g := faults[r.random.IntN(len(faults))], faults[r.random.IntN(len(faults))]

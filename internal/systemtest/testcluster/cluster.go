@@ -304,7 +304,7 @@ func (c *Cluster) Resume(b *Broker) error {
 // Cut sets the modes of the wires between b and all other brokers. The first mode applies to bytes
 // that b sends, and the second to bytes that are sent to b.
 func (c *Cluster) Cut(b *Broker, out, in proxy.Mode) {
-	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
+	c.fault(fmt.Sprintf("partitioned (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
 }
 

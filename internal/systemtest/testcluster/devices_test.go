@@ -54,7 +54,7 @@ func TestDevicesKeepThePromise(t *testing.T) {
 		since := time.Now()
 		r.await(func() error { return fleet.Flows(since) })
 	}
-	faults := []Fault{Killed, Paused, CutOff}
+	faults := []Fault{Killed, Paused, Partitioned}
 	if *long {
 		faults = append(faults, Unheard, Mute, Deaf, Stopped)
 	}
@@ -129,13 +129,13 @@ func TestDevicesOfALostBrokerLeaveTheirWills(t *testing.T) {
 	r := startForDevices(t)
 	well := r.cluster.Brokers[2]
 	watcher := r.connect(well, "clean=1").Subscribe("will:2")
-	for i, fault := range []Fault{CutOff, Paused} {
+	for i, fault := range []Fault{Partitioned, Paused} {
 		victim := r.cluster.Brokers[i]
 		fields := fmt.Sprint("session-expiry=3600 client=", i)
 		device := r.connect(victim, fields+" will-qos=2 will-topic=will will-payload="+victim.Name).Subscribe("t:1")
 		r.must(fault.Strike(r.ctx, r.cluster, victim))
 		watcher.Receive("payload=" + victim.Name)
-		if fault.Name == CutOff.Name {
+		if fault.Name == Partitioned.Name {
 			device.ExpectClosed("0x83")
 		}
 		r.connect(well, fields, "present=1").Disconnect()

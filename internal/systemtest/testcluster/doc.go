@@ -13,7 +13,7 @@
 //   - without that flag, each consumer gets each publisher's messages in order;
 //   - a publisher on a healthy broker gets no nack, and eventually a confirm for each message.
 //
-// A broker that is killed, paused, stopped or cut off does not count as healthy until shortly after
+// A broker that is killed, paused, stopped or partitioned does not count as healthy until shortly after
 // it recovers. (The code calls a healthy broker "living" or "well".) Messages that an unhealthy
 // broker's consumers held may go to other consumers. Each such excuse is a row of docs/operating/losses.md,
 // and Ledger.Shares says how often a run has needed it.

@@ -45,8 +45,8 @@ var (
 		func(_ context.Context, c *Cluster, b *Broker) error { return c.Pause(b) },
 		func(_ context.Context, c *Cluster, b *Broker) error { return c.Resume(b) },
 	}
-	// CutOff breaks all connections to the other brokers.
-	CutOff = cut("cut off", proxy.Broken, proxy.Broken)
+	// Partitioned breaks all connections to the other brokers.
+	Partitioned = cut("partitioned", proxy.Broken, proxy.Broken)
 	// The fault Unheard silently blocks traffic in both directions. The fault Mute blocks only the
 	// broker's outgoing traffic, and the fault Deaf only its incoming traffic.
 	Unheard = cut("in a black hole", proxy.Silent, proxy.Silent)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// confirmsCease is how long a leader may still send confirms after it is cut off.
+// confirmsCease is how long a leader may still send confirms after it is partitioned.
 const confirmsCease = 2 * time.Second
 
 func TestALeaderIsKilled(t *testing.T) {
@@ -30,21 +30,21 @@ func TestPausedLeaderStepsDownOnResume(t *testing.T) {
 	r.judge()
 }
 
-func TestALeaderIsCutOffFromItsMirrorsButNotFromItsClients(t *testing.T) {
-	for _, f := range choose(1, []Fault{Unheard, CutOff, Mute, Deaf}) {
+func TestALeaderIsPartitionedFromItsMirrorsButNotFromItsClients(t *testing.T) {
+	for _, f := range choose(1, []Fault{Unheard, Partitioned, Mute, Deaf}) {
 		t.Run(f.Name, func(t *testing.T) {
 			r := start(t, 3, quorum("majority"))
 			for range times(1, 5) {
-				r.cutOffLeader(f)
+				r.partitionedLeader(f)
 			}
 			r.judge()
 		})
 	}
 }
 
-// cutOffLeader cuts the leader off, and repairs the fault only when the leader has stopped confirming
+// partitionedLeader cuts the leader off, and repairs the fault only when the leader has stopped confirming
 // while the other brokers go on. With -long, the leader must stop within confirmsCease.
-func (r *run) cutOffLeader(f Fault) {
+func (r *run) partitionedLeader(f Fault) {
 	r.t.Helper()
 	leader, mend := r.leader(), f.Mend
 	f.Mend = func(ctx context.Context, c *Cluster, b *Broker) error {
@@ -62,7 +62,7 @@ func TestAMirrorIsKilledOrPaused(t *testing.T) {
 		r.play(Killed, r.mirror(), 1500*time.Millisecond)
 		r.pauseMirror()
 		if *long {
-			r.play(CutOff, r.mirror(), 3*time.Second)
+			r.play(Partitioned, r.mirror(), 3*time.Second)
 			r.play(Unheard, r.mirror(), 5*time.Second)
 		}
 	}
@@ -188,10 +188,10 @@ func choose(n int, faults []Fault) []Fault {
 // With the ack quorum "leader", one replica is enough for a confirm. But a leader that can't reach a
 // majority must stop confirming, since another broker may lead by then. Messages that the old leader
 // confirmed before it stopped may be lost, so this test does not run the ledger's checks.
-func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {
-	for _, f := range choose(1, []Fault{CutOff, Unheard, Mute, Deaf}) {
+func TestALeaderThatIsPartitionedDoesNotConfirmAlone(t *testing.T) {
+	for _, f := range choose(1, []Fault{Partitioned, Unheard, Mute, Deaf}) {
 		t.Run(f.Name, func(t *testing.T) {
-			start(t, 3, quorum("leader")).cutOffLeader(f)
+			start(t, 3, quorum("leader")).partitionedLeader(f)
 		})
 	}
 }

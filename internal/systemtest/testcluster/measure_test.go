@@ -37,7 +37,7 @@ func measurements() []measured {
 		{"no fault", Nothing, true, 2 * time.Second},
 		{"leader killed", Killed, true, 2 * time.Second},
 		{fmt.Sprintf("leader paused %v", pause), Paused, true, pause},
-		{"leader cut off", CutOff, true, 4 * time.Second},
+		{"leader partitioned", Partitioned, true, 4 * time.Second},
 		{"leader in a black hole", Unheard, true, 4 * time.Second},
 		{"leader stopped", Stopped, true, 2 * time.Second},
 		{"mirror killed", Killed, false, 2 * time.Second},

@@ -22,7 +22,7 @@ func row(name, trigger string) *Excuse {
 var (
 	PublishedAgain = row("published again", "A publisher gets a nack, no answer, or the error 541")
 	ConsumerEnded  = row("consumer ended", "A consumer, its connection or its broker fails before its ack is stored.")
-	BrokerAbsent   = row("broker paused or cut off", "A consumer's broker is paused or cut off.")
+	BrokerAbsent   = row("broker paused or partitioned", "A consumer's broker is paused or partitioned.")
 	PausedWriter   = row("broker paused in a write", "A broker is paused while it writes to a consumer.")
 	PausedClock    = row("broker paused with its clock", "A broker's virtual machine is [paused with its clock]")
 	InexactLink    = row("link is not exactly once", "A link fails or changes its broker, and is not [exactly once]")

@@ -59,8 +59,8 @@ func (s *local) answerFailure(ctx context.Context, w http.ResponseWriter, err er
 	}
 	reason := "the broker took too long: the request may still have taken effect"
 	var kind amqp.Kind
-	if cutOff := s.cutOff(); cutOff != nil {
-		reason += "; " + cutOff.Error()
+	if partitioned := s.partitioned(); partitioned != nil {
+		reason += "; " + partitioned.Error()
 		kind = apitypes.KindNoMajority
 	} else if alarm := s.alarm(); alarm != "" {
 		reason += "; publishers have to wait: " + alarm

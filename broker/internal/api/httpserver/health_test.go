@@ -65,10 +65,10 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 
 func TestTheChecksOfReadinessNameTheKind(t *testing.T) {
 	f := newFake()
-	f.ready = apitypes.WithKind(apitypes.KindNoMajority, errors.New("b1 is cut off"))
+	f.ready = apitypes.WithKind(apitypes.KindNoMajority, errors.New("b1 is partitioned"))
 	w := httptest.NewRecorder()
 	newServer(f).Handler().ServeHTTP(w, httptest.NewRequest("GET", "/readyz", nil))
-	if kind := w.Header().Get("X-Error-Kind"); w.Code != 503 || kind != "no_majority" || w.Body.String() != "b1 is cut off\n" {
+	if kind := w.Header().Get("X-Error-Kind"); w.Code != 503 || kind != "no_majority" || w.Body.String() != "b1 is partitioned\n" {
 		t.Errorf("/readyz answered %d %q with the kind %q, want 503, the reason and no_majority", w.Code, w.Body, kind)
 	}
 }

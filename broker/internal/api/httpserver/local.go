@@ -58,8 +58,8 @@ func (s *local) groups() []apitypes.ClusterGroup {
 	return list
 }
 
-// cutOff returns an error while this broker has no majority. It explains a failure that does not know its own cause.
-func (s *local) cutOff() error {
+// partitioned returns an error while this broker has no majority. It explains a failure that does not know its own cause.
+func (s *local) partitioned() error {
 	if err := s.broker.Ready(); apitypes.KindOf(err) == apitypes.KindNoMajority {
 		return err
 	}

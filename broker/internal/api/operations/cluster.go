@@ -109,7 +109,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		number, state, leaves := memberOf(members, p.Name)
 		v.Brokers = append(v.Brokers, apitypes.Broker{
 			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since,
-			DataLost: p.Wiped, OtherCluster: p.IsForeign || p.HasOtherFounders, DeadLink: p.DeadLink, Detour: p.Detour,
+			DataLost: p.Wiped, OtherCluster: p.IsForeign || p.HasOtherFounders, DeadLane: p.DeadLane, Detour: p.Detour,
 			Alarm: p.Alarm, AlarmKinds: p.Alarm.Kinds(),
 		})
 	}

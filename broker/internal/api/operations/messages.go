@@ -89,7 +89,7 @@ func (s *Source) checkMove(ctx context.Context, m backlog.Move) error {
 // messagesError replaces an error that is caused by a change of leader or group with a clearer error.
 func (s *Source) messagesError(err error) error {
 	if errors.Is(err, backlog.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
-		return cmp.Or(s.Life.CutOff(), errors.New("another broker has become the queue's leader: try again"))
+		return cmp.Or(s.Life.Partitioned(), errors.New("another broker has become the queue's leader: try again"))
 	}
 	if errors.Is(err, queuegroup.ErrInTransit) {
 		return apitypes.Refused("%w", err)

@@ -2,9 +2,9 @@ package operations
 
 import "github.com/mirrormq/mirrormq/internal/model/apitypes"
 
-// A cut-off broker and an operator close the same ports. They are open only while neither wants them closed.
+// A partitioned broker and an operator close the same ports. They are open only while neither wants them closed.
 
-// PauseClients closes the ports for messages and the clients' connections, because the broker is cut off.
+// PauseClients closes the ports for messages and the clients' connections, because the broker is partitioned.
 // It sends the clients away even if it returns an error.
 func (s *Source) PauseClients(why error) error {
 	s.clients.Lock()

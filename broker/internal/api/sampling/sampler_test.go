@@ -56,7 +56,7 @@ func TestOnlyTheFirstRoundWaitsForAReadyBroker(t *testing.T) {
 	for i, step := range []struct {
 		notReady error
 		rounds   uint64
-	}{{errors.New("starting"), 0}, {nil, 1}, {errors.New("cut off"), 2}} {
+	}{{errors.New("starting"), 0}, {nil, 1}, {errors.New("partitioned"), 2}} {
 		f.notReady = step.notReady
 		s.Sample(t.Context(), time.Unix(1000+5*int64(i), 0))
 		if s.mu.round != step.rounds {

@@ -68,10 +68,10 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	head.MQTTLimits = s.Metadata.MQTTLimits()
 	var state *topology.State
 	var leftOut []*topology.Queue
-	var devices map[string]backupfile.Devices
+	var mqtt map[string]backupfile.MQTTState
 	s.Metadata.View(func(now *topology.State) {
 		state, leftOut = now.Extract(selected)
-		devices = devicesOf(now, selected)
+		mqtt = mqttStateOf(now, selected)
 	})
 	for _, q := range leftOut {
 		if !strings.HasPrefix(q.Name, replyQueues) {
@@ -85,7 +85,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}
 	out, err := backupfile.NewWriter(w, head, state)
 	if err == nil {
-		err = out.MQTTState(devices)
+		err = out.MQTTState(mqtt)
 	}
 	if err != nil {
 		return err

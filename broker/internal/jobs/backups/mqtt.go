@@ -11,26 +11,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// devicesOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
-func devicesOf(now *topology.State, selected topology.Selection) map[string]backupfile.Devices {
-	byVhost := make(map[string]backupfile.Devices)
+// mqttStateOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
+func mqttStateOf(now *topology.State, selected topology.Selection) map[string]backupfile.MQTTState {
+	byVhost := make(map[string]backupfile.MQTTState)
 	for vhost, d := range now.AllMQTTStates() {
-		if hasDevices(selected, vhost) {
+		if hasMQTTState(selected, vhost) {
 			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *mqttstate.Session) bool { return s.Expiry == 0 })
-			byVhost[vhost] = backupfile.Devices{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
+			byVhost[vhost] = backupfile.MQTTState{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
 		}
 	}
 	return byVhost
 }
 
-func hasDevices(selected topology.Selection, vhost string) bool {
+func hasMQTTState(selected topology.Selection, vhost string) bool {
 	return selected.Queue == "" && (selected.Vhost == "" || selected.Vhost == vhost)
 }
 
 // deviceBytes has a size for each of mqttstate.Limits.
-type deviceBytes struct{ retained, sessions, queues int64 }
+type mqttBytes struct{ retained, sessions, queues int64 }
 
-func (b *deviceBytes) add(d backupfile.Devices) {
+func (b *mqttBytes) add(d backupfile.MQTTState) {
 	for _, session := range d.Sessions {
 		b.sessions += session.Size()
 	}
@@ -39,13 +39,13 @@ func (b *deviceBytes) add(d backupfile.Devices) {
 	}
 }
 
-// compareDevices plans the sessions and retained messages that the cluster lacks. Those that it has are newer,
+// compareMQTTState plans the sessions and retained messages that the cluster lacks. Those that it has are newer,
 // so they stay even if they differ. REQUIRES: the plan has its queues and bindings.
-func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.Selection, wanted, now *topology.State) error {
-	all := deviceBytes{queues: wanted.SessionQueuesSize()}
-	more := deviceBytes{queues: min(all.queues, topology.NewSize(p.queues, nil, p.bindings).SessionQueues)} // NewSize rounds up.
-	for vhost, d := range r.Devices {
-		if !hasDevices(selected, vhost) {
+func (s *Store) compareMQTTState(p *plan, r *backupfile.Reader, selected topology.Selection, wanted, now *topology.State) error {
+	all := mqttBytes{queues: wanted.SessionQueuesSize()}
+	more := mqttBytes{queues: min(all.queues, topology.NewSize(p.queues, nil, p.bindings).SessionQueues)} // NewSize rounds up.
+	for vhost, d := range r.MQTTState {
+		if !hasMQTTState(selected, vhost) {
 			continue
 		}
 		rekeyed, obstacle := now.TopicKeys().Form.Rekey(d.Retained)
@@ -59,7 +59,7 @@ func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.
 		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *mqttstate.Session) bool { return there.Session(s.Client) != nil })
 		d.Retained = slices.DeleteFunc(d.Retained, func(m *mqttstate.Retained) bool { return there.RetainedAt(m.Key) != nil })
 		p.kept += count - len(d.Sessions) - len(d.Retained)
-		base.Put(&p.devices, vhost, d)
+		base.Put(&p.mqtt, vhost, d)
 		more.add(d)
 	}
 	p.limits = limitsFor(all, r.Head.MQTTLimits, s.Metadata.MQTTLimits())
@@ -68,7 +68,7 @@ func (s *Store) compareDevices(p *plan, r *backupfile.Reader, selected topology.
 
 // limitsFor returns the limits of a restore. The state of a broker can be above its limits, for example after they
 // were lowered. A broker with equal limits must still take its backup, so the limits then grow to the backup's size.
-func limitsFor(backup deviceBytes, theirs, ours mqttstate.Limits) mqttstate.Limits {
+func limitsFor(backup mqttBytes, theirs, ours mqttstate.Limits) mqttstate.Limits {
 	reaches := func(our, their int64) bool { return our >= their-their/16 } // Equal machines differ a little in memory.
 	isEqual := reaches(ours.Retained, theirs.Retained) && reaches(ours.Sessions, theirs.Sessions) && reaches(ours.Queues, theirs.Queues)
 	if theirs == (mqttstate.Limits{}) || !isEqual {
@@ -81,7 +81,7 @@ func limitsFor(backup deviceBytes, theirs, ours mqttstate.Limits) mqttstate.Limi
 	}
 }
 
-func checkMQTTLimits(more deviceBytes, limits mqttstate.Limits, now *topology.State) error {
+func checkMQTTLimits(more mqttBytes, limits mqttstate.Limits, now *topology.State) error {
 	const refusal = "the %s would exceed their limit of %d bytes: raise %s"
 	switch used := now.MQTTUsage(); {
 	case !mqttstate.Fits(used.RetainedBytes, more.retained, limits.Retained):
@@ -94,10 +94,10 @@ func checkMQTTLimits(more deviceBytes, limits mqttstate.Limits, now *topology.St
 	return nil
 }
 
-// addDevices creates the sessions and the retained messages. Each session's expiry begins now.
-func (j *restoration) addDevices(ctx context.Context) error {
+// addMQTTState creates the sessions and the retained messages. Each session's expiry begins now.
+func (j *restoration) addMQTTState(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx, allowed: topology.InUse} // A client that has connected meanwhile keeps its session.
-	for vhost, d := range base.InKeyOrder(j.plan.devices) {
+	for vhost, d := range base.InKeyOrder(j.plan.mqtt) {
 		for _, s := range d.Sessions {
 			change := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart, Session: *s}
 			change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock().UnixMilli()}

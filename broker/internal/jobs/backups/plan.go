@@ -27,8 +27,8 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
-	devices     map[string]backupfile.Devices // by vhost
-	limits      mqttstate.Limits              // see limitsFor
+	mqtt        map[string]backupfile.MQTTState // by vhost
+	limits      mqttstate.Limits                // see limitsFor
 	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
 	// has no guest, but has another user that can manage users.
 	dropsGuest bool

@@ -54,7 +54,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	var p *plan
 	s.Metadata.View(func(now *topology.State) {
 		p = compare(wanted, now, o.By)
-		err = cmp.Or(p.findTighter(r, wanted, now), s.compareDevices(p, r, o.Selected, wanted, now))
+		err = cmp.Or(p.findTighter(r, wanted, now), s.compareMQTTState(p, r, o.Selected, wanted, now))
 	})
 	if err != nil {
 		return done, err
@@ -136,7 +136,7 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 	if err := j.findDropped(ctx); err != nil {
 		return err
 	}
-	if err := j.addDevices(ctx); err != nil {
+	if err := j.addMQTTState(ctx); err != nil {
 		return err
 	}
 	return j.grantAccess(ctx)

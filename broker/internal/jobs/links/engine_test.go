@@ -22,7 +22,7 @@ type engineRig struct {
 	*Engine
 	t                                  *testing.T
 	changed                            chan struct{}
-	cutOff, stopped                    atomic.Bool
+	partitioned, stopped               atomic.Bool
 	commits, renewals, plans, attempts atomic.Int64
 	polls                              atomic.Int64
 	// While streaming is set, each round finds a changed definition, and each plan takes slowPlan.
@@ -98,10 +98,10 @@ func (r *engineRig) apply(ops []byte) []topology.OpResult {
 	return fx.Results[0].Ops
 }
 
-// reach counts a call. If the broker is cut off, reach blocks until ctx ends.
+// reach counts a call. If the broker is partitioned, reach blocks until ctx ends.
 func (r *engineRig) reach(ctx context.Context, count *atomic.Int64) error {
 	count.Add(1)
-	if r.cutOff.Load() {
+	if r.partitioned.Load() {
 		<-ctx.Done()
 	}
 	return ctx.Err()
@@ -222,9 +222,9 @@ func TestEngineLogsAnErrorOnceUntilItChangesOrTheLinkHasWorked(t *testing.T) {
 func TestEngineWithoutReconnectDelayWaitsForARestartEvenAfterAPanic(t *testing.T) {
 	withEngine(t, 0, func(context.Context, *link.Attempt, int64) error { panic("secret") }, func(r *engineRig) {
 		r.put("1", topology.Guest)
-		r.cutOff.Store(true)
+		r.partitioned.Store(true)
 		r.pass(time.Minute)
-		r.cutOff.Store(false)
+		r.partitioned.Store(false)
 		r.pass(time.Minute)
 		r.expect(apitypes.LinkTerminated, 1)
 		r.expectLogged("secret", 0)
@@ -239,10 +239,10 @@ func TestEngineWithoutReconnectDelayWaitsForARestartEvenAfterAPanic(t *testing.T
 func TestEngineRunsLinksOnlyWithALeaseAndWhileTheBrokerServes(t *testing.T) {
 	withEngine(t, 0, runUntilStopped, func(r *engineRig) {
 		r.put("1", topology.Guest)
-		r.cutOff.Store(true)
+		r.partitioned.Store(true)
 		r.pass(10 * time.Second)
 		r.expect(apitypes.LinkTerminated, 1)
-		r.cutOff.Store(false)
+		r.partitioned.Store(false)
 		r.pass(5 * time.Second)
 		r.expect(apitypes.LinkRunning, 2)
 		r.stopped.Store(true)
@@ -297,9 +297,9 @@ func TestEngineNeverRepeatsAFinishedLink(t *testing.T) {
 	run := func(context.Context, *link.Attempt, int64) error { <-time.After(2 * time.Second); return nil }
 	withEngine(t, time.Second, run, func(r *engineRig) {
 		r.put("1", topology.Guest)
-		r.cutOff.Store(true) // The parameter can't be deleted yet, and the lease expires.
+		r.partitioned.Store(true) // The parameter can't be deleted yet, and the lease expires.
 		r.pass(time.Minute)
-		r.cutOff.Store(false)
+		r.partitioned.Store(false)
 		r.pass(5 * time.Second)
 		r.expect("", 1)
 	})

@@ -119,7 +119,7 @@ func (d *driver) make(ctx context.Context) error {
 	return changeRecord(ctx, d.metadata, d.fence, "", func(r *record) error {
 		if next := r.position; next.Step == apitypes.StepMake {
 			next.Step, r.Made = apitypes.StepBridge, made
-			r.moveTo(next)
+			r.advanceTo(next)
 			r.addLeftOut(leftOut)
 		}
 		return nil
@@ -212,7 +212,7 @@ func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *surv
 		d.logger.Info("the migration goes to another step", "step", next.Step, "back", next.Back)
 	}
 	return d.change(ctx, r.position, func(r *record) {
-		r.moveTo(next)
+		r.advanceTo(next)
 		if next.Phase == phaseCleanUp && f.remaining != "" && r.bridgesMessages() {
 			r.addRemarks("messages may have stayed at " + leavingSide(r.Back) + ": " + f.remaining)
 		}

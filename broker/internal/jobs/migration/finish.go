@@ -88,7 +88,7 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 
 // close ends the migration, and removes the secrets from the topology. Its log keeps them for a while.
 func (d *driver) close(ctx context.Context, r *record) error {
-	r.moveTo(position{Step: apitypes.StepDone, Back: r.Back})
+	r.advanceTo(position{Step: apitypes.StepDone, Back: r.Back})
 	r.Source = apitypes.MigrationSource{Vhosts: r.Source.Vhosts, Ordered: r.Source.Ordered}
 	var ops []byte
 	d.metadata.View(func(s *topology.State) { ops = closingOps(s, r) })

@@ -72,8 +72,8 @@ func readRecord(metadata link.Metadata) (r *record) {
 
 func (r *record) bridgesMessages() bool { return len(r.Source.URIs) > 0 }
 
-// moveTo changes the position, and notes when a new step began.
-func (r *record) moveTo(p position) {
+// advanceTo changes the position, and notes when a new step began.
+func (r *record) advanceTo(p position) {
 	if p.Step != r.Step || p.Back != r.Back {
 		r.StepSince = time.Now().UTC()
 	}

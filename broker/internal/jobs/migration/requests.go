@@ -88,7 +88,7 @@ func (m *Service) Start(ctx context.Context, user string, source apitypes.Migrat
 		return refused("%s %s", f.Text, f.Advice)
 	}
 	r := &record{Source: source, OldBroker: report.OldBroker, Vhosts: report.Vhosts, Started: time.Now().UTC()}
-	r.moveTo(position{Step: apitypes.StepMake})
+	r.advanceTo(position{Step: apitypes.StepMake})
 	r.Source.Definitions, r.Source.Queues = nil, nil
 	if err := checkSize(r); err != nil {
 		return err
@@ -216,7 +216,7 @@ func (m *Service) Request(ctx context.Context, user, request string, force bool)
 		if next.Step == apitypes.StepFinish && now.Step != next.Step { // A link may be down just now, so always look for links.
 			next.Links = now.locksOut()
 		}
-		now.moveTo(next)
+		now.advanceTo(next)
 		return nil
 	})
 }
@@ -272,7 +272,7 @@ func (m *Service) Cancel(ctx context.Context, user string) (gone bool, err error
 	isDone, isRepeated := false, r.Step == apitypes.StepCancel
 	err = m.change(ctx, user, r, func(r *record) error {
 		if isDone = r.Step == apitypes.StepDone; !isDone {
-			r.moveTo(position{Step: apitypes.StepCancel, Back: r.Back, Forced: isRepeated})
+			r.advanceTo(position{Step: apitypes.StepCancel, Back: r.Back, Forced: isRepeated})
 		}
 		return nil
 	})

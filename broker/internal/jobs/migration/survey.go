@@ -160,7 +160,7 @@ func (v *survey) readNodes(ctx context.Context, old *oldbroker.Client) {
 	if _, v.nodesDown, err = old.Nodes(ctx); err != nil {
 		v.down = "the old broker does not tell whether its nodes are up: " + err.Error()
 	} else if len(v.nodesDown) > 0 {
-		v.down = fmt.Sprintf("node %s of the old broker is down or cut off, and may hold messages: start it, or remove it from its cluster",
+		v.down = fmt.Sprintf("node %s of the old broker is down or partitioned, and may hold messages: start it, or remove it from its cluster",
 			strings.Join(v.nodesDown, ", node "))
 	}
 }

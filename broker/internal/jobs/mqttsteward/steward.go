@@ -55,9 +55,9 @@ type Config struct {
 	Sessions *mqttsessions.Registry
 	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
 	PublishWill func(ctx context.Context, vhost string, held *mqttstate.Session) error
-	// CutOff returns an error while this broker has no majority.
-	CutOff func() error
-	Logger *slog.Logger
+	// Partitioned returns an error while this broker has no majority.
+	Partitioned func() error
+	Logger      *slog.Logger
 }
 
 type steward struct {
@@ -98,7 +98,7 @@ func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
 	if s.Sessions.Usage() == (mqttstate.Usage{}) {
 		return nil // A broker without devices needs no timer.
 	}
-	if s.CutOff() != nil { // Each task would fail.
+	if s.Partitioned() != nil { // Each task would fail.
 		return time.After(tickTime)
 	}
 	serving := s.servingIfLeader()

@@ -99,7 +99,7 @@ func (*cluster) Serving() []string   { return nil }
 func (c *cluster) boot() Config {
 	c.sessions = mqttsessions.New(mqttsessions.Config{Store: c, Queues: c, CallContext: context.WithCancel})
 	return Config{
-		Broker: "b1", Store: c, Sessions: c.sessions, CutOff: func() error { return nil }, Logger: slog.New(slog.DiscardHandler),
+		Broker: "b1", Store: c, Sessions: c.sessions, Partitioned: func() error { return nil }, Logger: slog.New(slog.DiscardHandler),
 		PublishWill: func(_ context.Context, _ string, held *mqttstate.Session) error {
 			if len(held.Will) == 0 {
 				return nil

@@ -30,7 +30,7 @@ func (c *Cluster) Announced() Announced {
 	for name, urls := range amqp {
 		amqp[name] = forAMQP(urls)
 	}
-	return Announced{Groups: c.peers.mostGroups(), Backbones: c.link.Load().Peers, AMQP: amqp}
+	return Announced{Groups: c.peers.mostGroups(), Backbones: c.settings.Load().Peers, AMQP: amqp}
 }
 
 // Align returns the topology's members, updated to match the topology's raft configuration and the

@@ -34,7 +34,7 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 	if !c.Alone() {
 		return ErrNotAlone
 	}
-	before := c.link.Swap(&link)
+	before := c.settings.Swap(&link)
 	started, err := c.connect(ctx)
 	if err == nil {
 		if err = keep(); err != nil {
@@ -42,7 +42,7 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 		}
 	}
 	if err != nil {
-		c.link.Store(before)
+		c.settings.Store(before)
 		return err
 	}
 	c.statuses.setAddresses(c.Layout.self, clients)
@@ -60,13 +60,13 @@ type noBackbone struct{}
 
 func (noBackbone) Send(backbone.Class, string, []byte) error             { return backbone.ErrDown }
 func (noBackbone) Broadcast(backbone.Class, []byte) error                { return nil }
-func (noBackbone) SendLink(backbone.Class, []string, ...[]byte) error    { return backbone.ErrDown }
+func (noBackbone) SendLane(backbone.Class, []string, ...[]byte) error    { return backbone.ErrDown }
 func (noBackbone) Writable(backbone.Class, string, int) bool             { return false }
 func (noBackbone) Consumed(backbone.Class, string, int)                  {}
 func (noBackbone) Heard(string) time.Time                                { return time.Time{} }
 func (noBackbone) HasLeft(string) bool                                   { return false }
 func (noBackbone) IsQuiet(string) bool                                   { return false }
-func (noBackbone) DeadLink(string) (backbone.Class, bool)                { return 0, false }
+func (noBackbone) DeadLane(string) (backbone.Class, bool)                { return 0, false }
 func (noBackbone) Detour(string) string                                  { return "" }
 func (noBackbone) Reopen(backbone.Class, string)                         {}
 func (noBackbone) Leave(context.Context) error                           { return nil }

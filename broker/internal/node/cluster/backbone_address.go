@@ -46,7 +46,7 @@ func hasLeft(b *topology.Member, address string) bool {
 // other brokers may then have returned to their former addresses too. They can't announce their
 // return while the brokers can't reach each other.
 func (c *Cluster) addressOf(b *topology.Member) string {
-	atStart := c.link.Load().Peers[b.Name]
+	atStart := c.settings.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {
 		return cmp.Or(atStart, b.Backbone)
 	}

@@ -44,7 +44,7 @@ func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 	m.Member(2).Backbone = "0.0.0.0:6222"
 	b1, err := New(Config{
 		Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: RealDirectory(t.TempDir()),
-		Link: backbone.Config{Peers: map[string]string{"b2": "b2.example:6222"}},
+		BackboneSettings: backbone.Config{Peers: map[string]string{"b2": "b2.example:6222"}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
-// AnnounceCatchUp implements snapshot.Leaders. It doesn't use the links for transfers, because a catch-up
+// AnnounceCatchUp implements snapshot.Leaders. It doesn't use the lanes for transfers, because a catch-up
 // keeps those full.
 func (c *Cluster) AnnounceCatchUp(left time.Duration) {
 	for _, name := range c.others() {

@@ -27,11 +27,11 @@ import (
 type Backbone interface {
 	Send(c backbone.Class, to string, payload []byte) error
 	Broadcast(c backbone.Class, payload []byte) error
-	SendLink(c backbone.Class, to []string, payload ...[]byte) error
+	SendLane(c backbone.Class, to []string, payload ...[]byte) error
 	Writable(c backbone.Class, to string, size int) bool
 	Consumed(c backbone.Class, from string, bytes int)
 	Heard(from string) time.Time
-	DeadLink(to string) (backbone.Class, bool)
+	DeadLane(to string) (backbone.Class, bool)
 	Detour(to string) (by string)
 	HasLeft(name string) bool
 	IsQuiet(peer string) bool
@@ -69,11 +69,11 @@ type Cluster struct {
 	// before Start returns; they block on the WaitGroup c.starting.
 	started  atomic.Pointer[Backbone]
 	starting sync.WaitGroup
-	// link is the current backbone configuration. The channel c.open is closed once other brokers can
+	// settings is the current backbone configuration. The channel c.open is closed once other brokers can
 	// reach this broker.
-	link    atomic.Pointer[backbone.Config]
-	opening longlock.Mutex
-	open    chan struct{}
+	settings atomic.Pointer[backbone.Config]
+	opening  longlock.Mutex
+	open     chan struct{}
 	// atFormerAddress is true if this broker was started at one of its former addresses.
 	atFormerAddress bool
 
@@ -114,8 +114,8 @@ const maxPromotions = 100
 type Config struct {
 	base.Runtime
 	Layout *Layout
-	// Link configures the backbone. The Cluster sets some of the fields itself, such as the handler.
-	Link backbone.Config
+	// BackboneSettings configures the backbone. The Cluster sets some of the fields itself, such as the handler.
+	BackboneSettings backbone.Config
 	// Given holds the backbone addresses that the operator has listed, by broker name.
 	Given map[string]string
 	// StartsAlone starts the broker without a backbone; the method Open adds one later.
@@ -178,7 +178,7 @@ func New(config Config) (*Cluster, error) {
 		beater: elect.NewBeater(elect.DefaultHang), balanceLimiter: &elect.BalanceLimiter{},
 		applied: newAppliedIndexes(), disconnecting: make(map[string]topology.Member), open: make(chan struct{}),
 	}
-	c.link.Store(&config.Link)
+	c.settings.Store(&config.BackboneSettings)
 	c.asker = gateway.NewAsker(c)
 	if _, self := c.member(c.Layout.self); self != nil {
 		c.atFormerAddress = hasLeft(self, c.Given[self.Name])
@@ -186,7 +186,7 @@ func New(config Config) (*Cluster, error) {
 	c.mu.promotions = elect.NewHistory(maxPromotions)
 	c.mu.refusals = make(map[string]map[entry.GroupID]uint64)
 	c.mu.mismatches, c.mu.clocks = make(map[string]bool), make(map[string]bool)
-	c.missed.mu.links = make(map[cutLink]heardOf)
+	c.missed.mu.routes = make(map[brokenRoute]heardOf)
 	c.missed.silentAt = make(map[string]time.Time)
 	throttle := snapshot.NewThrottle(time.Now, c)
 	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Asker: c.asker, Throttle: throttle})
@@ -279,7 +279,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	return c.Disconnect()
 }
 
-// Disconnect closes the links to the other brokers without notifying them.
+// Disconnect closes the lanes to the other brokers without notifying them.
 func (c *Cluster) Disconnect() error { return c.backbone().Close() }
 
 // NextChange returns a channel that is closed when this broker's view of the cluster may have changed. That view has

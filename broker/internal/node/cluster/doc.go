@@ -55,14 +55,14 @@
 //
 // A planned stop transfers leadership first (HandOver), so no broker has to wait for a timeout.
 //
-// # What happens when the link between two brokers is cut?
+// # What happens when the route between two brokers breaks?
 //
-// The other brokers still reach the two brokers at the ends of the link. Each end reports that it
+// The other brokers still reach the two brokers at the ends of the lane. Each end reports that it
 // can't reach the other, and the other brokers relay the report (missed.go). Both ends transfer
 // leadership of their groups to a broker that all brokers can reach. This happens before the ends
 // consider each other down, so their clients' unacked deliveries are not requeued. An in-memory queue
 // can't move to another broker. So if such a queue is at one end, clients at the other end can't reach
-// the queue until the link is back.
+// the queue until the lane is back.
 //
 // # How does a replaced broker get its data?
 //
@@ -103,7 +103,7 @@
 // a queue declared at one broker is usable at every broker (applied.go).
 //
 // Package broker creates the Cluster and calls it at start, at stop and for operator commands.
-// Package backbone passes messages to the Cluster and reports lost links and brokers (messages.go,
+// Package backbone passes messages to the Cluster and reports lost lanes and brokers (messages.go,
 // peer_events.go). The Cluster calls the groups' loops (raftgroup), and the gateways and their
 // servers (gateway). The Cluster also creates the parts that need other brokers: snapshot.Transfers
 // and bodies.Source.

@@ -98,7 +98,7 @@ func (b *testBroker) Pending() (time.Time, time.Duration, bool) { return time.Ti
 // testBackbone sends one broker's messages over a testNetwork.
 type testBackbone struct{ from *testBroker }
 
-func (b testBackbone) SendLink(c backbone.Class, to []string, payload ...[]byte) error {
+func (b testBackbone) SendLane(c backbone.Class, to []string, payload ...[]byte) error {
 	for _, name := range to {
 		b.from.network[name].Message(c, b.from.Layout.self, slices.Concat(payload...))
 	}
@@ -124,7 +124,7 @@ func (testBackbone) Consumed(backbone.Class, string, int)                  {}
 func (testBackbone) Heard(string) time.Time                                { return time.Now() }
 func (testBackbone) HasLeft(string) bool                                   { return false }
 func (testBackbone) IsQuiet(string) bool                                   { return false }
-func (testBackbone) DeadLink(string) (backbone.Class, bool)                { return 0, false }
+func (testBackbone) DeadLane(string) (backbone.Class, bool)                { return 0, false }
 func (testBackbone) Detour(string) string                                  { return "" }
 func (testBackbone) Reopen(backbone.Class, string)                         {}
 func (testBackbone) Leave(context.Context) error                           { return nil }

@@ -217,7 +217,7 @@ func (c *Cluster) addPeer(name string) {
 
 // backboneConfig returns the backbone's configuration with the current members as peers.
 func (c *Cluster) backboneConfig() backbone.Config {
-	config, members := *c.link.Load(), c.Layout.Members()
+	config, members := *c.settings.Load(), c.Layout.Members()
 	config.Founders = slices.Clone(members.Founders)
 	config.Peers, config.Slots = make(map[string]string), make(map[string]uint8)
 	for i := range members.Brokers {

@@ -135,7 +135,7 @@ func TestJoinedBrokerIgnoresStaleMsgWiped(t *testing.T) {
 }
 
 // Regression: a new broker joined under the name of a broker that had just been removed. The new broker
-// lost its links when the other brokers disconnected the removed broker.
+// lost its lanes when the other brokers disconnected the removed broker.
 func TestDisconnectingARemovedBrokerKeepsItsSuccessor(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
@@ -172,14 +172,14 @@ func TestReplayedMembersDoNotReconnectARemovedBroker(t *testing.T) {
 }
 
 // Once a broker has left, broker numbers are no longer indexes into the list of names.
-func TestCutLinkReportsUseBrokerNumbers(t *testing.T) {
+func TestBrokenRouteReportsUseBrokerNumbers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3", "b4")
 	b2 := n["b2"]
 	b2.SetMembers(removed(b2.Layout.Members(), "b1"))
 	b2.receiveMissed(time.Now(), "b3", elect.Message{Kind: elect.LeaderMissing, Group: VolatileGroup(4), Name: "b3"})
 	b2.receiveMissed(time.Now(), "b3", elect.Message{Kind: elect.LeaderMissing, Group: VolatileGroup(1), Name: "b3"})
-	links := slices.Collect(maps.Keys(b2.missed.mu.links))
-	if len(links) != 1 || links[0] != (cutLink{"b3", "b4"}) {
+	links := slices.Collect(maps.Keys(b2.missed.mu.routes))
+	if len(links) != 1 || links[0] != (brokenRoute{"b3", "b4"}) {
 		t.Errorf("the cut links are %v, want only b3 to b4", links)
 	}
 }

@@ -64,7 +64,7 @@ func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool 
 	return true
 }
 
-// arrival is a message that counts against its link's window until it is consumed.
+// arrival is a message that counts against its lane's window until it is consumed.
 type arrival struct {
 	cluster *Cluster
 	class   backbone.Class
@@ -74,7 +74,7 @@ type arrival struct {
 
 func (a arrival) consume() { a.cluster.backbone().Consumed(a.class, a.from, a.bytes) }
 
-// Message handles a message from a link. It calls the backbone's Consumed after it has handled the message.
+// Message handles a message from a lane. It calls the backbone's Consumed after it has handled the message.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	received := arrival{c, class, from, len(payload)}
@@ -170,7 +170,7 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, received arrival
 
 // sendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
 // After a loss, the gateway must resume its session. sendRefusals asks the gateway to do so once the
-// link works again.
+// lane works again.
 func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	if c.SendTo(to, gateway.ToGateway, m) {
 		return true

@@ -11,13 +11,13 @@ import (
 )
 
 // A broker "misses" another broker if it can't reach that broker. It reports each missed broker to
-// the remaining brokers. So if the link between a leader and a broker B is cut, the leader learns
+// the remaining brokers. So if the route between a leader and a broker B is broken, the leader learns
 // that B is alive. It then transfers leadership to a broker that reaches both the leader and B.
 //
 // "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
 // A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
-// is alive and misses A, and tells B the same about A. Both are told, because a link that works in
-// only one direction is as useless as a cut link.
+// is alive and misses A, and tells B the same about A. Both are told, because a route that works in
+// only one direction is as useless as a broken route.
 
 const (
 	// missAfter is how long a broker must be silent to be missed. The time is short enough that
@@ -28,7 +28,7 @@ const (
 	// their last frames from it, and look at its silence, at different times.
 	doubtAfter = missAfter / 2
 	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
-	// are retried about once a second. During meetTime, a missing connection does not indicate a cut link.
+	// are retried about once a second. During meetTime, a missing connection does not indicate a broken route.
 	meetTime = 2 * time.Second
 	// missedLifetime is how long a report stays valid. Brokers repeat reports with each heartbeat.
 	missedLifetime = 10 * elect.BeatInterval
@@ -42,9 +42,9 @@ const (
 )
 
 // cutLink says that one broker misses another.
-type cutLink struct{ by, name string }
+type brokenRoute struct{ by, name string }
 
-// missed holds the brokers' reports of cut links.
+// missed holds the brokers' reports of broken routes.
 type missed struct {
 	// ticked is the time of the last Tick. awake is the time when this process began to run without a
 	// pause.
@@ -56,14 +56,14 @@ type missed struct {
 
 	mu struct {
 		sync.Mutex
-		links map[cutLink]heardOf
+		routes map[brokenRoute]heardOf
 		// counts maps each broker to the number of brokers that miss it; nil if none is missed. The map
 		// is replaced, never modified.
 		counts map[string]int
 	}
 }
 
-// heardOf records when a cut link was last reported, and whether the report was direct or relayed.
+// heardOf records when a broken route was last reported, and whether the report was direct or relayed.
 type heardOf struct {
 	at       time.Time
 	directly bool
@@ -84,14 +84,14 @@ func (c *Cluster) tellMissed(now time.Time) {
 	m.mu.Lock()
 	for _, name := range c.Layout.Names() {
 		if name != c.Layout.self && c.misses(now, name) {
-			m.mu.links[cutLink{c.Layout.self, name}] = heardOf{now, true}
+			m.mu.routes[brokenRoute{c.Layout.self, name}] = heardOf{now, true}
 		} else {
-			delete(m.mu.links, cutLink{c.Layout.self, name})
+			delete(m.mu.routes, brokenRoute{c.Layout.self, name})
 		}
 	}
 	c.countMissed(now)
 	datagrams := make(map[string][]byte)
-	if len(m.mu.links) > 0 {
+	if len(m.mu.routes) > 0 {
 		for _, to := range c.others() {
 			datagrams[to] = c.missedFor(now, to)
 		}
@@ -149,23 +149,23 @@ func (c *Cluster) isEstablished(now time.Time, name string) bool {
 //
 // REQUIRES: missed.mu held.
 func (c *Cluster) missedFor(now time.Time, to string) (datagram []byte) {
-	tell := func(link cutLink) {
-		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: c.Layout.VolatileGroup(link.name), Name: link.by})
+	tell := func(route brokenRoute) {
+		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: c.Layout.VolatileGroup(route.name), Name: route.by})
 	}
-	links := c.missed.mu.links
-	for link, heard := range links {
-		_, missesIt := links[cutLink{link.by, to}]
+	routes := c.missed.mu.routes
+	for route, heard := range routes {
+		_, missesIt := routes[brokenRoute{route.by, to}]
 		switch {
-		case link.by == c.Layout.self, heard.directly && missesIt:
-			tell(link)
-		case link.by == to && heard.directly && link.name != c.Layout.self && c.isEstablished(now, link.name):
-			tell(cutLink{link.name, to})
+		case route.by == c.Layout.self, heard.directly && missesIt:
+			tell(route)
+		case route.by == to && heard.directly && route.name != c.Layout.self && c.isEstablished(now, route.name):
+			tell(brokenRoute{route.name, to})
 		}
 	}
 	return datagram
 }
 
-// receiveMissed handles another broker's report of a cut link.
+// receiveMissed handles another broker's report of a broken route.
 func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 	names := c.Layout.Names()
 	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == c.Layout.self {
@@ -177,9 +177,9 @@ func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 	}
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()
-	link := cutLink{m.Name, missed[0]}
-	if m.Name == from || !c.missed.mu.links[link].directly {
-		c.missed.mu.links[link] = heardOf{now, m.Name == from}
+	route := brokenRoute{m.Name, missed[0]}
+	if m.Name == from || !c.missed.mu.routes[route].directly {
+		c.missed.mu.routes[route] = heardOf{now, m.Name == from}
 	}
 }
 
@@ -189,15 +189,15 @@ func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 func (c *Cluster) countMissed(now time.Time) {
 	m := &c.missed
 	counts := make(map[string]int)
-	for link, heard := range m.mu.links {
-		if now.Sub(heard.at) > missedLifetime || (!heard.directly && c.missedByAll(link.by)) {
-			delete(m.mu.links, link)
+	for route, heard := range m.mu.routes {
+		if now.Sub(heard.at) > missedLifetime || (!heard.directly && c.missedByAll(route.by)) {
+			delete(m.mu.routes, route)
 			continue
 		}
-		counts[link.name]++
-		_, mutual := m.mu.links[cutLink{link.name, link.by}]
-		if !mutual && c.isEstablished(now, link.name) {
-			counts[link.by]++
+		counts[route.name]++
+		_, mutual := m.mu.routes[brokenRoute{route.name, route.by}]
+		if !mutual && c.isEstablished(now, route.name) {
+			counts[route.by]++
 		}
 	}
 	m.mu.counts = nil
@@ -211,7 +211,7 @@ func (c *Cluster) countMissed(now time.Time) {
 // REQUIRES: missed.mu held.
 func (c *Cluster) missedByAll(name string) bool {
 	for _, by := range append(c.others(), c.Layout.self) {
-		if _, misses := c.missed.mu.links[cutLink{by, name}]; by != name && !misses {
+		if _, misses := c.missed.mu.routes[brokenRoute{by, name}]; by != name && !misses {
 			return false
 		}
 	}
@@ -231,7 +231,7 @@ func (c *Cluster) Missed() map[string]int {
 func (c *Cluster) Lives(name string) bool {
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()
-	_, tells := c.missed.mu.links[cutLink{name, c.Layout.self}]
+	_, tells := c.missed.mu.routes[brokenRoute{name, c.Layout.self}]
 	return tells || c.Trusted(name)
 }
 

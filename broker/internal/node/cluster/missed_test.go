@@ -28,7 +28,7 @@ func (n testNetwork) want(t *testing.T, missed map[string]int) {
 	}
 }
 
-func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
+func TestThirdBrokerRelaysBrokenRouteReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		n["b1"].meet("b2", "b3")
@@ -48,7 +48,7 @@ func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
 	})
 }
 
-// The broker at one end of a cut link notices the cut first. It must not transfer leadership to the
+// The broker at one end of a broken route notices the broken first. It must not transfer leadership to the
 // broker at the other end.
 func TestALinkIsCutForBothEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestDeadBrokerDoesNotCountAsLiving(t *testing.T) {
 	})
 }
 
-// A restarted broker connects to its peers one by one. That must not look like a cut link.
+// A restarted broker connects to its peers one by one. That must not look like a broken route.
 func TestStartingBrokerIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")

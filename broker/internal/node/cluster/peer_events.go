@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// This file handles the backbone's events about peers and links. Together with messages.go it
+// This file handles the backbone's events about peers and lanes. Together with messages.go it
 // implements backbone.Handler.
 
 // PeerUp is called when a broker becomes reachable.
@@ -44,7 +44,7 @@ func (c *Cluster) welcome(name string) {
 	}
 	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil { // The peer leads its own in-memory queues.
 		w.SetLeader(name, 1)
-		w.LinkRestored(name)
+		w.LaneRestored(name)
 	}
 }
 
@@ -55,7 +55,7 @@ func (c *Cluster) PeerDown(name string) {
 	defer c.room.Notify()
 	defer c.changed.Notify()
 	c.peers.down(name)
-	if c.allLinksBroke() {
+	if c.allLanesBroke() {
 		c.Pause.Assume()
 	}
 	c.statuses.setAlarm(name, "")
@@ -82,28 +82,28 @@ func (c *Cluster) PeerDown(name string) {
 		}
 	}
 	for _, w := range c.Gateways.All() {
-		w.LinkBroken(name)
+		w.LaneBroken(name)
 	}
 	c.links.Get(name).clear()
 	c.failRequests(name)
 	c.Broker.OnPeerDown(name)
 }
 
-// linksBreakWithin is the longest time between two link failures that count as simultaneous. The
-// failures count as simultaneous even if the first link recovers before the last one breaks.
-const linksBreakWithin = time.Second
+// lanesBreakWithin is the longest time between two lane failures that count as simultaneous. The
+// failures count as simultaneous even if the first lane recovers before the last one breaks.
+const lanesBreakWithin = time.Second
 
-// allLinksBroke reports whether every link to another broker was down at some time in the last
-// second (linksBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
+// allLanesBroke reports whether every lane to another broker was down at some time in the last
+// second (lanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
 // the only sign of the pause.
-func (c *Cluster) allLinksBroke() bool {
+func (c *Cluster) allLanesBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
-		return time.Since(c.peers.get(name).since) > linksBreakWithin
+		return time.Since(c.peers.get(name).since) > lanesBreakWithin
 	})
 }
 
-// LinkReset is called when messages from a broker were lost.
-func (c *Cluster) LinkReset(class backbone.Class, from string) {
+// LaneReset is called when messages from a broker were lost.
+func (c *Cluster) LaneReset(class backbone.Class, from string) {
 	c.starting.Wait()
 	switch class {
 	case backbone.Gateway:
@@ -111,12 +111,12 @@ func (c *Cluster) LinkReset(class backbone.Class, from string) {
 		c.failRequests(from)
 		c.resumeGateways(from)
 	case backbone.Transfer:
-		c.transfers.LinkBroken(from)
+		c.transfers.LaneBroken(from)
 	}
 }
 
-// LinkBroken is called when messages to a broker may have been lost.
-func (c *Cluster) LinkBroken(class backbone.Class, to string) {
+// LaneBroken is called when messages to a broker may have been lost.
+func (c *Cluster) LaneBroken(class backbone.Class, to string) {
 	c.starting.Wait()
 	defer c.room.Notify()
 	switch class {
@@ -125,12 +125,12 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 			e.reportUnreachable(to)
 		}
 	case backbone.Transfer:
-		c.transfers.LinkBroken(to)
+		c.transfers.LaneBroken(to)
 	case backbone.Gateway:
 		c.suspendSessions(to)
 		c.failRequests(to)
 		for _, w := range c.Gateways.All() {
-			w.LinkBroken(to)
+			w.LaneBroken(to)
 		}
 		c.links.Get(to).clear()
 		c.backbone().Reopen(class, to)
@@ -138,8 +138,8 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 	}
 }
 
-// LinkWritable is called when a link has room again.
-func (c *Cluster) LinkWritable(class backbone.Class, to string) {
+// LaneWritable is called when a lane has room again.
+func (c *Cluster) LaneWritable(class backbone.Class, to string) {
 	c.starting.Wait()
 	defer c.room.Notify()
 	switch class {
@@ -157,15 +157,15 @@ func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 
 // failRequests ends the requests from and to a broker that belong to no session.
 func (c *Cluster) failRequests(name string) {
-	c.bodies.LinkBroken(name)
-	c.asker.LinkBroken(name)
+	c.bodies.LaneBroken(name)
+	c.asker.LaneBroken(name)
 }
 
 // suspendSessions stops deliveries from local groups to the named broker's gateways, until those
 // gateways resume their sessions.
 func (c *Cluster) suspendSessions(name string) {
 	for _, t := range c.Servers.All() {
-		t.OnLoop(func() { t.LinkBroken(name) })
+		t.OnLoop(func() { t.LaneBroken(name) })
 	}
 }
 
@@ -175,7 +175,7 @@ func (c *Cluster) resumeGateways(name string) {
 	c.announceStatus(name)
 	c.Broker.OnPeerUp()
 	for _, w := range c.Gateways.All() {
-		w.LinkBroken(name)
-		w.LinkRestored(name)
+		w.LaneBroken(name)
+		w.LaneRestored(name)
 	}
 }

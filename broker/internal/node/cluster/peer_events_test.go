@@ -8,17 +8,17 @@ import (
 
 // While a virtual machine is paused, the broker in it sees no time pass. Afterwards the broker only
 // finds that all peers have disconnected.
-func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
+func TestLanesThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 	for name, c := range map[string]struct {
 		between time.Duration
 		want    uint32
-	}{"links break at the same time": {0, 1}, "links break one after the other": {2 * linksBreakWithin, 0}} {
+	}{"links break at the same time": {0, 1}, "links break one after the other": {2 * lanesBreakWithin, 0}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := startNetwork(t, "b1", "b2", "b3")
 				b := n["b1"]
 				b.meet("b2", "b3")
-				n.tick(2 * linksBreakWithin)
+				n.tick(2 * lanesBreakWithin)
 				b.PeerDown("b2")
 				b.meet("b2")
 				n.tick(c.between)

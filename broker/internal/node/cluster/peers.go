@@ -224,9 +224,9 @@ type PeerInfo struct {
 	// Since is when the broker last came up or went down; zero if it never connected.
 	Since time.Time
 	Alarm apitypes.Alarm
-	// DeadLink names a link that stays closed although the broker is alive, or is "". A broker with a
-	// dead link counts as unreachable.
-	DeadLink string
+	// DeadLane names a lane that stays closed although the broker is alive, or is "". A broker with a
+	// dead lane counts as unreachable.
+	DeadLane string
 	// Detour is the broker that relays messages while the direct route is cut, or "".
 	Detour string
 	// IsForeign is true if the broker is excluded because it belongs to another cluster.
@@ -239,13 +239,13 @@ type PeerInfo struct {
 func (c *Cluster) Peers() (infos []PeerInfo) {
 	for _, name := range c.Layout.Names() {
 		if name != c.Layout.self {
-			p, deadLink := c.peers.get(name), ""
-			if class, dead := c.backbone().DeadLink(name); dead {
-				deadLink = class.String()
+			p, deadLane := c.peers.get(name), ""
+			if class, dead := c.backbone().DeadLane(name); dead {
+				deadLane = class.String()
 			}
 			infos = append(infos, PeerInfo{
 				Name: name, Up: p.state == peerTrusted, Wiped: p.state == peerWiped && !p.isForeign, IsForeign: p.isForeign,
-				Since: p.since, Alarm: c.statuses.alarm(name), DeadLink: deadLink, Detour: c.backbone().Detour(name),
+				Since: p.since, Alarm: c.statuses.alarm(name), DeadLane: deadLane, Detour: c.backbone().Detour(name),
 				HasOtherFounders: p.hasOtherFounders,
 			})
 		}

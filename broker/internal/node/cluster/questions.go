@@ -10,7 +10,7 @@ import (
 const (
 	// maxQuestions bounds the requests served concurrently. Further requests get an empty answer.
 	maxQuestions = 8
-	// maxAnswer bounds an answer, in bytes, because it shares a link with client traffic.
+	// maxAnswer bounds an answer, in bytes, because it shares a lane with client traffic.
 	maxAnswer = 4 << 20
 )
 

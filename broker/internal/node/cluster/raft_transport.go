@@ -43,7 +43,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 		for _, entry := range e.Message.GetEntries() {
 			t.pieces = append(t.pieces, entry.GetData())
 		}
-		err := t.cluster.backbone().SendLink(backbone.Replication, t.names, t.pieces...)
+		err := t.cluster.backbone().SendLane(backbone.Replication, t.names, t.pieces...)
 		clear(t.pieces)
 		if failed, is := errors.AsType[*backbone.SendError](err); is {
 			for _, r := range failed.Refusals {
@@ -95,7 +95,7 @@ func (c *Cluster) receiveRaft(from string, payload []byte, received arrival) err
 
 // SendTransfer implements snapshot.Peers.
 func (c *Cluster) SendTransfer(to string, pieces ...[]byte) error {
-	return c.backbone().SendLink(backbone.Transfer, []string{to}, pieces...)
+	return c.backbone().SendLane(backbone.Transfer, []string{to}, pieces...)
 }
 
 // TransferConsumed implements snapshot.Peers.

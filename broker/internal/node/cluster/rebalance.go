@@ -169,7 +169,7 @@ func withReplicasSpread(m *topology.Members, active []*share, up func(uint64) bo
 				break
 			}
 			if g := groupToRebalance(m, from, to); g > 0 {
-				return withReplicaMoved(m, g, from, to)
+				return withReplicaReassigned(m, g, from, to)
 			}
 			if !hasZones(m) {
 				return nil
@@ -331,7 +331,7 @@ func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	return found
 }
 
-func withReplicaMoved(m *topology.Members, g int, from, to *share) *topology.Members {
+func withReplicaReassigned(m *topology.Members, g int, from, to *share) *topology.Members {
 	brokers := slices.Clone(m.Groups[g].Brokers)
 	brokers[slices.Index(brokers, from.number)] = to.number
 	return withPlacement(m, g, brokers)

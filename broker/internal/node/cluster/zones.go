@@ -84,7 +84,7 @@ func withZonesSpread(m *topology.Members, active []*share, up func(uint64) bool)
 		}
 		to := leastOf(freeOf(active, brokers), up, byZoneThenReplicas(m, withoutBroker(brokers, from.number)))
 		if to != nil && zoneGain(m, brokers, from.number, to.number) >= sharedZoneCost {
-			return withReplicaMoved(m, g, from, to)
+			return withReplicaReassigned(m, g, from, to)
 		}
 	}
 	return nil

@@ -1,4 +1,4 @@
-// Package lifecycle tracks whether a broker is ready, cut off from its cluster, failed or stopping.
+// Package lifecycle tracks whether a broker is ready, partitioned from its cluster, failed or stopping.
 // It also owns the broker's background goroutines.
 package lifecycle
 
@@ -101,17 +101,17 @@ func (s *State) setNotReady(kind amqp.Kind, reason string) {
 	s.ready.Store(false)
 }
 
-// SetPaused records whether the broker keeps its clients away, because it is or was cut off.
+// SetPaused records whether the broker keeps its clients away, because it is or was partitioned.
 func (s *State) SetPaused(paused bool) { s.paused.Store(paused) }
 
 // Paused returns the value of the last SetPaused.
 func (s *State) Paused() bool { return s.paused.Load() }
 
-var errCatchingUp = apitypes.WithKind(apitypes.KindStarting, errors.New("the broker was cut off, and refuses clients until it has caught up"))
+var errCatchingUp = apitypes.WithKind(apitypes.KindStarting, errors.New("the broker was partitioned, and refuses clients until it has caught up"))
 
 // Readiness returns the reason why clients have to wait, or nil if they are served.
 func (s *State) Readiness() error {
-	err := s.CutOff()
+	err := s.Partitioned()
 	switch {
 	case err != nil && s.Paused():
 		return fmt.Errorf("%w; it refuses clients until it is back", err)
@@ -152,15 +152,15 @@ func (s *State) SetCluster(c *cluster.Cluster) { s.cluster.Store(c) }
 // Cluster returns the broker's cluster, or nil before it has started.
 func (s *State) Cluster() *cluster.Cluster { return s.cluster.Load() }
 
-// CutOffTimeout is how long a broker without a majority waits before it fails a client's method, or sends its
+// PartitionTimeout is how long a broker without a majority waits before it fails a client's method, or sends its
 // clients away. The other brokers may be back in a moment.
-const CutOffTimeout = 3 * time.Second
+const PartitionTimeout = 3 * time.Second
 
 var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
 
-// CutOff returns an error if this broker has no majority, and so can't change anything. The error
-// lists the unreachable brokers. With a majority, CutOff returns nil.
-func (s *State) CutOff() error {
+// Partitioned returns an error if this broker has no majority, and so can't change anything. The error
+// lists the unreachable brokers. With a majority, Partitioned returns nil.
+func (s *State) Partitioned() error {
 	c := s.Cluster()
 	if c == nil || !c.LacksMajority(entry.Topology) {
 		return nil
@@ -178,15 +178,15 @@ func (s *State) CutOff() error {
 	return apitypes.WithKind(apitypes.KindNoMajority, err)
 }
 
-// AwaitCutOff returns CutOff's error as soon as there is one, or the cause of ctx.
-func (s *State) AwaitCutOff(ctx context.Context) (why error) {
+// AwaitPartition returns Partitioned's error as soon as there is one, or the cause of ctx.
+func (s *State) AwaitPartition(ctx context.Context) (why error) {
 	c := s.Cluster()
 	if c == nil {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
 	ended := base.Await(ctx, c.NextChange, func() bool {
-		why = s.CutOff()
+		why = s.Partitioned()
 		return why != nil
 	})
 	return cmp.Or(why, ended)
@@ -197,12 +197,12 @@ func (s *State) AwaitCutOff(ctx context.Context) (why error) {
 func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, gateway.CallTimeout, errTooLong)
-	patience := CutOffTimeout
+	patience := PartitionTimeout
 	if s.Paused() { // That time has passed already, and a client's socket closes only after its last calls.
 		patience = 0
 	}
 	timer := time.AfterFunc(patience, func() {
-		giveUp(s.AwaitCutOff(ctx))
+		giveUp(s.AwaitPartition(ctx))
 	})
 	return ctx, func() {
 		timer.Stop()

@@ -31,7 +31,7 @@ func (m *Member) announce(ctx context.Context, change membersChange) {
 	if try(ctx) {
 		return
 	}
-	pause := time.Second + turnOf(m.name, m.Layout.Names())
+	pause := time.Second + staggerOf(m.name, m.Layout.Names())
 	m.Life.Run(func(ctx context.Context) {
 		for base.Sleep(ctx, pause) == nil {
 			if try(ctx) {
@@ -53,8 +53,8 @@ func withFewAttempts(change membersChange) membersChange {
 	}
 }
 
-// turnOf returns how long a broker waits for those before it.
-func turnOf(name string, names []string) time.Duration {
+// staggerOf returns how long a broker waits for those before it.
+func staggerOf(name string, names []string) time.Duration {
 	before := max(slices.Index(names, name), 0)
 	return time.Duration(before*len(names)) * turnPerBroker
 }

@@ -17,7 +17,7 @@ func TestAFounderThatKeepsLosingWaitsForItsTurn(t *testing.T) {
 	}
 	names := []string{"a", "b", "c", "d"}
 	for name, want := range map[string]time.Duration{"a": 0, "b": 40 * time.Millisecond, "d": 120 * time.Millisecond, "removed": 0} {
-		if got := turnOf(name, names); got != want {
+		if got := staggerOf(name, names); got != want {
 			t.Errorf("%s waits for %v, want %v", name, got, want)
 		}
 	}

@@ -2,7 +2,7 @@
 // package "cluster" decides what the member list should be, and the package "metadata" replicates that
 // list. This package requests changes and carries out their local effects.
 //
-//	link.go            connecting, announcing this broker's address, letting others join a standalone broker
+//	endpoint.go            connecting, announcing this broker's address, letting others join a standalone broker
 //	founding.go        whether a listed broker founds a cluster, joins one, or waits
 //	former_cluster.go  listening for brokers that joined later, which an empty founder doesn't know
 //	survey.go          asking brokers whether they have a cluster

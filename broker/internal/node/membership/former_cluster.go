@@ -38,7 +38,7 @@ func (s sighting) whyWait() string {
 		"once that cluster is ready and reaches this broker, run mirrormq replace; " + recoveryHint
 }
 
-// sightings holds the sighting of a Link.
+// sightings holds the sighting of an Endpoint.
 type sightings struct {
 	mu   sync.Mutex
 	best sighting
@@ -67,7 +67,7 @@ func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that join
 type connectedAsker func(context.Context, backbone.Question) error
 
 // listen surveys the connected brokers until the returned function is called.
-func (l *Link) listen(ctx context.Context, f Founding, ask connectedAsker) (stop func()) {
+func (l *Endpoint) listen(ctx context.Context, f Founding, ask connectedAsker) (stop func()) {
 	config := l.Config()
 	q := backbone.Question{Request: surveyRequest(config, f), RepeatAfter: listenInterval}
 	q.Answered = func(reply []byte) bool {
@@ -104,7 +104,7 @@ func (s *standing) sighting(config backbone.Config) sighting {
 }
 
 // awaitReturn asks the sighted cluster until it returns its members, among which this broker has other data.
-func (l *Link) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *topology.Members, err error) {
+func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *topology.Members, err error) {
 	config, seen := l.Config(), l.sightings.get()
 	f.Waits(seen.whyWait())
 	request, _ := json.Marshal(joinRequest{ // It always encodes.
@@ -127,7 +127,7 @@ type withoutPeers struct{ backbone.Handler }
 // AwaitFormerCluster is the wait of an empty broker that lists only itself, and so has no founding phase.
 // It returns after f.Delay if no cluster shows up. Otherwise it waits until that cluster has sent its members.
 // REQUIRES: the broker's own backbone has not started.
-func (l *Link) AwaitFormerCluster(ctx context.Context, f Founding) error {
+func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 	config := l.Config()
 	config.Handler = withoutPeers{}
 	config.Answer, config.Detours = nil, nil // Both need the topology, which is not open yet.

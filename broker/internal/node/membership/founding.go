@@ -34,7 +34,7 @@ type Founding struct {
 // Found waits until this founding broker may vote. If it finds a cluster that it is no founder of, it joins
 // that one, and returns cluster.ErrDataLost.
 func (m *Member) Found(ctx context.Context, f Founding) error {
-	defer m.Link.listen(ctx, f, m.Cluster.AskConnected)()
+	defer m.Endpoint.listen(ctx, f, m.Cluster.AskConnected)()
 	began := time.Now()
 	due := time.NewTimer(min(surveyInterval, f.Patience))
 	defer due.Stop()
@@ -43,10 +43,10 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 		before := m.Cluster.Acceptance()
 		var found survey
 		if isDue || len(before.Missing) == 0 {
-			found = m.Link.survey(ctx, f, before.Away)
+			found = m.Endpoint.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
-		a, seen := m.Cluster.Acceptance(), m.Link.sightings.get()
+		a, seen := m.Cluster.Acceptance(), m.Endpoint.sightings.get()
 		delay := met.remainingDelay(a.Agreed, f.Delay, time.Now())
 		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
 		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
@@ -109,7 +109,7 @@ func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error
 	if err := m.Cluster.CheckUnused(); err != nil {
 		return err
 	}
-	members, err := m.Link.awaitAdmission(ctx, f, at)
+	members, err := m.Endpoint.awaitAdmission(ctx, f, at)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (m *Member) returnInstead(ctx context.Context, f Founding) error {
 	if err := m.Cluster.CheckUnused(); err != nil {
 		return err
 	}
-	members, err := m.Link.awaitReturn(ctx, f, m.Cluster.AskConnected)
+	members, err := m.Endpoint.awaitReturn(ctx, f, m.Cluster.AskConnected)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (m *Member) returnInstead(ctx context.Context, f Founding) error {
 
 // awaitAdmission asks the cluster at the given addresses until it admits this broker. It goes on if that
 // cluster falls silent, because its data may still exist.
-func (l *Link) awaitAdmission(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
+func (l *Endpoint) awaitAdmission(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
 	config := l.Config()
 	own, err := address.Towards(config.Peers[config.Name], at[0])
 	if err != nil {
@@ -156,7 +156,7 @@ func (l *Link) awaitAdmission(ctx context.Context, f Founding, at []string) (*to
 	}
 }
 
-func (l *Link) listedOthers() []string {
+func (l *Endpoint) listedOthers() []string {
 	config := l.Config()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(config.Peers)), func(name string) bool { return name == config.Name })
 }
@@ -165,7 +165,7 @@ func (l *Link) listedOthers() []string {
 // It answers no survey meanwhile, so two standalone brokers never both open. Without f.NeedsAll, an empty
 // majority is enough, because that would otherwise found a cluster of its own. If it finds a cluster, a broker
 // without data joins that one.
-func (l *Link) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
+func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 	for {
 		found := l.survey(ctx, f, l.listedOthers())
 		missing := slices.DeleteFunc(l.listedOthers(), func(name string) bool { return slices.Contains(found.empty, name) })

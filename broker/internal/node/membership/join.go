@@ -69,7 +69,7 @@ type joinAnswer struct {
 
 // Join asks a cluster to admit this broker, which has a new data directory with the given identity.
 // It returns once the broker is a member.
-func (l *Link) Join(ctx context.Context, at []string, identity uint64) error {
+func (l *Endpoint) Join(ctx context.Context, at []string, identity uint64) error {
 	config := l.Config()
 	own, err := address.Towards(config.Listen, at[0])
 	if err != nil {
@@ -89,7 +89,7 @@ var errRefused = errors.New("the cluster refuses this broker")
 type asker func(ctx context.Context, c backbone.Config, addresses []string, request []byte) ([]byte, error)
 
 // askToJoin sends a join request with this broker's own address, and returns the cluster's members.
-func (l *Link) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*topology.Members, error) {
+func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*topology.Members, error) {
 	config := l.Config()
 	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
 	if err != nil {
@@ -116,7 +116,7 @@ func parseAdmission(reply []byte) (*topology.Members, error) {
 }
 
 // enter stores the members of the cluster that has admitted this broker. The given addresses override theirs.
-func (l *Link) enter(given map[string]string, members *topology.Members, identity uint64) (err error) {
+func (l *Endpoint) enter(given map[string]string, members *topology.Members, identity uint64) (err error) {
 	config := l.Config()
 	if err := cluster.JoinAs(l.data, config.Name, members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
@@ -160,7 +160,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
 func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
-	if !m.Life.Ready() || m.Cluster.Alone() || (m.Link.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) })) {
+	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) })) {
 		return nil, errNotForThisBroker
 	}
 	if level := m.Metadata.FormatLevel(); r.Level < level {

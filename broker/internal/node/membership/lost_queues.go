@@ -21,14 +21,14 @@ const (
 
 // DeleteMemoryQueues deletes the in-memory queues of an unreachable broker, and ends the pending
 // requests for those queues. If the broker comes back first, the method returns without deleting, so
-// a broker that was briefly cut off keeps its queues.
+// a broker that was briefly partitioned keeps its queues.
 //
 // The queues end after the full grace period, or at once if the broker has announced its stop. A broker
 // that starts again deletes its former queues itself. A refused connection proves nothing: a living
 // broker closes its port while it restarts its NATS server, and a firewall may refuse in its place.
 //
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own
-// link to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
+// DeleteMemoryQueues to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
 // Nothing is deleted without a majority either: the deletion would commit only after the missing
 // brokers had returned, and those brokers would still have their queues.
 //

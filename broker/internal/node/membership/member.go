@@ -23,7 +23,7 @@ const changeTimeout = 5 * time.Second
 // Config holds a Member's dependencies on the rest of the broker.
 type Config struct {
 	Life     *lifecycle.State
-	Link     *Link
+	Endpoint *Endpoint
 	Layout   *cluster.Layout
 	Cluster  *cluster.Cluster
 	Metadata *metadata.Store

@@ -19,8 +19,8 @@ const foundersInterval = 10 * time.Second
 // It asks only while a second cluster is likely: this broker has no majority, or its founders have never all met.
 // It asks no broker through external NATS, where a broker of any cluster might answer.
 func (m *Member) watchFounders(ctx context.Context) {
-	for m.Link.Config().NATS == "" && base.Sleep(ctx, foundersInterval) == nil {
-		isLikely := !m.Cluster.IsFounding() && (m.Life.CutOff() != nil || m.Layout.Members().Cluster == 0)
+	for m.Endpoint.Config().NATS == "" && base.Sleep(ctx, foundersInterval) == nil {
+		isLikely := !m.Cluster.IsFounding() && (m.Life.Partitioned() != nil || m.Layout.Members().Cluster == 0)
 		for _, p := range m.Cluster.Peers() {
 			m.Cluster.NoteOtherFounders(p.Name, isLikely && !p.Up && m.hasOtherFounders(ctx, p.Name))
 		}
@@ -31,7 +31,7 @@ func (m *Member) watchFounders(ctx context.Context) {
 func (m *Member) hasOtherFounders(ctx context.Context, name string) bool {
 	own := m.Layout.Members().Founders
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Founders: own}) // It always encodes.
-	reply, err := backbone.AskOnce(ctx, m.Link.Config(), []string{m.Cluster.Address(name)}, request)
+	reply, err := backbone.AskOnce(ctx, m.Endpoint.Config(), []string{m.Cluster.Address(name)}, request)
 	var answer joinAnswer
 	if err != nil || json.Unmarshal(reply, &answer) != nil || answer.Standing == nil {
 		return false

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// removalInterval is how often a cut-off broker asks whether it was removed. A broker that was away
+// removalInterval is how often a partitioned broker asks whether it was removed. A broker that was away
 // during its removal doesn't know that it was removed, and the other brokers no longer talk to it.
 const removalInterval = 3 * time.Second
 
@@ -31,7 +31,7 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		leader, _ := m.Gateways.Get(entry.Topology).Known()
 		isStuck := lackedLeader && leader == ""
 		lackedLeader = leader == ""
-		if !starts && !isStuck && m.Life.CutOff() == nil {
+		if !starts && !isStuck && m.Life.Partitioned() == nil {
 			continue
 		}
 		question := joinRequest{Name: m.name, Member: m.Layout.ID()}
@@ -63,7 +63,7 @@ func (m *Member) askOthers(request []byte) []byte {
 			others = append(others, m.Cluster.Address(name))
 		}
 	}
-	config := m.Link.Config()
+	config := m.Endpoint.Config()
 	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // Listen elsewhere, because this broker already uses its configured address.
 	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
 	defer cancel()

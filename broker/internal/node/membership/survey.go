@@ -68,7 +68,7 @@ func (s survey) whyWait(missing []string) string {
 func (m *Member) answerSurvey(r joinRequest) *standing {
 	return &standing{
 		Name: m.name, IsEmpty: m.Cluster.IsFounding(), Expects: m.Cluster.Expects(r.Name, r.Founders, r.Identity),
-		Founders: m.Layout.Members().Founders, IsStranger: m.Layout.Members().Named(r.Name) == nil, Witness: m.Link.sightings.get().witness,
+		Founders: m.Layout.Members().Founders, IsStranger: m.Layout.Members().Named(r.Name) == nil, Witness: m.Endpoint.sightings.get().witness,
 	}
 }
 
@@ -80,7 +80,7 @@ func surveyRequest(config backbone.Config, f Founding) []byte {
 
 // survey asks the named brokers, and all addresses of f.Service, in parallel. It asks no broker through
 // external NATS, where a broker of any cluster might answer.
-func (l *Link) survey(ctx context.Context, f Founding, names []string) (s survey) {
+func (l *Endpoint) survey(ctx context.Context, f Founding, names []string) (s survey) {
 	config := l.Config()
 	if config.NATS != "" {
 		return s

@@ -38,7 +38,7 @@ func (r *replica) historiesBound(index uint64, histories []*topology.Queue) {
 // AwaitHistory waits until one group has a whole history, and returns the history's record with that group.
 // During a relocation, the messages must first arrive from the former group. Reading them there could fail,
 // because that group releases each message that it has passed on. Another relocation may begin at any
-// time, so the caller must call HasMoved after it has read the messages.
+// time, so the caller must call HasRelocated after it has read the messages.
 func (m *Store) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	m.awaitHistoryFlush(ctx)
 	return m.AwaitCarried(ctx, q)
@@ -59,10 +59,10 @@ func (m *Store) AwaitCarried(ctx context.Context, q *topology.Queue) (*topology.
 	}
 }
 
-// HasMoved reports whether a queue has changed its group since q was its record, even if it has come back.
+// HasRelocated reports whether a queue has changed its group since q was its record, even if it has come back.
 // It costs one entry in the topology's log, because the old group may learn of the change before this
 // broker does.
-func (m *Store) HasMoved(ctx context.Context, q *topology.Queue) (bool, error) {
+func (m *Store) HasRelocated(ctx context.Context, q *topology.Queue) (bool, error) {
 	if err := m.CatchUp(ctx); err != nil {
 		return false, err
 	}

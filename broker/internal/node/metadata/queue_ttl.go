@@ -46,7 +46,7 @@ func (m *Store) NoteConsumer(ctx context.Context, vhost, name string) error {
 }
 
 // Deleted is called when a group led by this broker has deleted a queue for a client. Normally the
-// client's broker unregisters the queue. Deleted does so too, in case the client's broker was cut off.
+// client's broker unregisters the queue. Deleted does so too, in case the client's broker was partitioned.
 // If the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {

@@ -320,7 +320,7 @@ func (m *Store) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
 	if _, err := m.Gateways.Get(q.Former).Count(ctx, q.ID); err != nil {
 		return false
 	}
-	moved, err := m.HasMoved(ctx, q)
+	moved, err := m.HasRelocated(ctx, q)
 	return err == nil && !moved
 }
 

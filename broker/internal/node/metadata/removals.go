@@ -24,7 +24,7 @@ const (
 	maxQueryTime = 300 * time.Millisecond
 	// maxOwners limits how many closed connections are remembered. It applies only to connections that
 	// own no queue in the local topology. Such a connection may still own a queue that was registered
-	// while this broker was cut off.
+	// while this broker was partitioned.
 	maxOwners = 1 << 16
 )
 

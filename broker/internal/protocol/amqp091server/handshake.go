@@ -67,8 +67,8 @@ func clientCapabilities(properties amqp.Table) capabilities {
 // and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
-// cutOffKey is the server property of a broker without a majority. The Go SDK prefers other brokers.
-const cutOffKey = "mirrormq_cut_off"
+// partitionKey is the server property of a broker without a majority. The Go SDK prefers other brokers.
+const partitionKey = "mirrormq_cut_off"
 
 // CompatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const CompatibleVersion = "3.13.7"
@@ -119,7 +119,7 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	}
 	properties["capabilities"] = capabilities
 	if s.Service.LacksMajority() {
-		properties[cutOffKey] = true
+		properties[partitionKey] = true
 	}
 	if nodes := s.config.ClientAddresses(client); len(nodes) > 0 {
 		properties[clusterNodesKey] = nodes

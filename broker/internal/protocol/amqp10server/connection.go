@@ -161,9 +161,9 @@ func appendClose(dst []byte, f *fault) []byte {
 	return amqp10.NewFrame(dst, amqp10.FrameAMQP, 0, amqp10.Close).Encoded(f.encoded()).EndFrame()
 }
 
-// inTurn queues output behind the deliveries so far. The size is as for SendInTurn.
-func (c *connection) inTurn(size int, encode messaging.Encode) {
-	c.SendInTurn(size, func(dst []byte) []byte {
+// inOrder queues output behind the deliveries so far. The size is as for SendInOrder.
+func (c *connection) inOrder(size int, encode messaging.Encode) {
+	c.SendInOrder(size, func(dst []byte) []byte {
 		if c.closed.Load() {
 			return dst
 		}
@@ -173,7 +173,7 @@ func (c *connection) inTurn(size int, encode messaging.Encode) {
 
 // sendFrame queues a frame behind the deliveries so far.
 func (c *connection) sendFrame(frame []byte) {
-	c.inTurn(len(frame), func(dst []byte) []byte { return append(dst, frame...) })
+	c.inOrder(len(frame), func(dst []byte) []byte { return append(dst, frame...) })
 }
 
 // holdOutput counts output that must wait as held memory. Only the writer calls it.

@@ -20,7 +20,7 @@
 //
 // The reader owns the connection, the sessions and the links. The numbers of outgoing transfers depend on the order
 // of the output, so the connection's writer owns them (type output). The reader reaches that state only through
-// Connection.SendInTurn.
+// Connection.SendInOrder.
 //
 // # A closed window
 //

@@ -140,7 +140,7 @@ func (l *link) detach(ctx context.Context, f *fault, closed bool) {
 	}
 	s := l.session
 	s.release(ctx, l)
-	l.conn.inTurn(0, func(dst []byte) []byte {
+	l.conn.inOrder(0, func(dst []byte) []byte {
 		s.out.dropBacklog(l)
 		dst = s.frame(dst, amqp10.Detach).Uint(l.handle).Bool(closed).Encoded(f.encoded()).EndFrame()
 		return s.out.resume(dst)

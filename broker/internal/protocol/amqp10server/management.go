@@ -94,7 +94,7 @@ func encodeResponse(id []byte, status int, body []byte) []byte {
 // respond sends a response as soon as the link has credit, and the session's window has room.
 func (l *link) respond(response []byte) {
 	o := &l.session.out
-	l.conn.inTurn(len(response), func(dst []byte) []byte {
+	l.conn.inOrder(len(response), func(dst []byte) []byte {
 		if len(o.responses) >= maxResponses {
 			l.fail(faultf(ofLink, "resource-limit-exceeded", "%d responses wait for credit", maxResponses))
 			return dst
@@ -108,7 +108,7 @@ func (l *link) respond(response []byte) {
 // creditResponses is like Channel.SetCredit, for a link with responses.
 func (l *link) creditResponses(count, credit uint32, drain, echo bool) {
 	o := &l.session.out
-	l.conn.inTurn(0, func(dst []byte) []byte {
+	l.conn.inOrder(0, func(dst []byte) []byte {
 		account := &l.responseCredit
 		account.Set(count, credit)
 		dst = o.appendResponses(dst)

@@ -334,7 +334,7 @@ func (s sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 func (l *link) endLargeBody() {
 	o := &l.session.out
 	if l.wasStopped {
-		l.conn.inTurn(0, o.resume)
+		l.conn.inOrder(0, o.resume)
 	}
 	o.unfinished, l.outgoing = nil, outgoing{}
 }

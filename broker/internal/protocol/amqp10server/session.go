@@ -111,7 +111,7 @@ func (s *session) end(ctx context.Context, f *fault) {
 	}
 	s.release(ctx, slices.Collect(maps.Values(s.links))...)
 	s.links = nil
-	s.conn.inTurn(0, func(dst []byte) []byte {
+	s.conn.inOrder(0, func(dst []byte) []byte {
 		s.out.dropBacklog(nil)
 		return s.frame(dst, amqp10.End).Encoded(f.encoded()).EndFrame()
 	})
@@ -141,7 +141,7 @@ func (s *session) sendFlow(l *link) {
 		count = l.count
 		l.credit = window
 	}
-	s.conn.inTurn(0, func(dst []byte) []byte {
+	s.conn.inOrder(0, func(dst []byte) []byte {
 		s.out.incoming, s.out.window = incoming, room
 		flow := s.out.beginFlow(dst)
 		if l != nil {
@@ -155,7 +155,7 @@ func (s *session) sendFlow(l *link) {
 func (s *session) flow(f *amqp10.Fields) (*link, error) {
 	limit := f[flowNextIncomingID].Or(0) + min(f[flowIncomingWindow].Or(0), math.MaxInt32)
 	echo := f[flowEcho].IsTrue()
-	s.conn.inTurn(0, func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
+	s.conn.inOrder(0, func(dst []byte) []byte { return s.out.setLimit(dst, limit) })
 	if f[flowHandle].Kind == amqp10.Null {
 		if echo {
 			s.sendFlow(nil)

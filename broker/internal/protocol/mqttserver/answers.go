@@ -10,7 +10,7 @@ import (
 // answer is a PUBACK or a PUBREC.
 type answer struct {
 	sequence uint64 // see inbound.sequences
-	retained uint32 // numbers the messages that the connection retains in turns; 0 for others
+	retained uint32 // numbers the messages that the connection retains with tickets; 0 for others
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
@@ -90,7 +90,7 @@ func (s *answers) takeStored() (sequences []uint64) {
 	return sequences
 }
 
-// refusedOf returns the numbers of the refused ones among the oldest open turn's messages.
+// refusedOf returns the numbers of the refused ones among the oldest open ticket's messages.
 func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
 	if len(retains) == 0 {
 		return nil

@@ -49,7 +49,7 @@ type connection struct {
 	aliases       map[uint32][]byte
 	inbound       inbound
 	batch         batch
-	turns         openTurns
+	tickets       openTickets
 	packetSize    int // of the packet that is next
 
 	matched   []*subscription // see hub.Take
@@ -63,16 +63,16 @@ type connection struct {
 
 // batch collects the changes for which the packets of one read have asked, so that they share a commit.
 type batch struct {
-	ops        []byte
-	parts      mqttstate.Parts // the parts of the session that have changed
-	retained   int64           // by how many bytes the ops grow the retained messages
-	retains    []pendingRetain // in the order of their ops
-	turn       *turn           // nil without retained messages
-	turnBytes  int64           // see openTurn.bytes
-	subscribed int64           // by how many bytes the new subscriptions grow the session
-	messages   uint64          // the publishes that wait for the commit
-	catchesUp  bool            // commit even without a change
-	then       []func() error  // the work that must follow the commit, in order; it may point into the input
+	ops         []byte
+	parts       mqttstate.Parts // the parts of the session that have changed
+	retained    int64           // by how many bytes the ops grow the retained messages
+	retains     []pendingRetain // in the order of their ops
+	ticket      *ticket         // nil without retained messages
+	ticketBytes int64           // see openTicket.bytes
+	subscribed  int64           // by how many bytes the new subscriptions grow the session
+	messages    uint64          // the publishes that wait for the commit
+	catchesUp   bool            // commit even without a change
+	then        []func() error  // the work that must follow the commit, in order; it may point into the input
 }
 
 func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
@@ -127,7 +127,7 @@ func (c *connection) read(ctx context.Context) error {
 			err = failed
 		}
 		if err != nil {
-			c.awaitTurns(0) // The turns would end with the connection, and the client would miss their answers.
+			c.awaitTickets(0) // The tickets would end with the connection, and the client would miss their answers.
 		}
 		if err == errDisconnect {
 			return nil
@@ -136,7 +136,7 @@ func (c *connection) read(ctx context.Context) error {
 			return nil
 		}
 		if err := c.AwaitFrame(mqtt.AnnouncedSize); err != nil {
-			c.awaitTurns(0)
+			c.awaitTickets(0)
 			return err
 		}
 	}
@@ -224,8 +224,8 @@ func (c *connection) commit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if b.turn != nil {
-			err = c.routeInTurn(ctx, &b)
+		if b.ticket != nil {
+			err = c.routeInOrder(ctx, &b)
 		} else {
 			err = c.runWaiting(&b)
 		}

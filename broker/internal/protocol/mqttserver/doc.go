@@ -5,7 +5,7 @@
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go
-//	PUBLISH from a client, and its answer    publish.go, answers.go, turn.go, open_turns.go
+//	PUBLISH from a client, and its answer    publish.go, answers.go, ticket.go, open_tickets.go
 //	the routing keys of topics with dots     key_form.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go

@@ -101,8 +101,8 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 		return nil, err
 	}
 	refusal, err = err, nil
-	if b.turn != nil {
-		accepted -= turnOps
+	if b.ticket != nil {
+		accepted -= ticketOps
 	}
 	c.dropRefused(b, accepted)
 	if b.parts != 0 {

@@ -195,7 +195,7 @@ func (c *connection) release(id uint16) {
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
 	stamped := *m
-	stamped.uid = cmp.Or(m.uid, c.turns.stamp)
+	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
@@ -205,12 +205,12 @@ func (c *connection) retain(m *message, a *answer) error {
 		return err
 	}
 	if len(c.batch.ops) == 0 {
-		c.openTurn()
+		c.openTicket()
 	}
-	if c.batch.turn != nil {
-		a.retained = c.turns.nextNumber()
+	if c.batch.ticket != nil {
+		a.retained = c.tickets.nextNumber()
 		replaced := r.Size() - growth
-		c.batch.turnBytes += r.Size() + replaced
+		c.batch.ticketBytes += r.Size() + replaced
 	}
 	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}
 	if m.qos == 2 {

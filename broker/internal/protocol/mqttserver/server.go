@@ -35,8 +35,8 @@ type Config struct {
 	Store     Store
 	// CallContext bounds a wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
-	// CutOff returns an error while this broker has no majority.
-	CutOff func() error
+	// Partitioned returns an error while this broker has no majority.
+	Partitioned func() error
 	// Pause counts the pauses of this process. It may be nil.
 	Pause *pause.Detector
 }
@@ -50,8 +50,8 @@ type Server struct {
 	exchange  []byte
 	dropped   [figures.MQTTDrops]atomic.Uint64
 	connected chan struct{}  // gets a value when a client has connected; see Run
-	tasks     sync.WaitGroup // counts the goroutines of the hubs, of the turns and of awaitFormSet
-	turns     atomic.Uint64  // the number of the latest turn
+	tasks     sync.WaitGroup // counts the goroutines of the hubs, of the tickets and of awaitFormSet
+	tickets   atomic.Uint64  // the number of the latest ticket
 
 	settingForm longlock.Mutex // held while setForm changes the topology
 	isFormSet   atomic.Bool    // setForm has nothing left to do

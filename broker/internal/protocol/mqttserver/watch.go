@@ -32,17 +32,17 @@ func (s *Server) Run(ctx context.Context) {
 
 // watchClients returns when the last client has left, or ctx has ended.
 func (s *Server) watchClients(ctx context.Context) {
-	var cutOffSince time.Time // zero while this broker has a majority
+	var partitionedSince time.Time // zero while this broker has a majority
 	for s.hasClients() && base.Sleep(ctx, watchTime) == nil {
 		now := time.Now()
-		err := s.CutOff()
+		err := s.Partitioned()
 		if err == nil {
-			cutOffSince = time.Time{}
+			partitionedSince = time.Time{}
 			s.freeMemory(now)
 			continue
 		}
-		cutOffSince = cmp.Or(cutOffSince, now)
-		if now.Sub(cutOffSince) >= mqttsessions.LostTime {
+		partitionedSince = cmp.Or(partitionedSince, now)
+		if now.Sub(partitionedSince) >= mqttsessions.LostTime {
 			s.disconnectAll(err)
 		}
 	}

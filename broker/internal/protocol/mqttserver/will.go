@@ -109,7 +109,7 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	if err == nil && t != nil && !held.Tidying { // The steward's turn ends when it leaves the session.
+	if err == nil && t != nil && !held.Tidying { // The steward's ticket ends when it leaves the session.
 		return t.end(ctx)
 	}
 	return err
@@ -140,13 +140,13 @@ func (s *Server) refuseWill(w *will, why error) {
 	s.Transport.Log.Warn("a will is refused", "vhost", w.vhost, "topic", string(w.topic), "err", why)
 }
 
-// retainWill retains a will that asks for that, and waits for its turn. The turn may be nil.
-func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *will) (*turn, error) {
+// retainWill retains a will that asks for that, and waits for its ticket. The ticket may be nil.
+func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *will) (*ticket, error) {
 	if !w.retain {
 		return nil, nil
 	}
 	retained := w.retained(w.form)
-	t, ops := s.beginTurn(w.vhost, held.Client, held.ID)
+	t, ops := s.beginTicket(w.vhost, held.Client, held.ID)
 	_, err := s.growthBy(w.vhost, retained, 0)
 	if err == nil {
 		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), retainAs(ops, w.vhost, held.Client, held.ID, retained))

@@ -22,7 +22,7 @@ type Life interface {
 	Context() context.Context
 	Spawn(func()) bool
 	CallContext(context.Context) (context.Context, context.CancelFunc)
-	CutOff() error
+	Partitioned() error
 }
 
 // Config holds what the servers need.
@@ -130,7 +130,7 @@ func (s starter) startMQTT() *mqttserver.Server {
 	config.Transport = s.transport
 	config.MQTT = s.protocols.MQTT
 	config.CallContext = s.Life.CallContext
-	config.CutOff = s.Life.CutOff
+	config.Partitioned = s.Life.Partitioned
 	server := mqttserver.New(config)
 	s.Life.Spawn(func() { server.Run(s.Life.Context()) })
 	s.serve(protocolconf.ProtocolMQTT, func(l protocolconf.Listener) transport.Protocol {

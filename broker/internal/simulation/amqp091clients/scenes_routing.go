@@ -80,7 +80,7 @@ var routingScenes = []scene{
 		t.call(&amqp.BasicQos{})
 		t.want(len(t.returned) == 0, "no return before the commit")
 		t.call(&amqp.TxCommit{})
-		t.excuseIfCutOff()
+		t.excuseIfPartitioned()
 		t.want(len(t.returned) == 1 && t.returned[0].method.(*amqp.BasicReturn).ReplyCode == amqp.CodeNoRoute, "one return with 312")
 	}},
 	{"a commit fails only for the queue of a mandatory message", func(t *tour) {

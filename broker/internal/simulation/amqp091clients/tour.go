@@ -83,7 +83,7 @@ func (t *trip) end() (result error) {
 }
 
 // metFault reports whether a fault has begun during the scene, or whether one of its brokers may have missed
-// the changes of another. A broker that was cut off learns of them only after it has reconnected.
+// the changes of another. A broker that was partitioned learns of them only after it has reconnected.
 func (t *trip) metFault() bool {
 	spans := slices.ContainsFunc(t.connections, func(c *connection) bool { return c.broker != t.connections[0].broker })
 	return t.Faults() > t.faults || (spans && !t.healthy)
@@ -110,9 +110,9 @@ func (t *tour) wantOrFault(holds bool, what string) {
 	t.want(holds, "%s", what)
 }
 
-// excuseIfCutOff follows the commit of an unroutable message. A broker without a majority refuses it, because
+// excuseIfPartitioned follows the commit of an unroutable message. A broker without a majority refuses it, because
 // that broker may have missed a binding.
-func (t *tour) excuseIfCutOff() {
+func (t *tour) excuseIfPartitioned() {
 	if closed, is := errors.AsType[*closure](t.conn.err); is && closed.code == amqp.CodePreconditionFailed && !t.healthy {
 		t.conn.err = fmt.Errorf("%w: %v", errInterrupted, closed)
 	}

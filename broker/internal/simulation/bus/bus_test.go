@@ -48,9 +48,9 @@ func (b *broker) Message(_ backbone.Class, from string, payload []byte) {
 
 func (b *broker) Datagram(_ backbone.Class, from string, _ []byte) { b.note("datagram", from) }
 
-func (b *broker) LinkReset(backbone.Class, string)       {}
-func (b *broker) LinkWritable(backbone.Class, string)    {}
-func (b *broker) LinkBroken(c backbone.Class, to string) { b.note("broken", to, c.String()) }
+func (b *broker) LaneReset(backbone.Class, string)       {}
+func (b *broker) LaneWritable(backbone.Class, string)    {}
+func (b *broker) LaneBroken(c backbone.Class, to string) { b.note("broken", to, c.String()) }
 func (b *broker) PeerUp(name string, _ uint64)           { b.note("up", name) }
 func (b *broker) PeerDown(name string)                   { b.note("down", name) }
 
@@ -159,7 +159,7 @@ func (r *rig) awaitLinks(b *broker, peers ...string) {
 }
 
 func (r *rig) send(b *broker, text string, to ...string) {
-	if !r.in(b, func(n *backbone.Backbone) bool { return n.SendLink(backbone.Gateway, to, []byte(text)) == nil }) {
+	if !r.in(b, func(n *backbone.Backbone) bool { return n.SendLane(backbone.Gateway, to, []byte(text)) == nil }) {
 		r.t.Fatalf("%s can't send to %v", b.Host(), to)
 	}
 }
@@ -168,7 +168,7 @@ func (r *rig) send(b *broker, text string, to ...string) {
 func (r *rig) sendAndThen(b *broker, text, to string, fault func()) {
 	r.in(b, func(n *backbone.Backbone) bool {
 		time.AfterFunc(time.Nanosecond, fault) // The clock advances only after the backbone's writer has published.
-		return n.SendLink(backbone.Gateway, []string{to}, []byte(text)) == nil
+		return n.SendLane(backbone.Gateway, []string{to}, []byte(text)) == nil
 	})
 }
 

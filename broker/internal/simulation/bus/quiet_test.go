@@ -62,7 +62,7 @@ func TestAPairIsQuietUnlessOneEndWatchesTheOther(t *testing.T) {
 func TestAQuietPeerIsLostAsEarlyAsAWatchedOne(t *testing.T) {
 	for name, fault := range map[string]func(*rig){
 		"it freezes": func(r *rig) { r.b3.Pause() },
-		"it is cut off with its watcher": func(r *rig) {
+		"it is partitioned with its watcher": func(r *rig) {
 			r.Cut(hostOf("b2"), hostOf("b1"))
 			r.Cut(hostOf("b2"), hostOf("b3"))
 		},

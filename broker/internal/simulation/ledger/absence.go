@@ -20,13 +20,13 @@ func (p period) overlaps(other period) bool { return p.from <= other.until && ot
 
 // Paused records that a broker stands with its clock, from now until the given time.
 func (l *Ledger) Paused(broker string, until time.Duration) {
-	l.CutOff(broker, until)
+	l.Partitioned(broker, until)
 	defer l.lock()()
 	l.pauses[broker] = append(l.pauses[broker], period{l.config.Now(), until})
 }
 
-// CutOff records that a leader may not hear from a broker, from now until the given time.
-func (l *Ledger) CutOff(broker string, until time.Duration) {
+// Partitioned records that a leader may not hear from a broker, from now until the given time.
+func (l *Ledger) Partitioned(broker string, until time.Duration) {
 	l.Fault(until)
 	defer l.lock()()
 	l.absences[broker] = append(l.absences[broker], period{l.config.Now(), until + resumeTime})

@@ -48,12 +48,12 @@ var excuseStories = []excuseStory{
 		c.Got(m.Body(), false)
 		switch twist {
 		case "", "no flag":
-			s.CutOff("b2", s.now)
+			s.Partitioned("b2", s.now)
 		case "another broker":
-			s.CutOff("b1", s.now)
+			s.Partitioned("b1", s.now)
 		}
 		s.take(s.queue, m, twist != "no flag").Acked()
-		s.CutOff("b2", s.now)
+		s.Partitioned("b2", s.now)
 		s.goesOn(c)
 	}},
 	// The first delivery arrives last, even after the stored ack of the second.
@@ -61,7 +61,7 @@ var excuseStories = []excuseStory{
 		m := s.promised(s.toQueue)
 		c := s.Consumer("c", s.queue, "b2")
 		if twist != "no cut" {
-			s.CutOff("b2", s.now+time.Second)
+			s.Partitioned("b2", s.now+time.Second)
 		}
 		s.take(s.queue, m, twist != "neither has the flag").AckStored()
 		if twist == "after a newer message" {
@@ -76,7 +76,7 @@ var excuseStories = []excuseStory{
 		c := s.Consumer("c", s.queue, "b2")
 		first := s.take(s.queue, m, false)
 		if twist != "no cut" {
-			s.CutOff("b1", s.now)
+			s.Partitioned("b1", s.now)
 		}
 		first.AckStored()
 		switch twist {
@@ -181,9 +181,9 @@ var excuseStories = []excuseStory{
 	// A link has not recovered while a fault lasts.
 	{losses.OvertakenInLink, []string{"a short cut"}, func(s *scene, twist string) {
 		s.Link(s.queue, nil)
-		s.CutOff("b3", s.now)
+		s.Partitioned("b3", s.now)
 		if twist != "a short cut" {
-			s.CutOff("b3", s.now+time.Minute)
+			s.Partitioned("b3", s.now+time.Minute)
 		}
 		s.recover()
 		s.overtake(s.promised(s.toQueue))
@@ -197,7 +197,7 @@ func pausedLeader(s *scene, twist string) {
 		s.take(s.queue, m, false).AckStored()
 	}
 	if twist == "only a cut" {
-		s.CutOff("b2", s.now+time.Second)
+		s.Partitioned("b2", s.now+time.Second)
 	} else {
 		s.Paused("b2", s.now+time.Second)
 	}

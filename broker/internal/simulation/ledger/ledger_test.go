@@ -113,7 +113,7 @@ var stories = []struct {
 	}},
 	{"after a stored rejection", "its ack was stored", rejectAndTakeAgain},
 	{"after a stored rejection and a cut", "its ack was stored", func(s *scene) {
-		s.CutOff("b1", s.now)
+		s.Partitioned("b1", s.now)
 		rejectAndTakeAgain(s)
 	}},
 	{"out of order", "had sent later", func(s *scene) {

@@ -40,7 +40,7 @@ type flight struct {
 }
 
 // mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time, or a
-// broker that was cut off. The broker then ends the connection without a nack, and may still store the later messages.
+// broker that was partitioned. The broker then ends the connection without a nack, and may still store the later messages.
 func (f *flight) mayHaveTimedOut() bool {
 	return f.repeated && time.Since(f.began) >= stage.ShortestFailure
 }

@@ -29,7 +29,7 @@ const (
 // ShortTimeout is the shortest publish timeout that a run gives its brokers.
 const ShortTimeout = 2 * time.Second
 
-// ShortestFailure is how long a connection waits for a refresh of the topology, before a cut-off broker fails
+// ShortestFailure is how long a connection waits for a refresh of the topology, before a partitioned broker fails
 // its publishes. A later publish shares that wait, so this value leaves it some room.
 const ShortestFailure = 400 * time.Millisecond
 
@@ -167,7 +167,7 @@ func (s *Stage) Close() {
 	s.running.Wait()
 }
 
-// Fault records that a broker is killed, paused or cut off.
+// Fault records that a broker is killed, paused or partitioned.
 func (s *Stage) Fault(format string, args ...any) {
 	s.History.Note(format, args...)
 	s.Ledger.Fault(s.World.Now())

@@ -160,7 +160,7 @@ const (
 )
 
 // isCausedByAFault reports whether the frame is an ERROR with which any request may fail after a fault. A
-// broker that is cut off or behind answers not_found for a queue that is newer than its knowledge.
+// broker that is partitioned or behind answers not_found for a queue that is newer than its knowledge.
 func (l *link) isCausedByAFault(f frame) bool {
 	messages := []string{notStored, "internal_error", "connection_forced", "not_found", "Login not checked"}
 	return f.Command == "ERROR" && l.Faults() > 0 && slices.Contains(messages, f.Get("message"))

@@ -46,8 +46,8 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 		want   error
 	}{
 		"all pieces arrive":          {[]*gateway.Message{first, second}, nil},
-		"the first piece is missing": {[]*gateway.Message{second}, gateway.ErrLinkBroken},
-		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, gateway.ErrLinkBroken},
+		"the first piece is missing": {[]*gateway.Message{second}, gateway.ErrLaneBroken},
+		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, gateway.ErrLaneBroken},
 		"a message was deleted":      {[]*gateway.Message{first, gateway.NewFailedPiece(request, log.ErrNotFound)}, log.ErrNotFound},
 		"the peer's disk fails":      {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
 	} {

@@ -18,7 +18,7 @@
 //
 // A fetch (gateway.MsgFetch) requests several bodies at once, including those for the connection's
 // next deliveries. The answer comes in pieces (gateway.MsgFetched). The leader is asked first, then
-// the other replicas in turn. No group's loop ever waits for a disk or a link to get a body.
+// the other replicas in turn. No group's loop ever waits for a disk or a lane to get a body.
 //
 // A Backlog reads all messages of a group for a backup, in log order. If this broker has no replica,
 // the Backlog requests the messages piece by piece from another broker (gateway.MsgCopy).

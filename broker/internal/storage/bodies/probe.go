@@ -38,7 +38,7 @@ func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Pr
 
 func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gateway.ProbeRequest) (chunks.Finding, error) {
 	if s.Context.Err() != nil || !s.Peers.Trusted(from) {
-		return chunks.Finding{}, gateway.ErrLinkBroken
+		return chunks.Finding{}, gateway.ErrLaneBroken
 	}
 	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewProbe(g, s.Asker.NextCall(), r), Patience: runTimeout})
 	if err != nil {
@@ -65,7 +65,7 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 		return errStaleMembers
 	}
 	if !s.beginServing() {
-		return gateway.ErrLinkBroken
+		return gateway.ErrLaneBroken
 	}
 	defer s.endServing()
 	found, err := group.Streams().Probe(r.Probe)

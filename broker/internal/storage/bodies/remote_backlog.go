@@ -124,7 +124,7 @@ type served struct {
 }
 
 // ServeCopy answers a request from another broker that is reading a local backlog. A separate
-// goroutine reads from the disk, and waits until the link to that broker has room for the answer.
+// goroutine reads from the disk, and waits until the lane to that broker has room for the answer.
 func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	key, r := servedKey{to, m.Call}, m.CopyRequest()
 	switch {
@@ -231,8 +231,8 @@ func (s *Source) closeServed(key servedKey) {
 	one.backlog = nil
 }
 
-// LinkBroken closes the local backlogs that another broker is reading.
-func (s *Source) LinkBroken(peer string) {
+// LaneBroken closes the local backlogs that another broker is reading.
+func (s *Source) LaneBroken(peer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key := range s.mu.served {

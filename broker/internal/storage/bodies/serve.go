@@ -12,7 +12,7 @@ const (
 )
 
 // Serve answers another broker's request to fetch message bodies or chunks. A separate goroutine reads the
-// disk and waits until the link can accept the data.
+// disk and waits until the lane can accept the data.
 func (s *Source) Serve(to string, m *gateway.Message) {
 	s.Spawn(func() {
 		var err error
@@ -84,7 +84,7 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	return nil
 }
 
-// sendPiece sends a piece of an answer, once the link has room for the piece.
+// sendPiece sends a piece of an answer, once the lane has room for the piece.
 func (s *Source) sendPiece(to string, piece *gateway.Message) error {
 	_, _, data := piece.Piece()
 	hasRoom := false
@@ -93,7 +93,7 @@ func (s *Source) sendPiece(to string, piece *gateway.Message) error {
 		return hasRoom || !s.Peers.Trusted(to)
 	})
 	if !hasRoom || !s.Peers.SendTo(to, gateway.ToGateway, piece) {
-		return gateway.ErrLinkBroken
+		return gateway.ErrLaneBroken
 	}
 	return nil
 }

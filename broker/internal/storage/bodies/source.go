@@ -47,7 +47,7 @@ type Throttle interface {
 // Peers gives access to the other brokers.
 type Peers interface {
 	gateway.Remote
-	// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+	// NextRoom returns a channel that is closed when a full lane may have room again, or has broken.
 	NextRoom() <-chan struct{}
 	// ReachableReplicas returns the reachable brokers that have a replica of a group.
 	ReachableReplicas(entry.GroupID) []string

@@ -154,7 +154,7 @@ func (r *StreamReader) gapOfAll(failure error) error {
 
 // readRemote asks one other broker: the leader, or after failures the other replicas in turn. It pauses after a failure.
 func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, err error) {
-	s, err := r.source, gateway.ErrLinkBroken
+	s, err := r.source, gateway.ErrLaneBroken
 	if s.Peers != nil {
 		if from := s.chooseBroker(r.group, r.attempt); from != "" {
 			run, err = s.fetchRun(ctx, from, r.group, request)
@@ -169,7 +169,7 @@ func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequ
 		r.gaps = 0
 	}
 	if len(run.Data) == 0 && run.End <= request.Offset {
-		r.attempt = 0 // That replica may be cut off from the leader.
+		r.attempt = 0 // That replica may be partitioned from the leader.
 	}
 	return run, nil
 }
@@ -237,7 +237,7 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	}
 	if request.MaxBytes > 0 {
 		if !s.beginServing() {
-			return gateway.ErrLinkBroken
+			return gateway.ErrLaneBroken
 		}
 		defer s.endServing()
 	}

@@ -17,8 +17,8 @@ import (
 // the session, keeps its order, and goes to the next leader too. An Asker asks one named broker, once.
 
 var (
-	// ErrLinkBroken means that a request or its answer may have been lost.
-	ErrLinkBroken = errors.New("broker: the connection to the other broker is broken")
+	// ErrLaneBroken means that a request or its answer may have been lost.
+	ErrLaneBroken = errors.New("broker: the connection to the other broker is broken")
 	errSilent     = errors.New("broker: the other broker did not answer in time")
 )
 
@@ -58,7 +58,7 @@ type pendingAnswer struct {
 	progress base.Signal
 }
 
-// NewAsker returns an Asker that sends through the given links.
+// NewAsker returns an Asker that sends through the given lanes.
 func NewAsker(remote Remote) *Asker {
 	a := &Asker{remote: remote}
 	// Another broker may still answer a call of the process before, and that answer must match no new call.
@@ -72,7 +72,7 @@ func (a *Asker) NextCall() uint64 { return a.lastCall.Add(1) }
 
 // Ask sends a request and waits for its whole answer.
 //
-// Errors: ErrLinkBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
+// Errors: ErrLaneBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
 func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 	p := &pendingAnswer{Question: q, Answer: Answer{Bytes: make([]byte, 0, q.Size)}}
 	a.mu.Lock()
@@ -88,7 +88,7 @@ func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 		direction = ToGateway
 	}
 	if !a.remote.SendTo(q.To, direction, q.Request) {
-		return Answer{}, ErrLinkBroken
+		return Answer{}, ErrLaneBroken
 	}
 	for progress := p.progress.Next(); !a.isDone(p); progress = p.progress.Next() {
 		var silence <-chan time.Time
@@ -131,7 +131,7 @@ func (a *Asker) Receive(from string, m *Message) {
 	case err != nil:
 		p.fail(err)
 	case offset != len(p.Bytes) || len(data) > p.Size-offset:
-		p.fail(ErrLinkBroken) // A piece is missing.
+		p.fail(ErrLaneBroken) // A piece is missing.
 	default:
 		p.Bytes, p.Last = append(p.Bytes, data...), m
 		p.isDone = len(p.Bytes) == p.Size
@@ -139,13 +139,13 @@ func (a *Asker) Receive(from string, m *Message) {
 	}
 }
 
-// LinkBroken fails the pending requests to a broker, since their answers may be lost.
-func (a *Asker) LinkBroken(peer string) {
+// LaneBroken fails the pending requests to a broker, since their answers may be lost.
+func (a *Asker) LaneBroken(peer string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, p := range base.InKeyOrder(a.mu.pending) {
 		if p.To == peer && !p.isDone {
-			p.fail(ErrLinkBroken)
+			p.fail(ErrLaneBroken)
 		}
 	}
 }

@@ -53,7 +53,7 @@ type Config struct {
 type Remote interface {
 	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
 	SendTo(broker string, direction byte, m *Message) bool
-	// Room reports whether the link to a broker can take size bytes now. If not, Client.Writable is
+	// Room reports whether the lane to a broker can take size bytes now. If not, Client.Writable is
 	// called when there may be room.
 	Room(broker string, size int) bool
 }
@@ -72,7 +72,7 @@ type Client struct {
 		term       uint64
 		state      clientState
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
-		waiting    []*Message          // messages that wait for room on the link, and held acks
+		waiting    []*Message          // messages that wait for room on the lane, and held acks
 		held       heldAcks
 		greetings  uint64    // sequence number of the last MsgHello
 		checkedAt  time.Time // when the pending checkSession began, or zero

@@ -119,11 +119,11 @@ func TestHeldAcksGoToTheNextLeader(t *testing.T) {
 	u.expectSent(3)
 }
 
-func TestHeldAcksWaitForRoomOnTheLink(t *testing.T) {
+func TestHeldAcksWaitForRoomOnTheLane(t *testing.T) {
 	u := newAckingClient(t, 0)
 	u.ack(3)
 	open := u.Remote
-	u.Remote = fullLink{open}
+	u.Remote = fullLane{open}
 	u.timers[0]()
 	u.expectSent(1)
 	u.Remote = open
@@ -131,6 +131,6 @@ func TestHeldAcksWaitForRoomOnTheLink(t *testing.T) {
 	u.expectSent(3)
 }
 
-type fullLink struct{ Remote }
+type fullLane struct{ Remote }
 
-func (fullLink) Room(string, int) bool { return false }
+func (fullLane) Room(string, int) bool { return false }

@@ -84,7 +84,7 @@ func (c *Client) forget(id queue.ConsumerID) {
 }
 
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
-// the last argument lists the delivered messages, and Credit settles them. So even if a link breaks,
+// the last argument lists the delivered messages, and Credit settles them. So even if a lane breaks,
 // the leader learns the state of each message: either not yet written, or settled.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()

@@ -30,7 +30,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 		t.Error("IsGone is true for a group that has a leader")
 	}
 	u.Remote = away
-	u.LinkBroken("b2")
+	u.LaneBroken("b2")
 
 	ask := func(round string) {
 		tell := func(what string) func() { return func() { u.told = append(u.told, what) } }
@@ -76,7 +76,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	}
 
 	u.Remote = there
-	u.LinkRestored("b2")
+	u.LaneRestored("b2")
 	u.hand("again", replicate.QuorumMajority)
 	if u.IsGone() || len(u.sent) != 1 {
 		t.Errorf("with the broker back, IsGone returns %v, and the client sent %v; want false and one submission", u.IsGone(), u.sent)
@@ -97,7 +97,7 @@ func TestACancelTellsWhetherTheConsumerWasAttached(t *testing.T) {
 		receive(NewAttachReply(id, 0, nil), uint64(id))
 	}
 	receive(NewCancelled(1), 0)
-	u.LinkBroken("b2")
+	u.LaneBroken("b2")
 	u.ledBy("b2", 1)
 	receive(NewCancelled(2), 0)
 	receive(NewAttachReply(3, 0, nil), 0)

@@ -27,7 +27,7 @@ func (c *Client) Receive(from string, m *Message) {
 	}
 	switch m.Kind {
 	case MsgHello:
-		if c.mu.state != disconnected { // If the link has broken, ignore the answer: a new MsgHello follows.
+		if c.mu.state != disconnected { // If the lane has broken, ignore the answer: a new MsgHello follows.
 			c.mu.state = greeting
 			if m.greeting() == c.mu.greetings {
 				// Set the timeout so that the next answer may be as slow as this answer was.

@@ -35,9 +35,9 @@ func (c *Client) SetLeader(leader string, term uint64) {
 	c.resume()
 }
 
-// LinkBroken is called when messages to a broker may have been lost. That broker may still be the
-// leader. The Client sends nothing more to that broker until LinkRestored or Tick is called.
-func (c *Client) LinkBroken(broker string) {
+// LaneBroken is called when messages to a broker may have been lost. That broker may still be the
+// leader. The Client sends nothing more to that broker until LaneRestored or Tick is called.
+func (c *Client) LaneBroken(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.leader == broker {
@@ -45,8 +45,8 @@ func (c *Client) LinkBroken(broker string) {
 	}
 }
 
-// LinkRestored resumes the session at once if the given broker is the leader.
-func (c *Client) LinkRestored(broker string) {
+// LaneRestored resumes the session at once if the given broker is the leader.
+func (c *Client) LaneRestored(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.leader == broker && c.mu.err == nil && c.mu.state == disconnected {

@@ -127,8 +127,8 @@ func (c *Client) enqueue(m *Message) {
 	}
 }
 
-// sendWaiting sends the waiting messages, as far as the link has room. Only a submission waits for
-// room, because no other kind of message can fill a link. A failed send disconnects the Client.
+// sendWaiting sends the waiting messages, as far as the lane has room. Only a submission waits for
+// room, because no other kind of message can fill a lane. A failed send disconnects the Client.
 // REQUIRES: mu held.
 func (c *Client) sendWaiting() {
 	sent := 0
@@ -144,7 +144,7 @@ func (c *Client) sendWaiting() {
 	c.mu.waiting, c.mu.held.messages = slices.Delete(c.mu.waiting, 0, sent), 0
 }
 
-// Writable is called when the link to a broker may have room again.
+// Writable is called when the lane to a broker may have room again.
 func (c *Client) Writable(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,7 +210,7 @@ func (c *Client) Withdraw(s *Submission) {
 	}
 }
 
-// unsend drops those of the messages waiting for room on the link for which the callback returns
+// unsend drops those of the messages waiting for room on the lane for which the callback returns
 // true. REQUIRES: mu held.
 func (c *Client) unsend(drop func(*Message) bool) {
 	c.mu.waiting = slices.DeleteFunc(c.mu.waiting, drop)

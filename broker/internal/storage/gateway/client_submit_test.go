@@ -165,8 +165,8 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.ledBy("b2", 1)
 	u.hand("first", replicate.QuorumMajority)
-	u.LinkBroken("b2")
-	u.LinkRestored("b2")
+	u.LaneBroken("b2")
+	u.LaneRestored("b2")
 	u.done("b2", 1, Result{Seq: 1, Index: 5})
 	u.expect([]uint64{1, 1}, "first")
 	u.ledBy("b2", 1)
@@ -174,7 +174,7 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 	u.expect(nil)
 }
 
-// link is a function that acts as a Remote. It is called with each message, and always reports that
+// lane is a function that acts as a Remote. It is called with each message, and always reports that
 // it has room for more.
 type link func(*Message) bool
 

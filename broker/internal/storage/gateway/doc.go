@@ -7,7 +7,7 @@
 //
 // A Client keeps a copy of the state that the leader holds only in memory: submissions without a
 // result, consumers, and each channel's unacked messages. It sends that state to each new leader.
-// AMQP clients therefore see the loss of a leader or a link only as a delay: no publish is lost or
+// AMQP clients therefore see the loss of a leader or a lane only as a delay: no publish is lost or
 // enqueued twice, and no consumer gets a message twice. Each submission carries a session id and a
 // sequence number, so the state machine can ignore duplicates. A session is one run of a broker's
 // process.
@@ -36,7 +36,7 @@
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
 //	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
 //	deliveries, results and answers arrive          client_receive.go: Client.Receive
-//	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
+//	the leader changes, or the lane was broken      client_resume.go: Client.SetLeader, resume
 //	an in-memory group is lost with its broker      client_gone.go: Client.MarkGone
 //	deliveries are checked after a pause            ownership.go: Client.OwnershipOf
 //
@@ -44,7 +44,7 @@
 //
 //	a Client opens a session, or resumes one        server.go: Server.greeted
 //	a session's message is served                   session.go: Session.serve
-//	a link breaks, or a broker is lost              server.go: Server.LinkBroken, BrokerLost
+//	a lane breaks, or a broker is lost              server.go: Server.LaneBroken, BrokerLost
 //	a session has not resumed in time               server.go: Server.AfterRound
 //	a new leader waits before it delivers           recovery.go: Server.Recovering
 //	a session claims reassigned messages            session.go: Session.isClaim, finishResume
@@ -84,11 +84,11 @@
 // received them since. The Server examines that session's claims last, after the resent submissions
 // of all other sessions are applied.
 //
-// # A link is broken
+// # A lane is broken
 //
 //  1. Both brokers are alive. The Server suspends the session: its consumers get nothing and
 //     keep their unacked messages. Other sessions are not affected.
-//  2. When the link is restored, the Client sends MsgHello and resumes as above. If it hasn't done so
+//  2. When the lane is restored, the Client sends MsgHello and resumes as above. If it hasn't done so
 //     after remindAfter, the Server asks it to.
 //  3. A delivery that the Client has neither reported as unacked nor settled was lost in
 //     transit. It is delivered again to the same consumer, in order and
@@ -102,7 +102,7 @@
 //
 // A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than pause.Threshold may
 // hold deliveries that have since gone to other consumers. The broker's clock may not show the
-// pause, so the broker also assumes a pause when its links to all other brokers break at once.
+// pause, so the broker also assumes a pause when its lanes to all other brokers break at once.
 //
 //  1. pause.Detector detects the pause and raises its epoch. Connections hold back deliveries that
 //     they received in an earlier epoch and have not yet written to their sockets.

@@ -8,7 +8,7 @@ import (
 
 const (
 	// MaxInlineBytes bounds the bodies in one MsgDeliver. Bodies are sent inline if the Client's
-	// broker has no replica of the group, the leader has the bodies in memory, and the link has room.
+	// broker has no replica of the group, the leader has the bodies in memory, and the lane has room.
 	// Other bodies are fetched before they are written to the consumer's socket.
 	MaxInlineBytes = 1 << 20
 	// maxKeptInline bounds the bytes of the bodies that a Client keeps until they are written to the

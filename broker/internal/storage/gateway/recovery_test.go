@@ -82,7 +82,7 @@ func recoveryCheck(t *testing.T, srv *Server, now *time.Time) func(d time.Durati
 }
 
 // Regression test: one paused broker stalled the consumers of all brokers for a second, because the
-// new leader waited for the paused broker's session until the link timed out.
+// new leader waited for the paused broker's session until the lane timed out.
 func TestRecoveryWaitsBrieflyForSilentFormerLeader(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })

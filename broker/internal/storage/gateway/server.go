@@ -207,8 +207,8 @@ func (srv *Server) Follow() {
 	srv.recovery.awaited, srv.recovery.deferred = nil, nil
 }
 
-// LinkBroken suspends the session of a broker when a link to or from it broke.
-func (srv *Server) LinkBroken(broker string) {
+// LaneBroken suspends the session of a broker when a lane to or from it broke.
+func (srv *Server) LaneBroken(broker string) {
 	if s := srv.find(broker); s != nil {
 		srv.suspend(s)
 	}
@@ -222,9 +222,9 @@ func (srv *Server) suspend(s *Session) {
 }
 
 // BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry. A
-// leader that is itself cut off can't commit, so it dismisses no session. If the lost broker is
+// leader that is itself partitioned can't commit, so it dismisses no session. If the lost broker is
 // reachable again after the commit, that broker keeps its messages. If the commit took longer than
-// SuspectTimeout, several links were broken and the lost broker may be about to reconnect. In that
+// SuspectTimeout, several lanes were broken and the lost broker may be about to reconnect. In that
 // case, the broker may still resume its session within AliveTime. After SetGrace, BrokerLost only suspends
 // the session.
 func (srv *Server) BrokerLost(broker string) {

@@ -86,7 +86,7 @@ func (s *Session) expired() bool {
 }
 
 // remind asks the Client of a suspended session to resume. A Client usually resumes unasked, when
-// it learns of the broken link. But its MsgHello may reach the loop before the Server's own report of
+// it learns of the broken lane. But its MsgHello may reach the loop before the Server's own report of
 // that break. The report then suspends the new session, and the Client would wait for its results forever.
 func (s *Session) remind() {
 	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {

@@ -63,7 +63,7 @@ func (g *Group) hasLeft(c *consumer, how parting) bool {
 }
 
 // expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be connected
-// to a paused or cut-off broker. None of the present consumers then counts as the last. It takes O(consumers) time.
+// to a paused or partitioned broker. None of the present consumers then counts as the last. It takes O(consumers) time.
 func (g *Group) expectReturn(chosen func(entry.QueueID) bool) {
 	end := g.time() + int64(consumerWait)
 	for _, c := range g.consumers.byID {

@@ -93,7 +93,7 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerGoesWithItsBroker(t *testing.T) {
 		"the broker sends its client away": func(_ *leaderUnderTest, p *peerUnderTest) {
 			p.EndChannel(p.holder, nil, true, func() {})
 		},
-		"the channel closes while the broker is cut off": func(_ *leaderUnderTest, p *peerUnderTest) {
+		"the channel closes while the broker is partitioned": func(_ *leaderUnderTest, p *peerUnderTest) {
 			p.resets()
 			p.CloseChannel(p.holder, func() {})
 			p.returns()

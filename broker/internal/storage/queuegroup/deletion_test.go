@@ -93,9 +93,9 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 	u.Wake()
 	u.run()
-	b2.LinkRestored("leader")
+	b2.LaneRestored("leader")
 	u.run()
-	b1.LinkRestored("leader")
+	b1.LaneRestored("leader")
 	u.run()
 	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
 		t.Errorf("the queue has %d consumers and the delete returned %v, want 1 and ErrInUse", n, *deleted)

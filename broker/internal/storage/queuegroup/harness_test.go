@@ -189,14 +189,14 @@ func (p *peerUnderTest) expect(want string) {
 
 // resets breaks the link between the leader and the peer, and notifies both ends.
 func (p *peerUnderTest) resets() {
-	p.leader.Server.LinkBroken(p.name)
-	p.LinkBroken("leader")
+	p.leader.Server.LaneBroken(p.name)
+	p.LaneBroken("leader")
 }
 
 // returns reconnects the peer.
 func (p *peerUnderTest) returns() {
 	p.deaf, p.mute = false, false
-	p.LinkRestored("leader")
+	p.LaneRestored("leader")
 	p.leader.run()
 }
 
@@ -247,7 +247,7 @@ func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()
-	p.LinkBroken("leader")
+	p.LaneBroken("leader")
 	u.BrokerLost(p.name)
 	u.run()
 	p.mute = false
@@ -309,7 +309,7 @@ func (o *deposedConsensus) LeaderTerm() uint64 {
 	return o.Consensus.LeaderTerm()
 }
 
-// newQueue is the id of a queue that is declared while the leader under test is cut off.
+// newQueue is the id of a queue that is declared while the leader under test is partitioned.
 const newQueue = linkQueue + 1
 
 func create(q entry.QueueID) []byte {

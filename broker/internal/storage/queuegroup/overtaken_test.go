@@ -19,12 +19,12 @@ func TestDeliveryLostWithLeaderIsMarkedRedelivered(t *testing.T) {
 	order.deposed = true
 	u.Wake()
 	u.run()
-	b1.LinkBroken("leader")
+	b1.LaneBroken("leader")
 	b1.CloseChannel(b1.holder, func() {})
 	order.deposed = false
 	b1.returns()
 	b2.settle(false, 2)
-	b2.LinkRestored("leader")
+	b2.LaneRestored("leader")
 	b2.expect("1r")
 	b2.settle(false, 1)
 	b2.expect("3")

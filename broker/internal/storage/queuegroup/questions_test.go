@@ -251,7 +251,7 @@ func TestARedeclarationRenewsTheLeaseNearItsEnd(t *testing.T) {
 		after         time.Duration
 		mirrorsAnswer bool
 		want          string
-	}{"early": {raftgroup.ReadLease / 2, true, ""}, "late": {late, true, "0"}, "cut off": {late, false, ""}} {
+	}{"early": {raftgroup.ReadLease / 2, true, ""}, "late": {late, true, "0"}, "partitioned": {late, false, ""}} {
 		t.Run(name, func(t *testing.T) {
 			u, b1, _ := newLeaseTest(t, plainQueue)
 			mirrors, began := u.consensus.(*stalledConsensus), u.clock

@@ -56,7 +56,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 		u.Wake()
 		u.run()
-		b2.LinkRestored("leader")
+		b2.LaneRestored("leader")
 		u.run()
 		if n := u.dispatcher.Consumers(newQueue); n != 1 || b2.cancels > 0 {
 			t.Errorf("got %d consumers and %d cancels, want 1 and 0", n, b2.cancels)

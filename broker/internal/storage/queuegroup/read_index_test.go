@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: a cut-off leader reported a queue as missing, although the new leader had created the
+// Regression: a partitioned leader reported a queue as missing, although the new leader had created the
 // queue and the client's broker knew of it.
 func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	consume := func(p *peerUnderTest) (answers *[]error) {
@@ -64,9 +64,9 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		u.Wake()
 		u.run()
 		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
-		u.peers[0].LinkRestored("leader")
+		u.peers[0].LaneRestored("leader")
 		u.run()
-		b2.LinkRestored("leader")
+		b2.LaneRestored("leader")
 		u.run()
 		expect(t, *answers, nil)
 	})
@@ -96,7 +96,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	})
 }
 
-// A cut-off leader must not report a queue's state; only a confirmed leader may. The rule applies
+// A partitioned leader must not report a queue's state; only a confirmed leader may. The rule applies
 // to the "empty" and "unused" checks of a delete, to the counts that a declare returns, and to
 // basic.get-empty.
 func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
@@ -134,9 +134,9 @@ func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 		order.deposed, order.stalled = false, false // From here on, this Group value stands for the next leader.
 		u.Wake()
 		u.run()
-		u.peers[0].LinkRestored("leader")
+		u.peers[0].LaneRestored("leader")
 		u.publish(1)
-		u.peers[1].LinkRestored("leader")
+		u.peers[1].LaneRestored("leader")
 		told("ready 1 1")
 	})
 	t.Run("a proposal is pending", func(t *testing.T) {

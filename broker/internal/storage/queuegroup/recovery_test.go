@@ -20,7 +20,7 @@ func (p *peerUnderTest) slowly() {
 		}
 		return port(m)
 	})
-	p.LinkRestored("leader")
+	p.LaneRestored("leader")
 	for len(waiting) > 0 {
 		port(waiting[0])
 		waiting = waiting[1:]
@@ -157,8 +157,8 @@ func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
 		"the broker reports once": func(*leaderUnderTest, *peerUnderTest) {},
 		"the broker reports again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
-			b2.LinkBroken("leader")
-			b2.LinkRestored("leader")
+			b2.LaneBroken("leader")
+			b2.LaneRestored("leader")
 		},
 		"the broker reports again because the answer was lost": func(u *leaderUnderTest, b2 *peerUnderTest) {
 			b2.deaf = true
@@ -293,7 +293,7 @@ func TestIsolatedLeaderRequeuesNothing(t *testing.T) {
 	order.stalled, b2.mute, b2.deaf = true, true, true
 	u.BrokerLost("b2")
 	b1.expect("")
-	b2.LinkBroken("leader")
+	b2.LaneBroken("leader")
 	order.stalled = false
 	u.broker.living = []string{"b2"}
 	b1.expect("")
@@ -317,7 +317,7 @@ func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	order.stalled = true
 	for _, p := range []*peerUnderTest{b2, b3} {
 		u.BrokerLost(p.name)
-		p.LinkBroken("leader")
+		p.LaneBroken("leader")
 	}
 	u.run()
 	u.clock = u.clock.Add(gateway.SuspectTimeout + 1)
@@ -328,7 +328,7 @@ func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	b1.expect("")
 	b2.returns()
 	b1.expect("")
-	b2.LinkBroken("leader")
+	b2.LaneBroken("leader")
 	u.BrokerLost("b2")
 	b1.expect("1r 2r 3r")
 }
@@ -341,7 +341,7 @@ func TestClaimSucceedsWhileRequeueIsPending(t *testing.T) {
 	b2.consume(1)
 	u.publish(3)
 	b2.expect("1 2 3")
-	b2.LinkBroken("leader")
+	b2.LaneBroken("leader")
 	u.BrokerLost("b2")
 	for u.Server.Session(2) != nil {
 		u.Round()

@@ -60,7 +60,7 @@ func TestLostDeliveriesAreResentToSameConsumer(t *testing.T) {
 	b1.expect("9 11")
 	for range 3 {
 		b2.resets()
-		b2.LinkRestored("leader")
+		b2.LaneRestored("leader")
 		u.run()
 	}
 	b2.resets()
@@ -206,7 +206,7 @@ func TestAGatewayResumesAfterALateReportOfABrokenLink(t *testing.T) {
 	b2.consume(1)
 	confirmed := false
 	b2.Submit(&gateway.Submission{Ops: publishOps(), Done: func(o raftgroup.Outcome) { confirmed = o.Err == nil }})
-	u.OnLoop(func() { u.LinkBroken(b2.name) })
+	u.OnLoop(func() { u.LaneBroken(b2.name) })
 	b2.expect("")
 	u.clock = u.clock.Add(gateway.SuspendTimeout / 2)
 	u.run()

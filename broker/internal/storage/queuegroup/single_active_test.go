@@ -39,8 +39,8 @@ func TestPromotedConsumerStaysActiveAfterLeaderChange(t *testing.T) {
 	order.deposed = false // The same group now acts as the next leader.
 	u.Wake()
 	u.run()
-	b1.LinkRestored("leader")
-	b2.LinkRestored("leader")
+	b1.LaneRestored("leader")
+	b2.LaneRestored("leader")
 	u.run()
 	publish()
 	b1.expect("")

@@ -33,7 +33,7 @@ func (u *leaderUnderTest) loseActiveConsumer(former, successor *peerUnderTest) {
 	successor.takeTurns(2)
 	u.run()
 
-	former.LinkBroken("leader")
+	former.LaneBroken("leader")
 	u.BrokerLost(former.name)
 	u.run()
 }
@@ -49,7 +49,7 @@ func TestASuccessorWaitsForTheLeaseAndKeepsItsTurn(t *testing.T) {
 	u.clock = u.clock.Add(time.Millisecond)
 	successor.expect("start")
 
-	former.LinkRestored("leader")
+	former.LaneRestored("leader")
 	successor.expect("")
 	if former.cancels != 1 {
 		t.Errorf("the former consumer was cancelled %d times, want once", former.cancels)

@@ -48,7 +48,7 @@
 //
 // # Leadership
 //
-// A leader that is cut off, or was paused, may not know that it has been replaced. Four
+// A leader that is partitioned, or was paused, may not know that it has been replaced. Four
 // mechanisms keep it from acting on stale state:
 //
 //   - The lease: a majority answered recently enough that no other leader can be elected yet.

@@ -7,7 +7,7 @@ import (
 )
 
 // reads holds read requests until a majority confirms that this broker still leads. This is raft's
-// ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may not know that it has been
+// ReadIndex (Ongaro's thesis, section 6.4). A leader that was partitioned may not know that it has been
 // replaced, and its state may be stale. So a leader must wait for that confirmation before it reports
 // a queue's counts, or reports that a queue does not exist.
 type reads struct {

@@ -24,12 +24,12 @@
 // the mirror's group is unchanged, because nothing refers to the received entries yet.
 //
 // Three things limit how much a transfer slows down clients. First, transfers have their own class
-// of links (backbone.Transfer). Second, the mirror returns the link's flow-control credit only once
+// of lanes (backbone.Transfer). Second, the mirror returns the lane's flow-control credit only once
 // the entries are on its disk, so the leader sends no faster than that disk writes. Third, the
 // leader's Throttle limits the rate. It also limits a Feeder, which reads old log entries for a mirror
 // that is behind but needs no checkpoint, and the chunks of streams that package bodies sends to a mirror.
 //
-// Package cluster passes messages and link events to this package, and also calls this package at each
+// Package cluster passes messages and lane events to this package, and also calls this package at each
 // tick of a group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
 //
 // # The rate follows the harm

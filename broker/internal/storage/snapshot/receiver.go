@@ -40,7 +40,7 @@ type receiver struct {
 	wake    chan struct{}
 	mu      struct {
 		sync.Mutex
-		inbox []message // the link's flow-control window limits its total size
+		inbox []message // the lane's flow-control window limits its total size
 		ended bool
 	}
 
@@ -207,7 +207,7 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	return o.needed, nil
 }
 
-// writeEntries hands entries to the log. It frees their space in the link's flow-control window only
+// writeEntries hands entries to the log. It frees their space in the lane's flow-control window only
 // when they are on disk, so that the leader sends no faster than the disk writes.
 func (s *receiver) writeEntries(m message) error {
 	entries, err := parseEntries(m.rest)
@@ -316,8 +316,8 @@ func (s *receiver) persist(written chan struct{}) error {
 	return err
 }
 
-// reply sends an answer to the leader. While the link is full, reply retries for as long as the
-// leader waits for the answer. Any other failure breaks the link, and a broken link also ends the
+// reply sends an answer to the leader. While the lane is full, reply retries for as long as the
+// leader waits for the answer. Any other failure breaks the lane, and a broken lane also ends the
 // transfer at the leader.
 func (s *receiver) reply(kind messageKind, payload []byte) {
 	head := appendHead(nil, kind, s.id, s.group)

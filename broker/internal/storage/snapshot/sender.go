@@ -39,7 +39,7 @@ type sender struct {
 	context  context.Context
 	cancel   context.CancelCauseFunc
 	answers  chan message
-	writable chan struct{} // signals that the link may have room again
+	writable chan struct{} // signals that the lane may have room again
 
 	started   time.Time
 	bodyBytes uint64 // body bytes sent so far
@@ -144,7 +144,7 @@ func (s *sender) sendEntries(after uint64) (err error) {
 	return err
 }
 
-// send sends a message as soon as the throttle allows it and the link has room.
+// send sends a message as soon as the throttle allows it and the lane has room.
 func (s *sender) send(kind messageKind, payload []byte) error {
 	if err := s.transfers.Throttle.Await(s.context); err != nil {
 		return err
@@ -167,7 +167,7 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 	}
 }
 
-// post hands a message to the link.
+// post hands a message to the lane.
 func (s *sender) post(kind messageKind, payload ...[]byte) error {
 	head := appendHead(nil, kind, s.id, s.group)
 	return s.transfers.Peers.SendTransfer(s.name, append([][]byte{head}, payload...)...)

@@ -26,13 +26,13 @@ type model struct {
 	doublesAt float64       // the catch-up rate that doubles that time, in MiB/s
 }
 
-// modelLinks implements Leaders for one broker of a model.
-type modelLinks struct {
+// modelLanes implements Leaders for one broker of a model.
+type modelLanes struct {
 	*model
 	self int
 }
 
-func (l modelLinks) AnnounceCatchUp(left time.Duration) {
+func (l modelLanes) AnnounceCatchUp(left time.Duration) {
 	for i, b := range l.brokers {
 		if i != l.self {
 			b.Announced(strconv.Itoa(l.self), left)
@@ -40,13 +40,13 @@ func (l modelLinks) AnnounceCatchUp(left time.Duration) {
 	}
 }
 
-func (l modelLinks) Complain(to string, hold time.Duration) { l.brokers[to[0]-'0'].SlowDown(hold) }
+func (l modelLanes) Complain(to string, hold time.Duration) { l.brokers[to[0]-'0'].SlowDown(hold) }
 
 // newModel returns a model whose clients have run for a second.
 func newModel() *model {
 	m := &model{now: time.Unix(1000, 0), commits: 0.1, interval: step, usual: time.Millisecond, doublesAt: 400}
 	for i := range 3 {
-		m.brokers = append(m.brokers, NewThrottle(func() time.Time { return m.now }, modelLinks{m, i}))
+		m.brokers = append(m.brokers, NewThrottle(func() time.Time { return m.now }, modelLanes{m, i}))
 	}
 	m.meter.throttle = m.brokers[0]
 	m.play(time.Second)

@@ -59,12 +59,12 @@ type Config struct {
 
 // Peers are the other brokers.
 type Peers interface {
-	// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+	// NextRoom returns a channel that is closed when a full lane may have room again, or has broken.
 	NextRoom() <-chan struct{}
 	// SendTransfer sends the pieces of one message. It returns backbone.ErrFull while
-	// the link is full; Transfers.Writable is called when the link has room again.
+	// the lane is full; Transfers.Writable is called when the lane has room again.
 	SendTransfer(to string, pieces ...[]byte) error
-	// TransferConsumed tells the link that bytes were consumed, which restores its flow-control credit.
+	// TransferConsumed tells the lane that bytes were consumed, which restores its flow-control credit.
 	TransferConsumed(from string, bytes int)
 	// AcceptsRaft reports whether this broker accepts raft messages from the named broker. Transfers
 	// follow the same rule.
@@ -189,8 +189,8 @@ func (u *Transfers) removeSender(s *sender) {
 	delete(u.mu.senders, s.id)
 }
 
-// LinkBroken ends all transfers from and to a broker, because their messages may have been lost.
-func (u *Transfers) LinkBroken(name string) {
+// LaneBroken ends all transfers from and to a broker, because their messages may have been lost.
+func (u *Transfers) LaneBroken(name string) {
 	u.cancelSenders(func(s *sender) bool { return s.name == name }, errTransferLost)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -201,7 +201,7 @@ func (u *Transfers) LinkBroken(name string) {
 	}
 }
 
-// Writable wakes the senders that wait for room on the link to a broker.
+// Writable wakes the senders that wait for room on the lane to a broker.
 func (u *Transfers) Writable(name string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -286,5 +286,5 @@ func (u *Transfers) Receiving(g entry.GroupID) bool {
 	return u.mu.receivers[g] != nil
 }
 
-// consumed gives a message's flow-control credit back to the link.
+// consumed gives a message's flow-control credit back to the lane.
 func (u *Transfers) consumed(from string, m message) { u.Peers.TransferConsumed(from, m.size) }

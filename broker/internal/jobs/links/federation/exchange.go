@@ -62,7 +62,7 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *link.Attempt, i
 		return pumps.AtSource(from.Explain(err))
 	}
 	for err == nil {
-		if err = b.awaitTurn(ctx); err == nil {
+		if err = b.awaitRivals(ctx); err == nil {
 			err = b.prepare()
 		}
 		if err != nil {

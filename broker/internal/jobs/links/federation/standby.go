@@ -43,8 +43,8 @@ func (b *binder) isTaken(own int) (bool, error) {
 	return q.Consumers > own, err
 }
 
-// awaitTurn waits until no rival consumes from the queue.
-func (b *binder) awaitTurn(ctx context.Context) error {
+// awaitRivals waits until no rival consumes from the queue.
+func (b *binder) awaitRivals(ctx context.Context) error {
 	if !b.hasRivals() {
 		return nil
 	}

@@ -125,8 +125,8 @@ func (s *session) sweep(ctx, connected context.Context) error {
 	}
 }
 
-// awaitTurn waits until fewer than maxPumps workers run. It returns false if ctx ends first.
-func (s *session) awaitTurn(ctx context.Context) bool {
+// awaitSlot waits until fewer than maxPumps workers run. It returns false if ctx ends first.
+func (s *session) awaitSlot(ctx context.Context) bool {
 	select {
 	case s.turns <- struct{}{}:
 		return true
@@ -142,7 +142,7 @@ func (s *session) awaitTurn(ctx context.Context) bool {
 	}
 }
 
-func (s *session) endTurn() { <-s.turns }
+func (s *session) endSlot() { <-s.turns }
 
 // start gives a queue a worker.
 func (s *session) start(connected context.Context, q *queue, to direction, exclusive bool) error {

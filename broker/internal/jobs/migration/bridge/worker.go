@@ -68,10 +68,10 @@ func (w *worker) halt() {
 
 // run returns soon after the context named working has ended. The end of ctx breaks the connections.
 func (w *worker) run(ctx, working context.Context, s *session) (err error) {
-	if !s.awaitTurn(working) {
+	if !s.awaitSlot(working) {
 		return nil
 	}
-	defer s.endTurn()
+	defer s.endSlot()
 	now := time.Now()
 	w.started.Store(&now)
 	// An alarm in this cluster may keep a halted worker from passing its last messages. Closing the

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-// Nodes returns the names of the old broker's nodes, and of those that are down or cut off from others.
+// Nodes returns the names of the old broker's nodes, and of those that are down or partitioned from others.
 // Both lists are empty if the old broker does not show its nodes to this user.
 func (c *Client) Nodes(ctx context.Context) (all, down []string, err error) {
 	if !c.HasAPI() {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-func TestReportNamesTheNodesThatAreDownOrCutOff(t *testing.T) {
+func TestReportNamesTheNodesThatAreDownOrPartitioned(t *testing.T) {
 	nodes := answers{"nodes": `[{"name":"a","running":true,"partitions":["b"]},{"name":"b","running":true},{"name":"c","running":false},{"name":"d"}]`}
 	expectFindings(t, surveyOf(t, played("4.2.5", nodes)).report(), "warning nodes-down: b, c", "note version")
 }

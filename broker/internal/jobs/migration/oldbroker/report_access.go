@@ -29,7 +29,7 @@ func (s *survey) checkAccess(f *findings) {
 		f.add(blocker, "two-brokers", fmt.Sprintf("The AMQP URI leads to the cluster '%s', but the management API belongs to '%s'.", name, s.old.ClusterName),
 			"Give the management API of the same cluster with --from-api.")
 	}
-	f.about(s.old.NodesDown, warning, "nodes-down", "These nodes of the old broker are down, or cut off. The report may lack their queues.",
+	f.about(s.old.NodesDown, warning, "nodes-down", "These nodes of the old broker are down, or partitioned. The report may lack their queues.",
 		"Start them, or remove them from their cluster. The finish refuses until then.")
 	if s.uriVhost != "" && len(s.vhosts) > 1 && len(s.config.Vhosts) == 0 {
 		f.add(warning, "all-vhosts", fmt.Sprintf("The URI names the vhost '%s', but all %d vhosts come along.", s.uriVhost, len(s.vhosts)),

@@ -17,22 +17,22 @@ import (
 // MinSecret is the minimum length that a new cluster's secret should have, in bytes.
 const MinSecret = 16
 
-// Link holds the settings with which this broker reaches the other brokers. The settings change when
+// Endpoint holds the settings with which this broker reaches the other brokers. The settings change when
 // this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
-type Link struct {
+type Endpoint struct {
 	data       cluster.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
 	sightings  sightings
 }
 
-// NewLink returns the link of the broker with the given data directory.
-func NewLink(data cluster.Directory, c backbone.Config) *Link {
+// NewEndpoint returns the link of the broker with the given data directory.
+func NewEndpoint(data cluster.Directory, c backbone.Config) *Endpoint {
 	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
 		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
 			"characters", len(c.Secret), "recommended", MinSecret)
 	}
-	l := &Link{data: data}
+	l := &Endpoint{data: data}
 	l.nextSecret.Store("")
 	c.NextSecret = func() string { return l.nextSecret.Load().(string) }
 	c.OnStranger = l.sightings.noteStranger
@@ -41,10 +41,10 @@ func NewLink(data cluster.Directory, c backbone.Config) *Link {
 }
 
 // Config returns the current settings.
-func (l *Link) Config() backbone.Config { return *l.config.Load() }
+func (l *Endpoint) Config() backbone.Config { return *l.config.Load() }
 
 // AcceptSecret lets other brokers log in with the given secret as well as with this broker's own.
-func (l *Link) AcceptSecret(next string) {
+func (l *Endpoint) AcceptSecret(next string) {
 	if next == l.Config().Secret {
 		next = ""
 	}
@@ -90,10 +90,10 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if _, err := cluster.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil {
 		return err
 	}
-	link := m.Link.Config()
+	link := m.Endpoint.Config()
 	link.Peers, link.Listen, link.Secret = map[string]string{link.Name: o.Backbone}, o.Backbone, o.Secret
 	err = m.Cluster.Open(ctx, link, clients, func() error {
-		if err := cluster.KeepOpened(m.Link.data, o.Backbone, o.Secret); err != nil {
+		if err := cluster.KeepOpened(m.Endpoint.data, o.Backbone, o.Secret); err != nil {
 			return err
 		}
 		err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
@@ -107,7 +107,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if err != nil {
 		return err
 	}
-	m.Link.config.Store(&link)
+	m.Endpoint.config.Store(&link)
 	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 	m.Life.Run(m.watchFounders)
 	m.Logger.Info("other brokers can join this one", "at", o.Backbone)
@@ -117,7 +117,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 // AnnounceAddress writes this broker's backbone address into the topology. If that fails, it
 // retries in the background.
 func (m *Member) AnnounceAddress(ctx context.Context) {
-	at := m.Link.Config().Peers[m.name]
+	at := m.Endpoint.Config().Peers[m.name]
 	if address.IsWildcard(at) {
 		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
@@ -130,14 +130,14 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 // resolves names, because a machine's own name often resolves to loopback. Such a mix of addresses is
 // not an error, since the brokers may be connected through a tunnel.
 func (m *Member) warnOfLoopback() {
-	if m.Link.Config().NATS != "" {
+	if m.Endpoint.Config().NATS != "" {
 		return
 	}
 	var loopback, others []string
 	for _, name := range m.Layout.Names() {
 		at := m.Cluster.Address(name)
-		if name == m.name && !address.IsWildcard(m.Link.Config().Listen) {
-			at = m.Link.Config().Listen
+		if name == m.name && !address.IsWildcard(m.Endpoint.Config().Listen) {
+			at = m.Endpoint.Config().Listen
 		}
 		switch ips, _ := net.DefaultResolver.LookupIP(m.Life.Context(), "ip", address.Host(at)); {
 		case len(ips) == 0: // The backbone warns about names that don't resolve.

@@ -48,5 +48,5 @@ func TestABrokerReportsAMajorityThatIsLostDuringItsStart(t *testing.T) {
 	wait.For(t, "b1 to reach the last steps of its start", isLate.Load)
 	c.Stop("b2")
 	release()
-	wait.For(t, "b1 to report that it is cut off", reported.Load)
+	wait.For(t, "b1 to report that it is partitioned", reported.Load)
 }

@@ -45,9 +45,9 @@ func playApart(t *testing.T, configure func(*broker.Config), scene func(r *run, 
 func asUsual(*broker.Config)          {}
 func pausesMinority(c *broker.Config) { c.PauseMinority = true }
 
-// cutOff cuts a broker off from the others, but not from its clients.
-func (r *run) cutOff(victim *host) (heal func()) {
-	r.Fault("%s is cut off", victim.Name)
+// partitioned cuts a broker off from the others, but not from its clients.
+func (r *run) partitioned(victim *host) (heal func()) {
+	r.Fault("%s is partitioned", victim.Name)
 	eachRoute := func(change func(*world.World, string, string)) {
 		for _, h := range r.hosts {
 			if h != victim {
@@ -67,7 +67,7 @@ func (r *run) freeze(victim *host) (thaw func()) {
 	return l.process.Resume
 }
 
-var absences = map[string]func(*run, *host) func(){"paused": (*run).freeze, "cut off": (*run).cutOff}
+var absences = map[string]func(*run, *host) func(){"paused": (*run).freeze, "partitioned": (*run).partitioned}
 
 // keepAway makes a broker absent for 6 s, and gives it time to return.
 func (r *run) keepAway(victim *host, absence func(*run, *host) func()) {
@@ -244,8 +244,8 @@ func (r *run) checkPaused(h *host, want bool) error {
 	return nil
 }
 
-// Regression: a cut-off broker kept its consumers in silence, and accepted new clients.
-func TestACutOffBrokerSendsItsClientsAway(t *testing.T) {
+// Regression: a partitioned broker kept its consumers in silence, and accepted new clients.
+func TestAPartitionedBrokerSendsItsClientsAway(t *testing.T) {
 	playApart(t, pausesMinority, func(r *run, victim, other *host) error {
 		for _, h := range []*host{victim, other, victim} {
 			if err := r.sendAwayAndReturn(h); err != nil {
@@ -261,7 +261,7 @@ func (r *run) sendAwayAndReturn(h *host) error {
 	if err != nil {
 		return err
 	}
-	heal := r.cutOff(h)
+	heal := r.partitioned(h)
 	r.wait(6 * time.Second) // A busy broker needs 2 s more to miss the others, and the manual promises 8 s.
 	err = errors.Join(checkSentAway(clients), r.checkPorts(h, false), r.checkPaused(h, true))
 	for _, other := range r.hosts {
@@ -285,16 +285,16 @@ func TestAStreamReaderGetsNoCancelBeforeItIsSentAway(t *testing.T) {
 			return errors.Join(err, consumeError)
 		}
 		clients, err := r.listenAt(victim, idleClient{"a reader with an exclusive queue", stage.AMQP, idleAMQP(read), closedAsForced})
-		r.cutOff(victim)
+		r.partitioned(victim)
 		r.wait(8 * time.Second)
 		return errors.Join(err, checkSentAway(clients))
 	})
 }
 
-func TestWithoutTheFlagACutOffBrokerKeepsItsClients(t *testing.T) {
+func TestWithoutTheFlagAPartitionedBrokerKeepsItsClients(t *testing.T) {
 	playApart(t, asUsual, func(r *run, victim, _ *host) error {
 		clients, err := r.listenAt(victim, jobsConsumer())
-		r.cutOff(victim)
+		r.partitioned(victim)
 		r.wait(30 * time.Second)
 		return errors.Join(err, checkUndisturbed(clients), r.checkPorts(victim, true), r.checkPaused(victim, false))
 	})
@@ -311,7 +311,7 @@ func TestElectionsAndShortOutagesSendNoClientAway(t *testing.T) {
 				r.wait(20 * time.Second)
 			}
 		}
-		heal := r.cutOff(h)
+		heal := r.partitioned(h)
 		r.wait(1500 * time.Millisecond)
 		heal()
 		r.wait(10 * time.Second)
@@ -327,7 +327,7 @@ func TestAPauseAndADrainDoNotUndoEachOther(t *testing.T) {
 		set := func(state apitypes.Clients) error {
 			return r.APIAt(h.Broker, http.MethodPut, "broker/settings", apitypes.Settings{Clients: state}, nil)
 		}
-		heal := r.cutOff(h)
+		heal := r.partitioned(h)
 		r.wait(8 * time.Second)
 		err := errors.Join(set(apitypes.ClientsServed), r.checkPorts(h, false), set(apitypes.ClientsStopped))
 		heal()

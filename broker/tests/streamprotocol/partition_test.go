@@ -77,7 +77,7 @@ func (c *wired) awaitReadiness(want int) {
 	})
 }
 
-func TestACutOffBrokerPromisesNothing(t *testing.T) {
+func TestAPartitionedBrokerPromisesNothing(t *testing.T) {
 	cluster := startWired(t, "b1")
 	admin := cluster.at("b1").publisher()
 	admin.Call(proto.OK, proto.CreateSuperStream, "super", []string{"p0"}, []string{"0"}, none)
@@ -154,7 +154,7 @@ func TestTheLateMessagesOfAReplacedProducerTakeNoIDs(t *testing.T) {
 	former.ExpectSilence("s")
 }
 
-func TestACutOffSingleActiveConsumerEndsBeforeItsSuccessorStarts(t *testing.T) {
+func TestAPartitionedSingleActiveConsumerEndsBeforeItsSuccessorStarts(t *testing.T) {
 	for _, leader := range []string{"b1", "b3"} {
 		t.Run("the leader is "+leader, func(t *testing.T) {
 			cluster := startWired(t, leader)
@@ -186,7 +186,7 @@ func TestACutOffSingleActiveConsumerEndsBeforeItsSuccessorStarts(t *testing.T) {
 	}
 }
 
-func TestTheReadersOfACutOffBrokerAreTold(t *testing.T) {
+func TestTheReadersOfAPartitionedBrokerAreTold(t *testing.T) {
 	cluster := startWired(t, "b1")
 	c := cluster.at("b3").publisher()
 	c.Subscribe(one, "s", first, "")

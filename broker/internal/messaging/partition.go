@@ -4,18 +4,18 @@ import "github.com/mirrormq/mirrormq/internal/wire/amqp"
 
 // The Go SDK has its own copies of these names.
 const (
-	// cutOffProperty is true in the properties of a client that wants the warnings of WarnOfCutOff.
-	cutOffProperty = "mirrormq_hears_cut_off"
-	// cutOffReason marks such a warning. AMQP 0-9-1 has no other notice than connection.blocked, so the warning
+	// partitionProperty is true in the properties of a client that wants the warnings of WarnOfPartition.
+	partitionProperty = "mirrormq_hears_cut_off"
+	// partitionReason marks such a warning. AMQP 0-9-1 has no other notice than connection.blocked, so the warning
 	// takes that form. It blocks nothing, and no connection.unblocked follows.
-	cutOffReason = "mirrormq_cut_off"
+	partitionReason = "mirrormq_cut_off"
 )
 
-// WarnOfCutOff tells the clients that have asked for it that this broker has no majority. O(connections).
-func (s *Service) WarnOfCutOff() {
+// WarnOfPartition tells the clients that have asked for it that this broker has no majority. O(connections).
+func (s *Service) WarnOfPartition() {
 	for _, c := range s.connections.unsorted() {
-		if c.properties[cutOffProperty] == true && c.life.isRunning() {
-			c.Send(func(dst []byte) []byte { return c.peer.AppendBlocked(dst, cutOffReason) })
+		if c.properties[partitionProperty] == true && c.life.isRunning() {
+			c.Send(func(dst []byte) []byte { return c.peer.AppendBlocked(dst, partitionReason) })
 		}
 	}
 }

@@ -26,7 +26,7 @@ func awaitUnready(t *testing.T, b *testcluster.Broker) {
 }
 
 // Regression: the client stayed at a broker that could neither confirm nor deliver.
-func TestClientLeavesACutOffBroker(t *testing.T) {
+func TestClientLeavesAPartitionedBroker(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t)
 	lost := cluster.Brokers[0]
@@ -51,8 +51,8 @@ func TestClientLeavesACutOffBroker(t *testing.T) {
 
 	cluster.Cut(lost, proxy.Silent, proxy.Silent)
 	passes("after")
-	if first := await(t, changes, "a change"); first.State != client.Connecting || !strings.Contains(first.Reason.Error(), "cut off") {
-		t.Errorf("the first change is %+v, want Connecting because the broker is cut off", first)
+	if first := await(t, changes, "a change"); first.State != client.Connecting || !strings.Contains(first.Reason.Error(), "partitioned") {
+		t.Errorf("the first change is %+v, want Connecting because the broker is partitioned", first)
 	}
 
 	inOrder := logged(t)
@@ -76,7 +76,7 @@ func TestClientStaysWhileNoBrokerIsReady(t *testing.T) {
 	for _, b := range cluster.Brokers {
 		awaitUnready(t, b)
 	}
-	dial(t, last.URL(), logged(t)) // A new client takes a cut-off broker too.
+	dial(t, last.URL(), logged(t)) // A new client takes a partitioned broker too.
 	select {
 	case change := <-changes:
 		t.Fatalf("the client reports %+v, want it to stay", change)

@@ -4,9 +4,9 @@ import (
 	"sync"
 )
 
-// inLink is the receiving end of a link. A generation is one unbroken sequence of numbered frames
-// on the link. After a lost frame, the sender opens a new generation.
-type inLink struct {
+// inLane is the receiving end of a lane. A generation is one unbroken sequence of numbered frames
+// on the lane. After a lost frame, the sender opens a new generation.
+type inLane struct {
 	epoch      uint64 // the sender's epoch
 	generation uint32 // 0 until the sender opens the first generation
 
@@ -26,20 +26,20 @@ type inLink struct {
 	taken      int   // bytes already consumed from the oldest message
 }
 
-// incoming holds the receiving ends of the links of one traffic class. All frames arrive on one
+// incoming holds the receiving ends of the lanes of one traffic class. All frames arrive on one
 // goroutine, so messages reach the handler in order without a lock.
 type incoming struct {
 	class Class
 	b     *Backbone
 	mu    struct {
 		sync.Mutex
-		links []inLink // by broker number
+		links []inLane // by broker number
 	}
 }
 
 func newIncoming(b *Backbone, c Class) *incoming {
 	in := &incoming{class: c, b: b}
-	in.mu.links = make([]inLink, maxBrokers)
+	in.mu.links = make([]inLane, maxBrokers)
 	return in
 }
 
@@ -59,21 +59,21 @@ func (in *incoming) open(from uint8, epoch uint64, generation uint32) {
 	in.sendAck(from, l)
 	in.mu.Unlock()
 	if reset {
-		in.b.config.Handler.LinkReset(in.class, in.b.name(from))
+		in.b.config.Handler.LaneReset(in.class, in.b.name(from))
 	}
 }
 
 // begin starts a generation. A message of an earlier generation still counts against the sender's
 // window until the backbone's owner has consumed that message.
-func (l *inLink) begin(epoch uint64, generation uint32) {
-	*l = inLink{
+func (l *inLane) begin(epoch uint64, generation uint32) {
+	*l = inLane{
 		epoch: epoch, generation: generation, next: 1, consumed: -l.unconsumed,
 		sizes: l.sizes, unconsumed: l.unconsumed, taken: l.taken,
 	}
 }
 
 // sendAck sends the received and consumed counts. REQUIRES: mu held.
-func (in *incoming) sendAck(to uint8, l *inLink) {
+func (in *incoming) sendAck(to uint8, l *inLane) {
 	l.ackedReceived, l.ackedConsumed = l.received, l.consumed
 	in.b.control(in.class, to, kindAck, control{yours: l.epoch, generation: l.generation, received: l.received, consumed: l.consumed})
 }
@@ -113,13 +113,13 @@ func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload [
 	case l.generation > t.generation || l.broken:
 		return nil, false
 	case t.number != l.next:
-		in.breakLink(from, l)
+		in.breakLane(from, l)
 		return nil, false
 	}
 	if int(d.offset) != len(l.partial) || (len(l.partial) > 0 && cap(l.partial) != int(d.total)) ||
 		uint64(d.total) > uint64(in.b.config.MaxMessage) {
 		in.b.malformed(in.class, from)
-		in.breakLink(from, l)
+		in.breakLane(from, l)
 		return nil, false
 	}
 	l.next++
@@ -143,7 +143,7 @@ func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload [
 }
 
 // breakLink ends a generation in which a frame is missing. REQUIRES: mu held.
-func (in *incoming) breakLink(from uint8, l *inLink) {
+func (in *incoming) breakLane(from uint8, l *inLane) {
 	l.broken, l.partial = true, nil
 	in.sendGap(from, l.epoch, l.generation)
 }
@@ -160,7 +160,7 @@ func (in *incoming) probe(from uint8, epoch uint64, c control) {
 	case l.broken:
 		in.sendGap(from, epoch, c.generation)
 	case c.number >= l.next:
-		in.breakLink(from, l)
+		in.breakLane(from, l)
 	default:
 		in.sendAck(from, l)
 	}
@@ -195,11 +195,11 @@ func (in *incoming) down(from uint8) {
 	in.mu.links[from].broken = true
 }
 
-// forget frees the link state of a broker that has left.
+// forget frees the lane state of a broker that has left.
 func (in *incoming) forget(n uint8) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.mu.links[n] = inLink{}
+	in.mu.links[n] = inLane{}
 }
 
 // tick sends the acks that were delayed because they covered few bytes. It is called every helloEvery.

@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-type linkState uint8
+type laneState uint8
 
 const (
-	linkDown    linkState = iota // the peer is down
-	linkOpening                  // a new generation is announced and not acked yet
-	linkOpen
+	laneDown    laneState = iota // the peer is down
+	laneOpening                  // a new generation is announced and not acked yet
+	laneOpen
 )
 
-// outLink is the sending end of a link.
-type outLink struct {
-	state        linkState
-	awaitsReopen bool      // the link broke, and the owner has not called Reopen yet
+// outLane is the sending end of a lane.
+type outLane struct {
+	state        laneState
+	awaitsReopen bool      // the lane broke, and the owner has not called Reopen yet
 	epoch        uint64    // the peer's epoch (the id of its process), while the peer is up
-	closed       time.Time // when the link entered linkOpening; not reset if a generation fails to open
+	closed       time.Time // when the lane entered laneOpening; not reset if a generation fails to open
 
-	// A generation of a link lasts until the link breaks. These fields describe the current generation.
+	// A generation of a lane lasts until the lane breaks. These fields describe the current generation.
 	generation uint32
 	used       bool   // whether any message was accepted
 	accepted   uint64 // number of the last frame that was accepted
@@ -31,12 +31,12 @@ type outLink struct {
 	consumed   int64  // cost of the messages that the receiver has consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
 
-	writableDue bool      // a sender got ErrFull, so Handler.LinkWritable must be called later
+	writableDue bool      // a sender got ErrFull, so Handler.LaneWritable must be called later
 	progress    time.Time // when an ack last reported progress, or when the sender began to wait for an ack
 	heard       time.Time // when an ack last came
 }
 
-// outgoing holds the sending ends of all links of one traffic class.
+// outgoing holds the sending ends of all lanes of one traffic class.
 type outgoing struct {
 	class      Class
 	b          *Backbone
@@ -44,43 +44,43 @@ type outgoing struct {
 	holdBroken bool
 	mu         struct {
 		sync.Mutex
-		links      []outLink // by broker number
+		links      []outLane // by broker number
 		generation uint32    // the most recently assigned generation
 	}
 }
 
 func newOutgoing(b *Backbone, c Class, w *writer, hold bool) *outgoing {
 	o := &outgoing{class: c, b: b, w: w, holdBroken: hold}
-	o.mu.links = make([]outLink, maxBrokers)
+	o.mu.links = make([]outLane, maxBrokers)
 	return o
 }
 
-// admit returns nil if a link can accept a message of this cost now, and otherwise the reason.
+// admit returns nil if a lane can accept a message of this cost now, and otherwise the reason.
 // REQUIRES: mu held.
 func (o *outgoing) admit(n uint8, cost int64) error {
 	l := &o.mu.links[n]
 	waiting, window := l.cost-l.consumed, int64(o.b.config.Window)
 	switch {
-	case l.state == linkDown, o.b.epochs[n].Load() == 0:
+	case l.state == laneDown, o.b.epochs[n].Load() == 0:
 		return ErrDown
 	case l.awaitsReopen:
 		return ErrHeld
-	case l.state == linkOpening || (waiting > 0 && waiting+min(cost, window*3/4) > window):
+	case l.state == laneOpening || (waiting > 0 && waiting+min(cost, window*3/4) > window):
 		l.writableDue = true
 		return ErrFull
 	}
 	return nil
 }
 
-// mayWrite reports whether a frame may be written at once. A link's frames are written
+// mayWrite reports whether a frame may be written at once. A lane's frames are written
 // in the order of their numbers. REQUIRES: mu held.
-func (o *outgoing) mayWrite(l *outLink, f *frame) bool {
+func (o *outgoing) mayWrite(l *outLane, f *frame) bool {
 	transit := l.sent - l.received
-	return l.state == linkOpen && l.queue.len() == 0 &&
+	return l.state == laneOpen && l.queue.len() == 0 &&
 		(transit == 0 || transit+uint64(f.payload) <= uint64(o.b.config.Transit))
 }
 
-// send gives one message to several links; see Backbone.SendLink. Copying the payload costs O(bytes),
+// send gives one message to several lanes; see Backbone.SendLane. Copying the payload costs O(bytes),
 // so send makes the copy before it takes the lock.
 func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 	cost := int64(total + messageCost)
@@ -100,7 +100,7 @@ func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 	return nil
 }
 
-// refusals returns the refusals of the links that can't accept a message now. It reserves nothing.
+// refusals returns the refusals of the lanes that can't accept a message now. It reserves nothing.
 func (o *outgoing) refusals(to []uint8, cost int64) []Refusal {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -113,7 +113,7 @@ func (o *outgoing) refusals(to []uint8, cost int64) []Refusal {
 	return refusals
 }
 
-// accept adds the message's cost to each link that can accept the message. REQUIRES: mu held.
+// accept adds the message's cost to each lane that can accept the message. REQUIRES: mu held.
 func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Refusal) {
 	taken = make([]uint8, 0, len(to))
 	for _, n := range to {
@@ -129,8 +129,8 @@ func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Ref
 	return taken, refusals
 }
 
-// commit numbers the frames. It writes each frame at once, with a single NATS publish, to all links
-// that are ready for it, and queues the frame for the other links. REQUIRES: mu held.
+// commit numbers the frames. It writes each frame at once, with a single NATS publish, to all lanes
+// that are ready for it, and queues the frame for the other lanes. REQUIRES: mu held.
 func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 	header := make([]byte, 0, 128)
 	targets := make([]target, 0, len(taken))
@@ -175,7 +175,7 @@ func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 }
 
 // countWritten counts a frame that goes to the writer. REQUIRES: mu held.
-func (o *outgoing) countWritten(l *outLink, f *frame) {
+func (o *outgoing) countWritten(l *outLane, f *frame) {
 	if l.sent == l.received {
 		l.progress = time.Now()
 	}
@@ -184,8 +184,8 @@ func (o *outgoing) countWritten(l *outLink, f *frame) {
 }
 
 // writeQueued writes the queued frames that may be written now. REQUIRES: mu held.
-func (o *outgoing) writeQueued(n uint8, l *outLink) {
-	for l.state == linkOpen && l.queue.len() > 0 {
+func (o *outgoing) writeQueued(n uint8, l *outLane) {
+	for l.state == laneOpen && l.queue.len() > 0 {
 		f := l.queue.head()
 		transit := l.sent - l.received
 		if transit != 0 && transit+uint64(f.payload) > uint64(o.b.config.Transit) {
@@ -201,12 +201,12 @@ func (o *outgoing) writeQueued(n uint8, l *outLink) {
 func (o *outgoing) ack(from uint8, epoch uint64, c control, now time.Time) {
 	o.mu.Lock()
 	l := &o.mu.links[from]
-	if l.state == linkDown || l.epoch != epoch || l.generation != c.generation || c.received > l.sent {
+	if l.state == laneDown || l.epoch != epoch || l.generation != c.generation || c.received > l.sent {
 		o.mu.Unlock()
 		return
 	}
-	if l.state == linkOpening {
-		l.state, l.consumed, l.progress = linkOpen, c.consumed, now
+	if l.state == laneOpening {
+		l.state, l.consumed, l.progress = laneOpen, c.consumed, now
 	}
 	if c.received > l.received {
 		l.received, l.progress = c.received, now
@@ -217,13 +217,13 @@ func (o *outgoing) ack(from uint8, epoch uint64, c control, now time.Time) {
 	writable := o.b.epochs[from].Load() != 0 && o.takeWritable(l)
 	o.mu.Unlock()
 	if writable {
-		o.b.config.Handler.LinkWritable(o.class, o.b.name(from))
+		o.b.config.Handler.LaneWritable(o.class, o.b.name(from))
 	}
 }
 
-// newGeneration ends a link's generation and begins the next. It returns true if the caller must
-// report LinkBroken. REQUIRES: mu held.
-func (o *outgoing) newGeneration(n uint8, state linkState, epoch uint64) (tell bool) {
+// newGeneration ends a lane's generation and begins the next. It returns true if the caller must
+// report LaneBroken. REQUIRES: mu held.
+func (o *outgoing) newGeneration(n uint8, state laneState, epoch uint64) (tell bool) {
 	l := &o.mu.links[n]
 	tell = l.used
 	for l.queue.len() > 0 {
@@ -231,22 +231,22 @@ func (o *outgoing) newGeneration(n uint8, state linkState, epoch uint64) (tell b
 	}
 	o.mu.generation++
 	closed := time.Now()
-	if l.state == linkOpening {
+	if l.state == laneOpening {
 		closed = l.closed
 	}
-	*l = outLink{
+	*l = outLane{
 		closed: closed,
 		state:  state, epoch: epoch, generation: o.mu.generation,
 		awaitsReopen: l.awaitsReopen || (tell && o.holdBroken), writableDue: l.writableDue,
 	}
-	if state == linkOpening {
+	if state == laneOpening {
 		o.sendOpen(n, l)
 	}
 	return tell
 }
 
 // sendOpen asks the receiver to open this generation. REQUIRES: mu held.
-func (o *outgoing) sendOpen(n uint8, l *outLink) {
+func (o *outgoing) sendOpen(n uint8, l *outLane) {
 	o.request(n, kindOpen, control{yours: l.epoch, generation: l.generation})
 }
 
@@ -259,18 +259,18 @@ func (o *outgoing) request(n uint8, k kind, c control) {
 	})
 }
 
-// up is called when a peer has come up, and opens the link to that peer. outgoing.down closes the link.
-func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, linkOpening, epoch) }
-func (o *outgoing) down(n uint8)             { o.restart(n, linkDown, 0) }
+// up is called when a peer has come up, and opens the lane to that peer. outgoing.down closes the lane.
+func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, laneOpening, epoch) }
+func (o *outgoing) down(n uint8)             { o.restart(n, laneDown, 0) }
 
-// forget frees the link state of a broker that has left. REQUIRES: the link is down.
+// forget frees the lane state of a broker that has left. REQUIRES: the lane is down.
 func (o *outgoing) forget(n uint8) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.links[n] = outLink{}
+	o.mu.links[n] = outLane{}
 }
 
-func (o *outgoing) restart(n uint8, state linkState, epoch uint64) {
+func (o *outgoing) restart(n uint8, state laneState, epoch uint64) {
 	o.mu.Lock()
 	tell := o.newGeneration(n, state, epoch)
 	o.mu.Unlock()
@@ -279,22 +279,22 @@ func (o *outgoing) restart(n uint8, state linkState, epoch uint64) {
 	}
 }
 
-// lost ends the given generation of an open link. Generation 0 matches any generation.
+// lost ends the given generation of an open lane. Generation 0 matches any generation.
 func (o *outgoing) lost(n uint8, generation uint32, why string) {
 	o.mu.Lock()
 	l := &o.mu.links[n]
-	if l.state != linkOpen || (generation != 0 && l.generation != generation) {
+	if l.state != laneOpen || (generation != 0 && l.generation != generation) {
 		o.mu.Unlock()
 		return
 	}
-	tell := o.newGeneration(n, linkOpening, l.epoch)
+	tell := o.newGeneration(n, laneOpening, l.epoch)
 	o.mu.Unlock()
 	if tell {
 		o.broken(n, why)
 	}
 }
 
-// lostAll ends the generations of all open links.
+// lostAll ends the generations of all open lanes.
 func (o *outgoing) lostAll(why string) {
 	for _, n := range o.b.roster().others {
 		o.lost(n, 0, why)
@@ -304,24 +304,24 @@ func (o *outgoing) lostAll(why string) {
 func (o *outgoing) broken(n uint8, why string) {
 	o.b.config.Logger.Info("a connection between brokers was reset",
 		"class", o.class.String(), "to", o.b.name(n), "because", why)
-	o.b.config.Handler.LinkBroken(o.class, o.b.name(n))
+	o.b.config.Handler.LaneBroken(o.class, o.b.name(n))
 }
 
-// reopen lets a broken link take messages again.
+// reopen lets a broken lane take messages again.
 func (o *outgoing) reopen(n uint8) {
 	o.mu.Lock()
 	l := &o.mu.links[n]
 	l.awaitsReopen = false
-	writable := l.state == linkOpen && o.takeWritable(l)
+	writable := l.state == laneOpen && o.takeWritable(l)
 	o.mu.Unlock()
 	if writable {
-		o.b.config.Handler.LinkWritable(o.class, o.b.name(n))
+		o.b.config.Handler.LaneWritable(o.class, o.b.name(n))
 	}
 }
 
-// takeWritable reports whether Handler.LinkWritable must be called now. After the link has refused a
+// takeWritable reports whether Handler.LaneWritable must be called now. After the lane has refused a
 // message, takeWritable returns true once, as soon as half of the window is free. REQUIRES: mu held.
-func (o *outgoing) takeWritable(l *outLink) bool {
+func (o *outgoing) takeWritable(l *outLane) bool {
 	owes := l.writableDue && !l.awaitsReopen && l.cost-l.consumed <= int64(o.b.config.Window/2)
 	if owes {
 		l.writableDue = false
@@ -333,7 +333,7 @@ func (o *outgoing) takeWritable(l *outLink) bool {
 const (
 	probeAfter  = 125 * time.Millisecond // probe if acks show no progress for this long; receivers ack every helloEvery
 	creditAfter = 500 * time.Millisecond // probe if messages are unconsumed and no ack arrives for this long
-	idleAfter   = 2 * time.Second        // probe an idle link after this long, because it may be dead
+	idleAfter   = 2 * time.Second        // probe an idle lane after this long, because it may be dead
 	// lostFactor multiplies Config.Silence. If probes go unanswered for that long, the generation ends.
 	lostFactor = 2
 )
@@ -346,7 +346,7 @@ type awaitedAcks struct {
 }
 
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
-// ends a link's generation if the probes go unanswered for too long. The argument "late" is how long
+// ends a lane's generation if the probes go unanswered for too long. The argument "late" is how long
 // this process was paused since the last tick, if at all; that time does not count toward timeouts.
 func (o *outgoing) tick(now time.Time, late, patience time.Duration) (awaited awaitedAcks) {
 	var lost []uint8
@@ -361,12 +361,12 @@ func (o *outgoing) tick(now time.Time, late, patience time.Duration) (awaited aw
 		awaited.unacked = withBit(awaited.unacked, n, unacked)
 		awaited.overdue = withBit(awaited.overdue, n, unacked && now.Sub(l.progress) > patience)
 		switch {
-		case l.state == linkOpening:
+		case l.state == laneOpening:
 			awaited.opening |= 1 << n
 			o.sendOpen(n, l)
-		case l.state != linkOpen:
+		case l.state != laneOpen:
 		case !unacked && l.cost <= l.consumed && o.b.isQuiet(n):
-			l.heard = now // A dead link shows at its next use, or when the server's pings close its route.
+			l.heard = now // A dead lane shows at its next use, or when the server's pings close its route.
 		case unacked && now.Sub(l.progress) > lostAfter, now.Sub(l.heard) > idleAfter+lostAfter:
 			lost = append(lost, n)
 		case unacked && now.Sub(l.progress) > probeAfter,
@@ -382,23 +382,23 @@ func (o *outgoing) tick(now time.Time, late, patience time.Duration) (awaited aw
 	return awaited
 }
 
-// closedFor returns how long a link has been trying to open, and whether it is still trying.
+// closedFor returns how long a lane has been trying to open, and whether it is still trying.
 func (o *outgoing) closedFor(n uint8, now time.Time) (time.Duration, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := &o.mu.links[n]
-	return now.Sub(l.closed), l.state == linkOpening
+	return now.Sub(l.closed), l.state == laneOpening
 }
 
 // REQUIRES: mu held.
-func (o *outgoing) probe(n uint8, l *outLink) {
+func (o *outgoing) probe(n uint8, l *outLane) {
 	o.request(n, kindProbe, control{yours: l.epoch, generation: l.generation, number: l.written})
 }
 
 func (o *outgoing) probeIfOpen(n uint8) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if l := &o.mu.links[n]; l.state == linkOpen {
+	if l := &o.mu.links[n]; l.state == laneOpen {
 		o.probe(n, l)
 	}
 }

@@ -41,8 +41,8 @@ type Puller interface {
 	AppendCredit(dst []byte, count, credit uint32, drained bool) (extended []byte, done bool)
 }
 
-// linkCredit is the account of a channel's one consumer that pulls. The writer owns it.
-type linkCredit struct {
+// pullCredit is the account of a channel's one consumer that pulls. The writer owns it.
+type pullCredit struct {
 	Puller
 	consumer  *consumer // nil until it is attached; a relocation replaces it
 	former    *consumer // a replaced consumer, whose held-back deliveries come first
@@ -59,14 +59,14 @@ type pulled struct {
 }
 
 // left returns how many more messages the client wants.
-func (l *linkCredit) left() int { return int(min(l.credit.Left, math.MaxInt32)) }
+func (l *pullCredit) left() int { return int(min(l.credit.Left, math.MaxInt32)) }
 
 // SetCredit lets the channel's consumer get more messages: see Credit.Set. With drain, the consumer
 // gets what the queue has now, and loses the rest of its credit. If drain or echo is set, Puller.AppendCredit
 // follows the deliveries. REQUIRES: the channel's consumer pulls.
 func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
-	l := ch.link
-	ch.conn.SendInTurn(0, func(dst []byte) []byte {
+	l := ch.pull
+	ch.conn.SendInOrder(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
 		l.drain, l.answerDue = drain, drain || echo || (l.answerDue && !l.drain)
 		if l.consumer != nil {
@@ -78,7 +78,7 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 
 // ResumeCredit brings the group's credit up to date, and appends an answer that is due. Only the writer may call it.
 func (ch *Channel) ResumeCredit(dst []byte) []byte {
-	l := ch.link
+	l := ch.pull
 	s := l.consumer
 	if s == nil || !ch.IsOpen() {
 		return dst
@@ -96,25 +96,25 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 }
 
 func (s *consumer) mayAnswer() bool {
-	l := s.channel.link
+	l := s.channel.pull
 	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || (!l.drain && s.granted <= l.left()))
 }
 
 // isCurrent reports whether the consumer may get its channel's credit.
 func (s *consumer) isCurrent() bool {
-	l := s.channel.link
+	l := s.channel.pull
 	return l.consumer == s && (l.former == nil || l.former.stale == 0)
 }
 
 // beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
 // REQUIRES: the consumer that it replaces gets no more deliveries.
 func (s *consumer) beginPulling() {
-	if ch := s.channel; ch.link != nil {
-		ch.conn.SendInTurn(0, func(dst []byte) []byte {
-			if old := ch.link.consumer; old != nil && old.stale > 0 {
-				ch.link.former = old
+	if ch := s.channel; ch.pull != nil {
+		ch.conn.SendInOrder(0, func(dst []byte) []byte {
+			if old := ch.pull.consumer; old != nil && old.stale > 0 {
+				ch.pull.former = old
 			}
-			ch.link.consumer = s
+			ch.pull.consumer = s
 			return ch.ResumeCredit(dst)
 		})
 	}
@@ -122,7 +122,7 @@ func (s *consumer) beginPulling() {
 
 // regulate gives the group more credit or takes it back, and settles the written deliveries that need no ack.
 func (s *consumer) regulate() {
-	l, grant := s.channel.link, 0
+	l, grant := s.channel.pull, 0
 	free := s.isCurrent() && !s.asking && !s.exhausted
 	if wanted := min(l.left(), s.maxUnwritten); free && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
 		grant = max(wanted-s.granted, 0)
@@ -144,8 +144,8 @@ func (s *consumer) reclaim(drain bool) {
 	s.asking = true
 	ch := s.channel
 	done := func() {
-		ch.conn.SendInTurn(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back.
-			s.asking, s.exhausted, s.granted = false, drain && ch.link.drain && s.granted > s.stale, s.stale
+		ch.conn.SendInOrder(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back.
+			s.asking, s.exhausted, s.granted = false, drain && ch.pull.drain && s.granted > s.stale, s.stale
 			return ch.ResumeCredit(dst)
 		})
 	}
@@ -159,7 +159,7 @@ func (s *consumer) reclaim(drain bool) {
 // afterPull takes the place of the credit for written deliveries.
 func (s *consumer) afterPull() {
 	s.regulate()
-	if s.mayAnswer() || (s == s.channel.link.former && s.stale == 0) {
-		s.channel.conn.SendInTurn(0, s.channel.ResumeCredit)
+	if s.mayAnswer() || (s == s.channel.pull.former && s.stale == 0) {
+		s.channel.conn.SendInOrder(0, s.channel.ResumeCredit)
 	}
 }

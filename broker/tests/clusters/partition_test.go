@@ -151,7 +151,7 @@ func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 }
 
 // Regression: the publish was confirmed, although the other brokers could have declared its queue.
-func TestACutOffBrokerDoesNotConfirmThatAMessageHasNoQueue(t *testing.T) {
+func TestAPartitionedBrokerDoesNotConfirmThatAMessageHasNoQueue(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	confirming, committing := bt.NewClient(t, c.Brokers["b1"]), bt.NewClient(t, c.Brokers["b1"])

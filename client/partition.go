@@ -6,27 +6,27 @@ import (
 	"time"
 )
 
-// A broker that is cut off from the majority of its cluster delivers and confirms almost nothing, but still sends
+// A broker that is partitioned from the majority of its cluster delivers and confirms almost nothing, but still sends
 // heartbeats. MirrorMQ tells the SDK of that state, and the SDK leaves once another broker is ready. Until then
 // it stays, because a new connection would cost its exclusive queues, and bring nothing.
 
 const (
-	// hearsCutOffProperty is the client property that asks for warnings.
-	hearsCutOffProperty = "mirrormq_hears_cut_off"
-	// cutOffMark is a server property of a cut-off broker. It is also the reason in a connection.blocked that is
+	// hearsPartitionProperty is the client property that asks for warnings.
+	hearsPartitionProperty = "mirrormq_hears_cut_off"
+	// partitionMark is a server property of a partitioned broker. It is also the reason in a connection.blocked that is
 	// only a warning, and blocks nothing.
-	cutOffMark = "mirrormq_cut_off"
-	// warningLife is how long a warning holds. The broker repeats it every second while it is cut off.
+	partitionMark = "mirrormq_cut_off"
+	// warningLife is how long a warning holds. The broker repeats it every second while it is partitioned.
 	warningLife = 2 * time.Second
 )
 
-// errCutOff is the reason for leaving or avoiding a broker.
-var errCutOff = errors.New("client: the broker is cut off from the majority of its cluster")
+// errPartitioned is the reason for leaving or avoiding a broker.
+var errPartitioned = errors.New("client: the broker is partitioned from the majority of its cluster")
 
-// beganCutOff reports whether the broker was cut off during the handshake.
-func (s *session) beganCutOff() bool { return s.conn.Properties[cutOffMark] == true }
+// beganPartitioned reports whether the broker was partitioned during the handshake.
+func (s *session) beganPartitioned() bool { return s.conn.Properties[partitionMark] == true }
 
-// noteWarning records that the broker is cut off now.
+// noteWarning records that the broker is partitioned now.
 func (s *session) noteWarning() {
 	s.warnedAt.Store(new(time.Now()))
 	select {
@@ -35,14 +35,14 @@ func (s *session) noteWarning() {
 	}
 }
 
-// isCutOff reports whether the broker's last warning still holds.
-func (s *session) isCutOff() bool {
+// isPartitioned reports whether the broker's last warning still holds.
+func (s *session) isPartitioned() bool {
 	at := s.warnedAt.Load()
 	return at != nil && time.Since(*at) < warningLife
 }
 
-// stay returns when the connection is gone, or ctx has ended. It ends the connection to a cut-off broker if
-// another broker is ready, and then returns errCutOff.
+// stay returns when the connection is gone, or ctx has ended. It ends the connection to a partitioned broker if
+// another broker is ready, and then returns errPartitioned.
 func (l *link) stay(ctx context.Context, s *session) error {
 	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
 	for {
@@ -53,10 +53,10 @@ func (l *link) stay(ctx context.Context, s *session) error {
 			return nil
 		case <-s.warned:
 		}
-		if s.isCutOff() && l.findsReady(ctx, s) && s.isCutOff() { // The search may take long.
+		if s.isPartitioned() && l.findsReady(ctx, s) && s.isPartitioned() { // The search may take long.
 			_ = s.pipe.Close() // An orderly close would wait for the other brokers.
 			<-s.done
-			return errCutOff
+			return errPartitioned
 		}
 		_ = s.pause(ctx, pauses.pause()) // The loop checks ctx.
 	}
@@ -74,7 +74,7 @@ func (l *link) findsReady(ctx context.Context, present *session) bool {
 			continue
 		}
 		probe.close()
-		if !probe.beganCutOff() {
+		if !probe.beganPartitioned() {
 			return true
 		}
 	}

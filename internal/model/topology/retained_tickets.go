@@ -8,16 +8,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// The writers of retained messages take turns: see mqttstate.Turns. Each op of this file must follow AppendIfHolder.
+// The writers of retained messages take tickets: see mqttstate.Tickets. Each op of this file must follow AppendIfHolder.
 
-// AppendBeginTurn begins a turn. The holder's following retained messages belong to it.
-func AppendBeginTurn(dst []byte, number uint64) []byte {
-	return binary.AppendUvarint(append(dst, byte(opBeginTurn)), number)
+// AppendBeginTicket begins a ticket. The holder's following retained messages belong to it.
+func AppendBeginTicket(dst []byte, number uint64) []byte {
+	return binary.AppendUvarint(append(dst, byte(opBeginTicket)), number)
 }
 
-// AppendEndTurn ends a turn and the holder's earlier ones. A change of the session's holder ends them too.
-func AppendEndTurn(dst []byte, number uint64) []byte {
-	return binary.AppendUvarint(append(dst, byte(opEndTurn)), number)
+// AppendEndTicket ends a ticket and the holder's earlier ones. A change of the session's holder ends them too.
+func AppendEndTicket(dst []byte, number uint64) []byte {
+	return binary.AppendUvarint(append(dst, byte(opEndTicket)), number)
 }
 
 // AppendWithdrawRetained replaces a refused message by the former one of its key, unless a newer one has replaced it.
@@ -30,13 +30,13 @@ func digestOf(m *mqttstate.Retained) string {
 	return string(sum[:])
 }
 
-func parseTurn(code opCode, vhost string, holder uint64, r *varint.Reader) op {
+func parseTicket(code opCode, vhost string, holder uint64, r *varint.Reader) op {
 	number := r.Uvarint()
 	return changeMQTT{vhost: vhost, change: func(d *mqttstate.State, _ *Effects) bool {
-		if code == opBeginTurn {
-			d.Turns().Begin(holder, number)
+		if code == opBeginTicket {
+			d.Tickets().Begin(holder, number)
 		} else {
-			d.Turns().End(holder, number)
+			d.Tickets().End(holder, number)
 		}
 		return true
 	}}

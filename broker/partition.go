@@ -15,16 +15,16 @@ import (
 // away, as a drain does. Only the reach of other brokers counts, so an election has no effect.
 
 const (
-	// cutOffPoll is how often a broker checks its majority while another broker is unreachable.
-	cutOffPoll = 250 * time.Millisecond
-	// cutOffPolls is the number of checks in a row after which a broker acts. It counts checks instead of
+	// partitionPoll is how often a broker checks its majority while another broker is unreachable.
+	partitionPoll = 250 * time.Millisecond
+	// partitionPolls is the number of checks in a row after which a broker acts. It counts checks instead of
 	// time, because a pause of this process gives the other brokers no chance to reconnect.
-	cutOffPolls = int(lifecycle.CutOffTimeout / cutOffPoll)
-	// cutOffWarning is the time between two warnings to the Go SDK, which depends on it.
-	cutOffWarning = time.Second
+	partitionPolls = int(lifecycle.PartitionTimeout / partitionPoll)
+	// partitionWarning is the time between two warnings to the Go SDK, which depends on it.
+	partitionWarning = time.Second
 )
 
-// checkMajoritySoon wakes watchCutOff.
+// checkMajoritySoon wakes watchPartition.
 func (b *Broker) checkMajoritySoon() {
 	select {
 	case b.majorityInDoubt <- struct{}{}:
@@ -32,58 +32,58 @@ func (b *Broker) checkMajoritySoon() {
 	}
 }
 
-// watchCutOff runs until ctx ends. It has no timer while all brokers are reachable.
-func (b *Broker) watchCutOff(ctx context.Context) {
+// watchPartition runs until ctx ends. It has no timer while all brokers are reachable.
+func (b *Broker) watchPartition(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-b.majorityInDoubt:
 		}
-		for b.awaitCutOff(ctx) {
-			b.sitOutCutOff(ctx)
+		for b.awaitPartition(ctx) {
+			b.sitOutPartition(ctx)
 		}
 	}
 }
 
-// awaitCutOff returns true once the majority has been missing for lifecycle.CutOffTimeout. It returns false
+// awaitPartition returns true once the majority has been missing for lifecycle.PartitionTimeout. It returns false
 // when all brokers are reachable, or ctx has ended.
-func (b *Broker) awaitCutOff(ctx context.Context) bool {
+func (b *Broker) awaitPartition(ctx context.Context) bool {
 	isAway := func(p cluster.PeerInfo) bool { return !p.Up }
-	for polls := 0; base.Sleep(ctx, cutOffPoll) == nil; {
+	for polls := 0; base.Sleep(ctx, partitionPoll) == nil; {
 		switch {
-		case b.life.Ready() && b.life.CutOff() != nil:
+		case b.life.Ready() && b.life.Partitioned() != nil:
 			polls++
 		case slices.ContainsFunc(b.cluster.Peers(), isAway):
 			polls = 0
 		default:
 			return false
 		}
-		if polls >= cutOffPolls {
+		if polls >= partitionPolls {
 			return true
 		}
 	}
 	return false
 }
 
-// sitOutCutOff returns when the broker serves its clients again, or ctx has ended.
-func (b *Broker) sitOutCutOff(ctx context.Context) {
-	why := b.life.CutOff()
+// sitOutPartition returns when the broker serves its clients again, or ctx has ended.
+func (b *Broker) sitOutPartition(ctx context.Context) {
+	why := b.life.Partitioned()
 	switch {
 	case why == nil:
 	case b.config.PauseMinority:
 		b.pauseClients(ctx, why)
 	default:
-		b.logger.Warn("this broker is cut off, and keeps its clients waiting: --pause-minority would send them away", "err", why)
+		b.logger.Warn("this broker is partitioned, and keeps its clients waiting: --pause-minority would send them away", "err", why)
 		b.warnClients(ctx)
 	}
 }
 
 // warnClients warns the Go SDK until the majority is back, or ctx ends.
 func (b *Broker) warnClients(ctx context.Context) {
-	for b.life.CutOff() != nil {
-		b.messaging.WarnOfCutOff()
-		if base.Sleep(ctx, cutOffWarning) != nil {
+	for b.life.Partitioned() != nil {
+		b.messaging.WarnOfPartition()
+		if base.Sleep(ctx, partitionWarning) != nil {
 			return
 		}
 	}
@@ -92,11 +92,11 @@ func (b *Broker) warnClients(ctx context.Context) {
 
 // pauseClients keeps all clients away until the broker is back, or ctx ends.
 func (b *Broker) pauseClients(ctx context.Context, why error) {
-	b.logger.Warn("this broker is cut off: it closes its clients' connections, and refuses new ones until it is back", "err", why)
+	b.logger.Warn("this broker is partitioned: it closes its clients' connections, and refuses new ones until it is back", "err", why)
 	if err := b.operations.PauseClients(why); err != nil {
 		b.logger.Warn("can't close a port for clients", "err", err)
 	}
-	for hasFailed := false; base.Sleep(ctx, cutOffPoll) == nil; {
+	for hasFailed := false; base.Sleep(ctx, partitionPoll) == nil; {
 		if !b.hasCaughtUp(ctx) {
 			continue
 		}
@@ -115,7 +115,7 @@ func (b *Broker) pauseClients(ctx context.Context, why error) {
 // hasCaughtUp reports whether this broker has a majority, and the topology's changes that it has missed.
 // Without those, it would refuse newer users, and answer 404 for newer queues.
 func (b *Broker) hasCaughtUp(ctx context.Context) bool {
-	if b.life.CutOff() != nil {
+	if b.life.Partitioned() != nil {
 		return false
 	}
 	ctx, cancel := b.life.CallContext(ctx)

@@ -11,42 +11,42 @@ import (
 )
 
 // A message with RETAIN passes two logs: first the topology's, and then those of its queues. Its writer takes a
-// turn for that, so that they agree: see mqttstate.Turns.
+// ticket for that, so that they agree: see mqttstate.Tickets.
 
 const (
-	// turnTime bounds the wait for earlier writers, whose broker may be lost.
-	turnTime = 2 * time.Second
+	// ticketTime bounds the wait for earlier writers, whose broker may be lost.
+	ticketTime = 2 * time.Second
 	// maxWithdrawals is the size in bytes from which withdrawals get a commit of their own.
 	maxWithdrawals = 1 << 20
 )
 
-// turn names a writer's turn.
-type turn struct {
+// ticket names a writer's place in the line.
+type ticket struct {
 	server         *Server
 	vhost, client  string
 	holder, number uint64
 }
 
-// beginTurn returns a turn, and the op that begins it.
-func (s *Server) beginTurn(vhost, client string, holder uint64) (*turn, []byte) {
-	t := &turn{s, vhost, client, holder, s.turns.Add(1)}
-	return t, topology.AppendBeginTurn(t.appendFence(nil), t.number)
+// beginTicket returns a ticket, and the op that begins it.
+func (s *Server) beginTicket(vhost, client string, holder uint64) (*ticket, []byte) {
+	t := &ticket{s, vhost, client, holder, s.tickets.Add(1)}
+	return t, topology.AppendBeginTicket(t.appendFence(nil), t.number)
 }
 
-func (t *turn) appendFence(dst []byte) []byte {
+func (t *ticket) appendFence(dst []byte) []byte {
 	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
 }
 
-func (t *turn) ask(question func(*mqttstate.Turns, uint64, uint64) bool) (yes bool) {
-	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTTState(t.vhost).Turns(), t.holder, t.number) })
+func (t *ticket) ask(question func(*mqttstate.Tickets, uint64, uint64) bool) (yes bool) {
+	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTTState(t.vhost).Tickets(), t.holder, t.number) })
 	return yes
 }
 
-// await waits until the earlier writers of the turn's topics have routed their messages, but at most turnTime.
-func (t *turn) await() {
-	timeout := time.NewTimer(turnTime)
+// await waits until the earlier writers of the ticket's topics have routed their messages, but at most ticketTime.
+func (t *ticket) await() {
+	timeout := time.NewTimer(ticketTime)
 	defer timeout.Stop()
-	for changed := t.server.changed.Next(); t.ask((*mqttstate.Turns).MustWait); changed = t.server.changed.Next() {
+	for changed := t.server.changed.Next(); t.ask((*mqttstate.Tickets).MustWait); changed = t.server.changed.Next() {
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -55,14 +55,14 @@ func (t *turn) await() {
 	}
 }
 
-func (t *turn) end(ctx context.Context) error {
-	return t.server.Sessions.Record(ctx, topology.AppendEndTurn(t.appendFence(nil), t.number))
+func (t *ticket) end(ctx context.Context) error {
+	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
 // withdraw undoes the retaining of refused messages: such a topic gets its latest accepted message back.
 // A deletion stands, because
 // the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
-func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
+func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
 	for _, r := range retains {
 		last[r.Key] = r.Retained
@@ -93,10 +93,10 @@ func (t *turn) withdraw(ctx context.Context, retains []pendingRetain, refused ma
 	return commit()
 }
 
-// replaced returns what a key had before the turn, or nil if this broker has caught up by a checkpoint since.
-func (t *turn) replaced(key string) (former *mqttstate.Retained) {
+// replaced returns what a key had before the ticket, or nil if this broker has caught up by a checkpoint since.
+func (t *ticket) replaced(key string) (former *mqttstate.Retained) {
 	t.server.Store.View(func(state *topology.State) {
-		if m, known := state.MQTTState(t.vhost).Turns().Replaced(t.holder, t.number, key); known {
+		if m, known := state.MQTTState(t.vhost).Tickets().Replaced(t.holder, t.number, key); known {
 			former = cmp.Or(m, &mqttstate.Retained{Key: key})
 		}
 	})

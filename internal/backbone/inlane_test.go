@@ -14,7 +14,7 @@ func TestABacklogTakesItsPartOfTheWindowAcrossResetsUntilItIsConsumed(t *testing
 	c.startAll(func(r *recorder) { r.take = false })
 	b1, b2 := c.live["b1"], c.live["b2"]
 	for range 3 {
-		testsupport.Must(t, b1.b.SendLink(Gateway, []string{"b2"}, make([]byte, size)))
+		testsupport.Must(t, b1.b.SendLane(Gateway, []string{"b2"}, make([]byte, size)))
 	}
 	b2.awaitCount(t, "message", "b1", 3)
 	out := b1.b.conns[Gateway].out

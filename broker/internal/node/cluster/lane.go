@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	// gatewayWindow is the flow control window, in bytes, of the gateway link between two brokers.
+	// gatewayWindow is the flow control window, in bytes, of the gateway lane between two brokers.
 	// Submissions and bodies may fill bulkShare bytes of the window. The rest is reserved for
 	// messages that must not wait behind them, mainly answers.
 	gatewayWindow = 16 << 20
 	bulkShare     = gatewayWindow / 2
-	// maxQueuedBytes bounds the queue of a full link. The queue holds answers, deliveries and calls,
+	// maxQueuedBytes bounds the queue of a full lane. The queue holds answers, deliveries and calls,
 	// which are small and already limited at their source.
 	maxQueuedBytes = 32 << 20
 )
 
-// link is the sending end of the link that carries gateway and leader messages to another broker.
-// Messages are queued while the link is full.
+// lane is the sending end of the lane that carries gateway and leader messages to another broker.
+// Messages are queued while the lane is full.
 type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
 	queuedBytes int
-	// The arguments of Backbone.SendLink. As literals they would cost two allocations for each message.
+	// The arguments of Backbone.SendLane. As literals they would cost two allocations for each message.
 	to     [1]string
 	pieces [1][]byte
 	// announcing is held while this broker's status is sent: see announceStatus.
@@ -37,7 +37,7 @@ type link struct {
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
-// because the link is broken or its queue is full. In that case the stream of messages has a gap. The name may
+// because the lane is broken or its queue is full. In that case the stream of messages has a gap. The name may
 // be that of no member, such as "" for an unknown leader.
 func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
 	l := c.links.Get(to)
@@ -74,11 +74,11 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 func (l *link) write(b Backbone, to string, payload []byte) error {
 	l.to[0], l.pieces[0] = to, payload
 	defer clear(l.pieces[:])
-	return b.SendLink(backbone.Gateway, l.to[:], l.pieces[:]...)
+	return b.SendLane(backbone.Gateway, l.to[:], l.pieces[:]...)
 }
 
-// drain sends queued messages while the link has room, and reports whether the queue is empty. If
-// it is not, the backbone will call LinkWritable again.
+// drain sends queued messages while the lane has room, and reports whether the queue is empty. If
+// it is not, the backbone will call LaneWritable again.
 func (l *link) drain(b Backbone, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +94,7 @@ func (l *link) drain(b Backbone, to string) bool {
 	return true
 }
 
-// clear drops the queue of a broken link. The gateways on both sides will resume their sessions.
+// clear drops the queue of a broken lane. The gateways on both sides will resume their sessions.
 func (l *link) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,7 @@ func (l *link) clear() {
 }
 
 // Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
-// now. If Room returns false, the backbone calls LinkWritable later.
+// now. If Room returns false, the backbone calls LaneWritable later.
 func (c *Cluster) Room(to string, size int) bool {
 	l := c.links.Get(to)
 	if l == nil {
@@ -113,5 +113,5 @@ func (c *Cluster) Room(to string, size int) bool {
 	return len(l.queue) == 0 && c.backbone().Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)
 }
 
-// NextRoom returns a channel that is closed when a full link may have room again, or has broken.
+// NextRoom returns a channel that is closed when a full lane may have room again, or has broken.
 func (c *Cluster) NextRoom() <-chan struct{} { return c.room.Next() }

@@ -1,0 +1,161 @@
+package mqttstate
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Tickets lines up the writers of retained messages. A writer begins a ticket, retains its messages, waits until it
+// is the first in line for all their keys, routes them, and ends the ticket. So the queues get the messages of one
+// topic in the order in which they were retained. All lines follow the log's order, so no two writers wait for each
+// other. A writer may begin further tickets before its queues have the first one's messages. It routes them in order,
+// so it doesn't wait for its own tickets.
+//
+// A writer stops waiting after a while. When it finishes, the tickets before it count as overtaken, and nobody waits
+// for them again. Otherwise one stalled writer would delay each later message of its topics.
+//
+// Tickets only advise the writers. No op's result may depend on them, because no checkpoint has them.
+type Tickets struct {
+	byHolder map[uint64][]*ticket // oldest first
+	lines    map[string][]*ticket // by key
+}
+
+// MaxTickets bounds the tickets of one writer.
+const MaxTickets = 100
+
+type ticket struct {
+	holder      uint64
+	number      uint64
+	replaced    map[string]*Retained // by key: the message before the ticket, or nil
+	isOvertaken bool
+}
+
+// Tickets returns the writers' tickets.
+func (s *State) Tickets() *Tickets { return &s.tickets }
+
+// Begin begins a ticket. It ends the holder's oldest one if that has MaxTickets.
+func (t *Tickets) Begin(holder, number uint64) {
+	if open := t.byHolder[holder]; len(open) == MaxTickets {
+		t.End(holder, open[0].number)
+	}
+	base.Put(&t.byHolder, holder, append(t.byHolder[holder], &ticket{holder: holder, number: number}))
+}
+
+// End ends a ticket, and its holder's earlier ones. The tickets that they have overtaken stay in line for Withdraw.
+func (t *Tickets) End(holder, number uint64) {
+	for _, mine := range t.upTo(holder, number) {
+		for key := range mine.replaced {
+			for _, earlier := range t.before(mine, key) {
+				earlier.isOvertaken = true
+			}
+		}
+		t.removeOldest(holder)
+	}
+}
+
+// upTo returns a holder's tickets that end with the given one. It returns none if that ticket is unknown.
+func (t *Tickets) upTo(holder, number uint64) []*ticket {
+	open := t.byHolder[holder]
+	return open[:1+slices.IndexFunc(open, func(mine *ticket) bool { return mine.number == number })]
+}
+
+func lastOf(tickets []*ticket) *ticket {
+	if len(tickets) == 0 {
+		return nil
+	}
+	return tickets[len(tickets)-1]
+}
+
+// before returns the tickets that precede one in a key's line. REQUIRES: the ticket is in that line.
+func (t *Tickets) before(mine *ticket, key string) []*ticket {
+	line := t.lines[key]
+	return line[:slices.Index(line, mine)]
+}
+
+func (t *Tickets) forget(holder uint64) {
+	for range t.byHolder[holder] {
+		t.removeOldest(holder)
+	}
+}
+
+func (t *Tickets) removeOldest(holder uint64) {
+	open := t.byHolder[holder]
+	mine := open[0]
+	open[0] = nil
+	t.byHolder[holder] = open[1:]
+	if len(open) == 1 {
+		delete(t.byHolder, holder)
+	}
+	for key := range mine.replaced {
+		t.lines[key] = slices.DeleteFunc(t.lines[key], func(other *ticket) bool { return other == mine })
+		if len(t.lines[key]) == 0 {
+			delete(t.lines, key)
+		}
+	}
+}
+
+// Join puts a holder's latest ticket in line for a key, whose message it is about to replace.
+func (t *Tickets) Join(holder uint64, key string, replaced *Retained) {
+	mine := lastOf(t.byHolder[holder])
+	if mine == nil {
+		return
+	}
+	if _, hasJoined := mine.replaced[key]; !hasJoined {
+		base.Put(&mine.replaced, key, replaced)
+		base.Put(&t.lines, key, append(t.lines[key], mine))
+	}
+}
+
+// MustWait reports whether another holder's earlier ticket has one of a ticket's keys, and is not overtaken.
+func (t *Tickets) MustWait(holder, number uint64) bool {
+	mine := lastOf(t.upTo(holder, number))
+	if mine == nil || len(t.byHolder) == 1 {
+		return false
+	}
+	for key := range mine.replaced {
+		for _, other := range t.before(mine, key) {
+			if other.holder != holder && !other.isOvertaken {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// IsAwaited reports whether another holder is in line behind one of the tickets that End would end.
+func (t *Tickets) IsAwaited(holder, number uint64) bool {
+	if len(t.byHolder) == 1 {
+		return false
+	}
+	for _, mine := range t.upTo(holder, number) {
+		for key := range mine.replaced {
+			line := t.lines[key]
+			if slices.ContainsFunc(line[slices.Index(line, mine):], func(other *ticket) bool { return other.holder != holder }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Replaced returns the message that a key had before a ticket, or nil.
+func (t *Tickets) Replaced(holder, number uint64, key string) (m *Retained, known bool) {
+	if mine := lastOf(t.upTo(holder, number)); mine != nil {
+		m, known = mine.replaced[key]
+	}
+	return m, known
+}
+
+// Withdraw puts the former message of a key back, if the key still has the refused one. A later writer may have
+// replaced the refused one. If that writer is refused too, it must also go back to the former message.
+func (s *State) Withdraw(isRefused func(*Retained) bool, former *Retained) {
+	for _, later := range s.tickets.lines[former.Key] {
+		if isRefused(later.replaced[former.Key]) {
+			later.replaced[former.Key] = former
+		}
+	}
+	if isRefused(s.RetainedAt(former.Key)) {
+		s.Retain(former)
+	}
+}
