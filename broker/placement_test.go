@@ -92,7 +92,7 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 	c.Stop(brokerName(v), brokerName(w))
 	c.Start(brokerName(z))
 	c.place(x, y, v)
-	c.Eventually("the empty copy to be opened", func() bool { return c.Brokers[brokerName(y)].Groups().Get(bt.FirstGroup) != nil })
+	c.Eventually("the empty replica to be opened", func() bool { return c.Brokers[brokerName(y)].Groups().Get(bt.FirstGroup) != nil })
 	over, look := time.After(3*time.Second), time.NewTicker(10*time.Millisecond)
 	defer look.Stop()
 	for looks := true; looks; {
@@ -102,7 +102,7 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 			looks = false
 		}
 		if leader, _ := c.Brokers[brokerName(z)].Gateways().Get(bt.FirstGroup).Known(); leader == brokerName(z) || leader == brokerName(y) {
-			t.Fatalf("%s leads with a stale copy", leader)
+			t.Fatalf("%s leads with a stale replica", leader)
 		}
 	}
 	c.Start(brokerName(v), brokerName(w))
@@ -150,17 +150,17 @@ func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 		g, id := c.Brokers[stays].Groups().Get(bt.FirstGroup), c.Brokers[name].Layout().ID()
 		return bt.ValueOf[bool](t)(raftgroup.Ask(t.Context(), g.Loop(), func() bool { return slices.Contains(g.Node().Members().Voters, id) }))
 	}
-	wait.For(t, "the new copy to become a voter", func() bool { return votes(comes) })
+	wait.For(t, "the new replica to become a voter", func() bool { return votes(comes) })
 	// The leader considers the next change at each tick, and it takes many ticks to give up on a mirror.
-	wait.For(t, "the leader to miss the new copy", func() bool {
+	wait.For(t, "the leader to miss the new replica", func() bool {
 		mirrors := c.Group(c.Leader(bt.FirstGroup, comes), bt.FirstGroup).Mirrors
 		return slices.ContainsFunc(mirrors, func(m apitypes.Mirror) bool { return m.Name == comes && !m.Heard })
 	})
 	c.publishNext(301, 100)
 	if !votes(goes) || !c.HasReplica(goes, bt.FirstGroup) {
-		t.Fatalf("%s has lost its vote or its copy, want both kept while %s is unreachable", goes, comes)
+		t.Fatalf("%s has lost its vote or its replica, want both kept while %s is unreachable", goes, comes)
 	}
 	c.dropped.Clear()
-	wait.For(t, "the old copy to be dropped", func() bool { return !c.HasReplica(goes, bt.FirstGroup) })
+	wait.For(t, "the old replica to be dropped", func() bool { return !c.HasReplica(goes, bt.FirstGroup) })
 	c.allThere(comes)
 }

@@ -35,7 +35,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 		c.Send(1, m)
 	}
 	declare(int32(6))
-	c.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the 5 copies of its group")
+	c.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the 5 replicas of its group")
 	c.OpenChannel(1)
 	declare("most")
 	if m := bt.Receive[*amqp.ChannelClose](c, 1); m.ReplyCode != 406 || !strings.Contains(m.ReplyText, "x-ack-quorum") {
@@ -51,7 +51,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	c.Publish("", "q", "b", bt.AtLeast("all"))
 	c.ExpectAcks(1, 2)
 	c.Publish("", "q", "c", bt.AtLeast("most"))
-	c.ExpectChannelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5")
+	c.ExpectChannelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of replicas from 1 to 5")
 }
 
 // quorumRecorder records the quorum of each submission to a group.

@@ -78,7 +78,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 // awaitOneLog waits until only one broker has a log of the first group.
 func (c *testCluster) awaitOneLog() {
 	c.T.Helper()
-	c.Eventually("the other brokers to drop their copies", func() bool {
+	c.Eventually("the other brokers to drop their replicas", func() bool {
 		logs := 0
 		for _, b := range c.Brokers {
 			if slices.Contains(b.Log().Groups(), bt.FirstGroup) {
@@ -98,7 +98,7 @@ func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 		b.BeforeDroppingReplica(func() error { return errors.New("killed here") })
 	}
 	c.changeMembers("b1", func(m *topology.Members) { m.Replicas = 1 })
-	c.Eventually("the group to have one copy", func() bool {
+	c.Eventually("the group to have one replica", func() bool {
 		p := c.Brokers["b1"].Layout().Members().Groups[bt.FirstGroup]
 		return len(p.Brokers) == 1 && len(p.Before) == 0
 	})

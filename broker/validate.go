@@ -82,7 +82,7 @@ func (c Config) validate() error {
 	switch brokers := len(c.Cluster); {
 	case len(c.Join) > 0: // The cluster determines the number of replicas.
 	case brokers == 0 && c.Copies > 1:
-		refuse("copies", "copies %d: a standalone broker has only one copy", c.Copies)
+		refuse("copies", "copies %d: a standalone broker has only one replica", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
 		refuse("copies", "copies %d: must be from 1 to the number of brokers in the cluster, which is %d", c.Copies, brokers)
 	}
@@ -198,7 +198,7 @@ func validAckQuorum(quorum string) error {
 // validateReplicas checks that the cluster has enough replicas for the ack quorum.
 func (c Config) validateReplicas(replicas int) error {
 	if n, _ := strconv.Atoi(c.AckQuorum); n > replicas {
-		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, replicas)
+		return setting.Errorf("ack-quorum", "ack quorum %d: must not exceed the number of replicas of each queue, which is %d", n, replicas)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func TestSixBrokersSurviveTheLossOfAZone(t *testing.T) {
 		return !slices.ContainsFunc(c.Status("b6").Brokers, func(b apitypes.Broker) bool { return b.Zone == "" })
 	})
 	for left := c.Status("b6").RebalancesLeft; left > 0; left = c.Status("b6").RebalancesLeft {
-		c.Eventually("a copy to move", func() bool { return c.Status("b6").RebalancesLeft < left })
+		c.Eventually("a replica to move", func() bool { return c.Status("b6").RebalancesLeft < left })
 	}
 	c.Eventually("no group to depend on a zone", func() bool {
 		status := c.Status("b6")

@@ -239,7 +239,7 @@
 // # Tracked publishes
 //
 // The producers' records belong to the group, and below format level 5 a relocated queue takes only the newest
-// ones along. That is too little for MQTT, whose devices are many and may retry hours later. So the op Tracked makes each
+// ones along. That is too little for MQTT, whose clients are many and may retry hours later. So the op Tracked makes each
 // target queue also record the publish, in the form that it uses for dead letters (see below). The queue
 // takes that whole record to its next group, and ignores a publish that it has received, even if it is full.
 //

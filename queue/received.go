@@ -20,7 +20,7 @@ const (
 )
 
 // origin says where a stream's messages come from. Each origin has its own records and its own bound, so
-// that many devices can't make a group forget its dead letters.
+// that many clients can't make a group forget its dead letters.
 type origin uint8
 
 const (

@@ -73,12 +73,12 @@ func TestABackupHasAStreamsStoredOffsetsAndProducers(t *testing.T) {
 }
 
 func TestAMalformedPartOfAStreamIsRefused(t *testing.T) {
-	var partitioned chunks.Builder
-	partitioned.Add(chunks.Entry("\x00\x00\x00\x09x"), nil, 16)
+	var truncated chunks.Builder
+	truncated.Add(chunks.Entry("\x00\x00\x00\x09x"), nil, 16)
 	good := partOf(0, 0, 5).Chunks
 	for what, data := range map[string][]byte{
 		"a gap": append(partOf(0, 0, 5).Chunks, partOf(2, 2, 5).Chunks...), "a falling time": append(partOf(0, 0, 5).Chunks, partOf(1, 1, 4).Chunks...),
-		"half a chunk": good[:len(good)-1], "half an entry": partitioned.Seal(0, 5),
+		"half a chunk": good[:len(good)-1], "half an entry": truncated.Seal(0, 5),
 	} {
 		if _, err := chunks.ParsePart((&chunks.Part{Chunks: data}).Append(nil)); err == nil {
 			t.Errorf("%s: got no error, want one", what)

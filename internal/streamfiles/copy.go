@@ -21,7 +21,7 @@ import (
 const maxPending = 32 << 20
 
 // ErrClosed is returned for a read from a replica that is closed.
-var ErrClosed = errors.New("streamfiles: the copy is closed")
+var ErrClosed = errors.New("streamfiles: the replica is closed")
 
 // Streams holds the segment lists of a group's streams.
 type Streams = map[entry.QueueID]*chunks.Stream

@@ -16,7 +16,7 @@ var (
 	// ErrNoProbes is returned by Config.Probe below format level 5.
 	ErrNoProbes = errors.New("streamfiles: the cluster's format level has no gaps")
 
-	errGap = errors.New("no copy that answers has some of its chunks")
+	errGap = errors.New("no replica that answers has some of its chunks")
 )
 
 // Missing names the messages of a stream that no running replica had at the last attempt.
@@ -83,7 +83,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 		return chunks.Finding{}, cmp.Or(ctx.Err(), silence)
 	}
 	if silence != nil && needsAll {
-		return chunks.Finding{}, fmt.Errorf("a copy that doesn't answer may have the chunk: %w", silence)
+		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", silence)
 	}
 	for _, other := range others { // This replica need only look as far as the shortest gap.
 		if to := other.Gap.To; to.Position < g.Bytes {
@@ -128,7 +128,7 @@ func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
 	before := c.gapsOf(key)
 	for _, gap := range found {
 		if !slices.Contains(before, gap) {
-			c.config.Logger.Error("a stream has a gap: no running copy has these messages",
+			c.config.Logger.Error("a stream has a gap: no running replica has these messages",
 				"file", c.path(key)+segmentSuffix, "first", gap.From.Offset, "last", gap.To.Offset-1)
 		}
 	}

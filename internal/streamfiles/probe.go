@@ -17,7 +17,7 @@ import (
 // replica may then be deleted. So every doubt is an error.
 
 var (
-	errNotReached = errors.New("this copy has not reached the chunk, or has removed its segment")
+	errNotReached = errors.New("this replica has not reached the chunk, or has removed its segment")
 	errUnindexed  = errors.New("a good chunk follows the damage, but the index doesn't list it")
 )
 

@@ -193,7 +193,7 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 		return fmt.Errorf("%s: %w", c.path(key)+segmentSuffix, errGap)
 	}
 	if damage != nil {
-		c.config.Logger.Warn("repaired a stream's file from another copy", "damage", damage)
+		c.config.Logger.Warn("repaired a stream's file from another replica", "damage", damage)
 	}
 	c.remove(c.path(key) + gapSuffix)
 	return nil
@@ -216,7 +216,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			found(damage)
 			got, err := c.obtain(ctx, key, want, q, why)
 			if err != nil {
-				return fmt.Errorf("%v; fetching it from another copy: %w", damage, err)
+				return fmt.Errorf("%v; fetching it from another replica: %w", damage, err)
 			}
 			if len(got.Data) == 0 {
 				if err := c.writeGap(key, got.Gap); err != nil {

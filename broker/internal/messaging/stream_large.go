@@ -19,7 +19,7 @@ func (h *heldMemory) batchLimit() streams.Limit {
 	return streams.Limit{Run: int(h.ReadAhead.Limit / 8), Copies: 256 << 10}
 }
 
-var errOvertaken = errors.New("retention has removed the message, or no copy of the stream answers")
+var errOvertaken = errors.New("retention has removed the message, or no replica of the stream answers")
 
 // storedOf returns the stored form of a stream's delivery. Memory must be reserved for a large one.
 func (w *writer) storedOf(d *delivery) (stored []byte, err error) {

@@ -66,7 +66,7 @@ func (s *Service) endPartitionedReaders() {
 }
 
 func (s *Service) noMajority(q *topology.Queue) *amqp.Error {
-	return amqp.ConnectionForced("%s can't reach a majority of the copies of stream '%s' in vhost '%s': try another broker", s.config.Name, q.Name, q.Vhost)
+	return amqp.ConnectionForced("%s can't reach a majority of the replicas of stream '%s' in vhost '%s': try another broker", s.config.Name, q.Name, q.Vhost)
 }
 
 // AwaitMajority waits up to the given time until this broker reaches a group's majority, and reports whether it does.

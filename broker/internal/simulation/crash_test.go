@@ -66,7 +66,7 @@ func (r *run) setReplicas(n int) func() error {
 	return func() error {
 		r.insist("settings", stage.Object{"copies": n}, func() bool { return false })
 		r.wait(5 * time.Second) // The brokers drop or open their replicas.
-		return r.await("the copies to move", r.checkMoves)
+		return r.await("the replicas to move", r.checkMoves)
 	}
 }
 

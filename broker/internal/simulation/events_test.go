@@ -36,7 +36,7 @@ var loggedEvents = []stage.Event{
 	"a queue keeps dead letters: the dead-letter queue is full",
 	"a broker joins the cluster",
 	"a broker with a new data directory was admitted as a new member",
-	"this broker has given up its copy of a queue group, which is elsewhere now",
+	"this broker has given up its replica of a queue group, which is elsewhere now",
 	"caught up to a checkpoint",
 	"cut off preallocated space or a torn record after the last whole record",
 	"alarm: publishers are blocked",

@@ -228,7 +228,7 @@ func TestALongerListGrowsOneBroker(t *testing.T) {
 					do((*host).switchOn, first), r.awaitHealth, r.mark,
 					do(r.hide, first), do((*host).switchOn, added...), r.keepWaiting(added...),
 					do((*host).restartWithFullList, first), do(r.reveal, first), r.awaitMarks,
-					func() error { return r.await("the copies to spread", r.checkMoves) },
+					func() error { return r.await("the replicas to spread", r.checkMoves) },
 					do((*host).wipe, first), r.keepWaiting(first), do(r.replace, first), r.awaitMarks,
 				}
 			})

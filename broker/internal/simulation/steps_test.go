@@ -52,7 +52,7 @@ const (
 	offsetStored        step = "a stream stores an offset"
 	joinAccepted        step = "the cluster accepts a broker"
 	membersChanging     step = "a group changes its members"
-	copyBegun           step = "a broker gets a copy of a group"
+	copyBegun           step = "a broker gets a replica of a group"
 )
 
 func (s step) seen() stage.Event { return stage.Event("step: " + s) }
@@ -65,7 +65,7 @@ var (
 		"caught up to a checkpoint":                checkpointInstalled,
 		"a broker joins the cluster":               joinAccepted,
 		"changing the members of a group":          membersChanging,
-		"this broker gets a copy of a queue group": copyBegun,
+		"this broker gets a replica of a queue group": copyBegun,
 	}
 	electorSteps = map[elect.MessageKind]step{
 		elect.LeaderMissing: leaderMissed, elect.Elected: leaderElected, elect.Transferring: handoverAnnounced,

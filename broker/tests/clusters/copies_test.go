@@ -23,14 +23,14 @@ func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 	four := &amqp.QueueDeclare{Queue: "four"}
 	bt.AckQuorum(4)(four)
 	p.Send(1, four)
-	p.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 4 of queue 'four' in vhost '/' is above the 3 copies of its group")
+	p.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 4 of queue 'four' in vhost '/' is above the 3 replicas of its group")
 	p = bt.Confirming(t, c.Address(outsider))
 	p.Declare("all", bt.AckQuorum("all"))
 	p.Publish("", "all", "0")
 	p.ExpectAck(1)
 
-	if reason := c.Post(outsider, "transfer", map[string]any{"group": bt.FirstGroup, "to": outsider}, 409); !strings.Contains(reason, "has no copy") {
-		t.Errorf("a transfer to %s is refused with %q, want 'has no copy'", outsider, reason)
+	if reason := c.Post(outsider, "transfer", map[string]any{"group": bt.FirstGroup, "to": outsider}, 409); !strings.Contains(reason, "has no replica") {
+		t.Errorf("a transfer to %s is refused with %q, want 'has no replica'", outsider, reason)
 	}
 	members := c.Group(leader, bt.FirstGroup).Members
 	heir := members[len(members)-1]

@@ -18,10 +18,10 @@ func TestANewCopyFailsTheCheckUntilItVotes(t *testing.T) {
 			return strings.Contains(text, want)
 		}
 	}
-	c.Eventually("a broker without new copies to pass", answers(`"ok"`))
+	c.Eventually("a broker without new replicas to pass", answers(`"ok"`))
 	c.Stop(holders[:2]...) // Without a majority, the group can't give the new copy a vote.
 	c.Post(outsider, "place", apitypes.GroupPlace{Group: 1, Brokers: c.Running()}, 200)
-	c.Eventually("the check to name the new copy", answers("the new copy of group 1"))
+	c.Eventually("the check to name the new replica", answers("the new replica of group 1"))
 	c.Start(holders[:2]...)
-	c.Eventually("the new copy to pass", answers(`"ok"`))
+	c.Eventually("the new replica to pass", answers(`"ok"`))
 }

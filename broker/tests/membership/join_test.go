@@ -36,7 +36,7 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c.Join("b4")
 	publish()
 	c.Join("b5")
-	awaitRebalance(c, "every broker to get its share of copies and leaders", func() bool {
+	awaitRebalance(c, "every broker to get its share of replicas and leaders", func() bool {
 		return !slices.ContainsFunc(c.Names, func(name string) bool {
 			replicas, leads := 0, 0
 			for _, g := range c.Status(name).Groups {

@@ -52,11 +52,11 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	under("b4 to join and get its share", func() { c.Join("b4") }, hasShare)
 	under("b4 to be drained", change("drain"), func(b4 apitypes.Broker) bool { return b4.MayStop && b4.Replicas == 0 && b4.Leads == 0 })
 	c.Stop("b4")
-	under("the stopped b4 to have no copies", func() {}, func(b4 apitypes.Broker) bool { return b4.Replicas == 0 })
+	under("the stopped b4 to have no replicas", func() {}, func(b4 apitypes.Broker) bool { return b4.Replicas == 0 })
 	c.Start("b4")
 	under("b4 to get its share back after the undrain", change("undrain"), hasShare)
 	place := func() { c.Post("b2", "place", apitypes.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
-	under("the copy of group 2 to move from b2 to b4", place, func(apitypes.Broker) bool { return !c.HasReplica("b2", 2) && c.HasReplica("b4", 2) })
+	under("the replica of group 2 to move from b2 to b4", place, func(apitypes.Broker) bool { return !c.HasReplica("b2", 2) && c.HasReplica("b4", 2) })
 	removed := c.Brokers["b4"]
 	under("b4 to be removed", change("remove"), isRemoved)
 	if err := <-removed.Failed(); !errors.Is(err, broker.ErrRemoved) {
@@ -133,7 +133,7 @@ func TestADrainedBrokerGetsACopyOfANewGroupThatNeedsIt(t *testing.T) {
 	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
 	before := c.Member("b1", "b3").Replicas
 	c.Post("b1", "settings", map[string]int{"groups": 2}, 200)
-	c.Eventually("b3 to have one more copy, and to be safe to stop", func() bool {
+	c.Eventually("b3 to have one more replica, and to be safe to stop", func() bool {
 		b3 := c.Member("b1", "b3")
 		return b3.Replicas == before+1 && b3.Leads == 0 && b3.MayStop
 	})

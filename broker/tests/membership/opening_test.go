@@ -68,7 +68,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 		{apitypes.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
 		{apitypes.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
 		{apitypes.Opening{Backbone: at, Secret: "short"}, "needs 16"},
-		{apitypes.Opening{Backbone: at, Secret: secret, Replicas: 99}, "99 copies"},
+		{apitypes.Opening{Backbone: at, Secret: secret, Replicas: 99}, "99 replicas"},
 		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
 		{apitypes.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
 		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 2, Replicas: 1}, ""},
@@ -81,7 +81,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 		}
 	}
 	if m := c.Status("b1"); m.Replicas != 1 || len(m.Groups) != 3 || m.Brokers[0].Address != at {
-		t.Errorf("the cluster's status is %+v, want 1 copy, 3 groups and the new backbone address", m)
+		t.Errorf("the cluster's status is %+v, want 1 replica, 3 groups and the new backbone address", m)
 	}
 	c.Stop("b1")
 	c.Start("b1") // b1 starts with its old flags.

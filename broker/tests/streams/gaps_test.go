@@ -168,7 +168,7 @@ func TestTheOnlyGoodChunkOutlivesTheRemovalOfItsBroker(t *testing.T) {
 	// The failed fetches of b4 make b1 check its own replica.
 	awaitGap(t, c.Brokers["b1"], "b1")
 	if c.IsRemoved("b3", "b1") || !slices.Contains(c.Group("b1", 1).Members, "b3") {
-		t.Fatal("BROKEN PROMISE: the group has dropped the only good copy of a chunk")
+		t.Fatal("BROKEN PROMISE: the group has dropped the only good replica of a chunk")
 	}
 	c.Start("b3")
 	c.AwaitRemoval("b3")
@@ -195,7 +195,7 @@ func TestTheOnlyGoodChunkOutlivesFewerCopies(t *testing.T) {
 	c.Post("b1", "settings", apitypes.ClusterSettings{Replicas: 1}, 200)
 	c.AwaitReplicas(1)
 	if c.HasReplica("b3", 1) {
-		t.Fatal("b3 has kept its copy, so the test proves nothing")
+		t.Fatal("b3 has kept its replica, so the test proves nothing")
 	}
 	readFrom(t, c.Brokers["b3"], "first").expect(0, 199)
 }
@@ -208,7 +208,7 @@ func TestTheOnlyGoodChunkOutlivesARemovalWithoutASuccessor(t *testing.T) {
 	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("a gap, or the removal", func() bool {
 		if c.IsRemoved("b3", "b1") {
-			t.Fatal("BROKEN PROMISE: the group has dropped the only good copy of a chunk")
+			t.Fatal("BROKEN PROMISE: the group has dropped the only good replica of a chunk")
 		}
 		leader := c.Leader(1)
 		return len(bt.Get[apitypes.Node](t, c.Brokers[leader], "nodes/"+leader).Log.StreamGaps) > 0

@@ -176,9 +176,9 @@ func rebalancingLeft(v *apitypes.Cluster) string {
 		from, to := strings.Join(g.Rebalance.From, " "), strings.Join(g.Rebalance.To, " ")
 		switch {
 		case from == "":
-			parts = append(parts, fmt.Sprintf("group %d gets a copy on %s", g.ID, to))
+			parts = append(parts, fmt.Sprintf("group %d gets a replica on %s", g.ID, to))
 		case to == "":
-			parts = append(parts, fmt.Sprintf("group %d gives up its copy on %s", g.ID, from))
+			parts = append(parts, fmt.Sprintf("group %d gives up its replica on %s", g.ID, from))
 		default:
 			parts = append(parts, fmt.Sprintf("group %d moves from %s to %s", g.ID, from, to))
 		}

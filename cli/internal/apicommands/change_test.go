@@ -94,18 +94,18 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		says   string
 		orders string
 	}{
-		{"drain b4", []apitypes.Cluster{viewOf(0, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(0, b4("draining")), viewOf(0, b4("draining", mayStop))}, exit.OK, "b4 may be stopped: it leads nothing, and has no copy", `drain {"broker":"b4"}`},
-		{"drain b4", []apitypes.Cluster{viewOf(0, b4("draining", keeps))}, exit.OK, "It keeps its copies of 3 queue groups", `drain {"broker":"b4"}`},
+		{"drain b4", []apitypes.Cluster{viewOf(0, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(0, b4("draining")), viewOf(0, b4("draining", mayStop))}, exit.OK, "b4 may be stopped: it leads nothing, and has no replica", `drain {"broker":"b4"}`},
+		{"drain b4", []apitypes.Cluster{viewOf(0, b4("draining", keeps))}, exit.OK, "It keeps its replicas of 3 queue groups", `drain {"broker":"b4"}`},
 		{"drain b4 --timeout 2s", []apitypes.Cluster{viewOf(2, b4("draining", busy))}, exit.Timeout, "the brokers continue: b4 leads 1 group and has 2 queue groups to give away; group 2 moves from b4 to b1, 2 moves left", `drain {"broker":"b4"}`},
 		{"drain b4", []apitypes.Cluster{viewOf(0), viewOf(2, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(2, b4("active", busy))}, exit.Refused, "b4 is active again", `drain {"broker":"b4"}`},
-		{"drain b4", []apitypes.Cluster{pair}, exit.Refused, "group 2 has two copies", `drain {"broker":"b4"}`},
+		{"drain b4", []apitypes.Cluster{pair}, exit.Refused, "group 2 has two replicas", `drain {"broker":"b4"}`},
 		{"drain b4 --undo", []apitypes.Cluster{viewOf(2, b4("active", busy))}, exit.OK, "b4 gets its share again", `undrain {"broker":"b4"}`},
 		{"remove b4", []apitypes.Cluster{viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("draining", leaves)), viewOf(0)}, exit.OK, "b4 is no longer a member of the cluster", `remove {"broker":"b4"}`},
 		{"remove b4", []apitypes.Cluster{viewOf(0), viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("active"))}, exit.Refused, "b4 stays a member", `remove {"broker":"b4"}`},
 		{"remove b1", []apitypes.Cluster{viewOf(0)}, exit.Refused, "it stops when it is removed", ""},
 		{"set copies 4", []apitypes.Cluster{viewOf(3), viewOf(0), four}, exit.OK, "each queue group is on 4 brokers", `settings {"copies":4}`},
 		{"set copies 2", []apitypes.Cluster{replicas(0, 3), replicas(1, 2), replicas(0, 3)}, exit.Refused, "set to 3, not 2: a later change has overtaken", `settings {"copies":2}`},
-		{"set copies 4", []apitypes.Cluster{replicas(0, 4)}, exit.Refused, "only 1 active broker for 4 copies", `settings {"copies":4}`},
+		{"set copies 4", []apitypes.Cluster{replicas(0, 4)}, exit.Refused, "only 1 active broker for 4 replicas", `settings {"copies":4}`},
 		{"move group 2 b1 b2 b3", []apitypes.Cluster{viewOf(0), viewOf(1), placed}, exit.Refused, "group 2 goes to b3, b1, b2: a later change", `place {"group":2,"brokers":["b1","b2","b3"]}`},
 		{"drain b4", []apitypes.Cluster{viewOf(2, b4("draining", leaves, busy))}, exit.Failure, "b4 is being removed", `drain {"broker":"b4"}`},
 		{"set groups 6", []apitypes.Cluster{viewOf(1), viewOf(0)}, exit.OK, "there are 6 queue groups", `settings {"groups":6}`},
@@ -152,7 +152,7 @@ func TestARefusedClusterChangeIsExplained(t *testing.T) {
 		{"drain b4", 503, "no majority", exit.Timeout, "no majority"},
 		{"move group 9 b1 b2 b3", 404, "the cluster has no queue group of that number", exit.NotFound, "there is no queue group 9"},
 		{"move queue q 9", 404, "the cluster has no queue group of that number", exit.NotFound, "no queue group of that number"},
-		{"set copies 9", 409, "9 copies: from 1 to the 3 brokers that are active", exit.Refused, "9 copies"},
+		{"set copies 9", 409, "9 copies: from 1 to the 3 brokers that are active", exit.Refused, "9 replicas"},
 	} {
 		f := &changingCluster{views: []apitypes.Cluster{viewOf(0)}, code: c.answer, reason: c.reason}
 		clitest.Run(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).Want(t, c.code, c.says)

@@ -51,10 +51,10 @@ func drain(c *cli.Context, name string) error {
 	}
 	b := brokerNamed(v, name)
 	if b.Replicas > 0 {
-		return ui.Report(c, b, "%s may be stopped: it leads nothing. It keeps its copies of %s, since no other broker can take them",
+		return ui.Report(c, b, "%s may be stopped: it leads nothing. It keeps its replicas of %s, since no other broker can take them",
 			name, ui.Plural(b.Replicas, "queue group"))
 	}
-	return ui.Report(c, b, "%s may be stopped: it leads nothing, and has no copy of a queue", name)
+	return ui.Report(c, b, "%s may be stopped: it leads nothing, and has no replica of a queue", name)
 }
 
 // leftToDrain describes what must still happen before a broker may be stopped.
@@ -76,7 +76,7 @@ func leftToDrain(v *apitypes.Cluster, name string) (string, error) {
 	for i := range v.Groups {
 		if g := &v.Groups[i]; v.RebalancesLeft == 0 && len(g.Members) == 2 && (g.Members[0] == name || g.Members[1] == name) {
 			return "", exit.Errorf(exit.Refused, "let another broker join first: mirrormq serve --join",
-				"%s leads nothing any more, but can't be stopped: group %d has two copies, and needs both to confirm messages", name, g.ID)
+				"%s leads nothing any more, but can't be stopped: group %d has two replicas, and needs both to confirm messages", name, g.ID)
 		}
 	}
 	if other := drainedToo(v, b); other != "" {

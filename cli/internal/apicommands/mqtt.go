@@ -21,7 +21,7 @@ import (
 const namedTargets = 10
 
 func mqttVhostFlag() cli.Flag {
-	return &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the `VHOST` of the devices"}
+	return &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the `VHOST` of the MQTT clients"}
 }
 
 func pageFlag() cli.Flag {

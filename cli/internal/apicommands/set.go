@@ -16,7 +16,7 @@ import (
 func SetCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "set",
-		Usage: "change how many copies or groups a running cluster has",
+		Usage: "change how many replicas or groups a running cluster has",
 		Subcommands: []*cli.Command{
 			{
 				Name: "copies", Usage: "keep each queue on N brokers", ArgsUsage: "N",
@@ -77,7 +77,7 @@ func set(c *cli.Context, things string, put func(*apitypes.ClusterSettings, int)
 // groups.
 func leftToSet(v *apitypes.Cluster, wanted apitypes.ClusterSettings) (string, error) {
 	if wanted.Replicas > 0 && v.Replicas > 0 && v.Replicas != wanted.Replicas {
-		return "", exit.Errorf(exit.Refused, "", "the number of copies is set to %d, not %d: %w", v.Replicas, wanted.Replicas, errOvertaken)
+		return "", exit.Errorf(exit.Refused, "", "the number of replicas is set to %d, not %d: %w", v.Replicas, wanted.Replicas, errOvertaken)
 	}
 	if moves := rebalancingLeft(v); moves != "" {
 		return moves, nil
@@ -89,10 +89,10 @@ func leftToSet(v *apitypes.Cluster, wanted apitypes.ClusterSettings) (string, er
 			return "group " + strconv.Itoa(int(g.ID)) + " has no leader yet", nil
 		case g.Kind != "queues" || wanted.Replicas == 0 || len(g.Members) == wanted.Replicas:
 		case active < v.Replicas:
-			return "", exit.Errorf(exit.Refused, "the copies are made when a broker joins, or after mirrormq drain BROKER --undo",
-				"the cluster has only %s for %d copies", ui.Plural(active, "active broker"), v.Replicas)
+			return "", exit.Errorf(exit.Refused, "the replicas are made when a broker joins, or after mirrormq drain BROKER --undo",
+				"the cluster has only %s for %d replicas", ui.Plural(active, "active broker"), v.Replicas)
 		default:
-			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " copies: not enough brokers are up", nil
+			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " replicas: not enough brokers are up", nil
 		}
 	}
 	return "", nil

@@ -205,7 +205,7 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 // printGaps prints the gaps in a broker's streams.
 func printGaps(p *ui.Lines, s ui.Style, log *apitypes.Log) {
 	if log.StreamMissing > 0 {
-		p.Line("             %s", s.Alarm("DAMAGED: no running copy has "+ui.Plural(log.StreamMissing, "message")))
+		p.Line("             %s", s.Alarm("DAMAGED: no running replica has "+ui.Plural(log.StreamMissing, "message")))
 	}
 	for _, gap := range log.StreamGaps {
 		p.Line("             %s", gap)

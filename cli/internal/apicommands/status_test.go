@@ -35,7 +35,7 @@ func TestStatusNamesTheGapsInStreams(t *testing.T) {
 	if err := printStatus(&out, &apitypes.Overview{Node: "b1"}, nil, []apitypes.Node{{Name: "b1", Log: log}}, false); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"DAMAGED: no running copy has 5 messages", `stream "s" in vhost "/" lacks the offsets 10 to 14`} {
+	for _, want := range []string{"DAMAGED: no running replica has 5 messages", `stream "s" in vhost "/" lacks the offsets 10 to 14`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got\n%s\nwant %q in it", out.String(), want)
 		}

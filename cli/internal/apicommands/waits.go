@@ -56,7 +56,7 @@ func rebalancingWaits(v *apitypes.Cluster, g *apitypes.ClusterGroup) string {
 			name, state = to, " ("+mirrorState(&g.Mirrors[i])+")"
 		}
 	}
-	return fmt.Sprintf("group %d and later moves wait until %s has its copy%s; to stop waiting: mirrormq drain %s", g.ID, name, state, ui.ShellWord(name))
+	return fmt.Sprintf("group %d and later moves wait until %s has its replica%s; to stop waiting: mirrormq drain %s", g.ID, name, state, ui.ShellWord(name))
 }
 
 // brokerWaits describes how a broker blocks a change, or returns "".

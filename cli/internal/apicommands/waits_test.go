@@ -21,7 +21,7 @@ func threeBrokers(state string) apitypes.Cluster {
 
 func TestStatusExplainsBlockedChanges(t *testing.T) {
 	for want, change := range map[string]func(*apitypes.Cluster){
-		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to stop waiting: mirrormq drain b3": func(v *apitypes.Cluster) {
+		"group 2 and later moves wait until b3 has its replica (b3 SILENT); to stop waiting: mirrormq drain b3": func(v *apitypes.Cluster) {
 			v.Groups[0].Rebalance = &apitypes.Rebalance{To: []string{"b2", "b3"}}
 			v.Groups[0].Mirrors = []apitypes.Mirror{{Name: "b2", Heard: true}, {Name: "b3"}}
 		},

@@ -224,7 +224,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "http_dispatch.auth_backends.*", why: "the HTTP API uses auth_backends: remove the setting, and give tags only to the users of the API", risky: unless()},
 	{key: "raft.*", why: tuned},
 	{key: "quorum_queue.property_equivalence.*", why: "a redeclaration must repeat the queue's type and arguments", notable: true},
-	{key: "quorum_queue.initial_cluster_size", why: "set the number of copies with --copies", notable: true},
+	{key: "quorum_queue.initial_cluster_size", why: "set the number of replicas with --copies", notable: true},
 	{key: "quorum_queue.*", why: tuned},
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},

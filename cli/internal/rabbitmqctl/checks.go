@@ -30,7 +30,7 @@ var quorumChecks = []command{
 		"Checking if node %s is critical for quorum of any quorum queues ...", "Node %s reported no quorum queues with minimum quorum")},
 	{"check_if_node_is_mirror_sync_critical", "", "checks that each group has a majority without this broker", 0, 0, 0, connected, checkCritical(
 		"Checking if node %s is critical for data safety of any classic mirrored queues ...", "Node %s reported no classic mirrored queues without online synchronised mirrors")},
-	{"check_if_new_quorum_queue_replicas_have_finished_initial_sync", "", "checks that this broker's new copies have caught up", 0, 0, 0, connected, healthCheck(
+	{"check_if_new_quorum_queue_replicas_have_finished_initial_sync", "", "checks that this broker's new replicas have caught up", 0, 0, 0, connected, healthCheck(
 		"initial-sync", "Checking if node %s runs promotable replicas of any queues ...", "Node %s reported no queues with promotable replicas")},
 	{"check_for_quorum_queues_without_an_elected_leader", "[--across-all-vhosts] [<pattern>]", "checks that each group has a leader", 0, 1, 0, connected, healthCheck(
 		"quorum-queues-without-elected-leaders/all-vhosts", "Checking if node %s knows quorum queues without a leader ...", "Node %s reported all quorum queues as having a leader")},

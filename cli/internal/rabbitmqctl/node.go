@@ -19,7 +19,7 @@ var nodeCommands = []command{
 	{"wait", "[<pidfile>] [--pid|-P <pid>] [--timeout <timeout>]", "waits until the broker serves clients", 0, 1, 5 * time.Minute, unconnected, wait},
 	{"stop", "[--idempotent] [<pidfile>]", "stops the broker, and waits until it has stopped", 0, 1, 0, unconnected, stop},
 	{"shutdown", "[--wait] [--no-wait]", "stops the broker", 0, 0, 2 * time.Minute, connected, shutdown},
-	{"stop_app", "", "closes the AMQP ports and connections; the broker keeps its copies up to date", 0, 0, 0, connected, stopApp},
+	{"stop_app", "", "closes the AMQP ports and connections; the broker keeps its replicas up to date", 0, 0, 0, connected, stopApp},
 	{"start_app", "", "serves clients again after stop_app", 0, 0, 0, connected, startApp},
 	{"suspend_listeners", "", "closes the AMQP ports, and keeps the open connections", 0, 0, 0, connected, suspendListeners},
 	{"resume_listeners", "", "opens the AMQP ports again after suspend_listeners", 0, 0, 0, connected, resumeListeners},

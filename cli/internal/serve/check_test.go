@@ -99,7 +99,7 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 		flags, say string
 	}{
 		{exit.Usage, "--fsync sometimes", `--fsync "sometimes"`},
-		{exit.Usage, "--copies 2", "copies 2: a standalone broker has only one copy"},
+		{exit.Usage, "--copies 2", "copies 2: a standalone broker has only one replica"},
 		{exit.NotFound, "--config /missing.yaml", "/missing.yaml"},
 		{exit.NotFound, "--cluster-secret-file /missing", "/missing"},
 		{exit.Failure, "--config " + config, config + ":3: tls for clients: open /missing.pem"},

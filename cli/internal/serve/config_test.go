@@ -206,7 +206,7 @@ func TestServeRefusesInvalidFlags(t *testing.T) {
 		{"--cluster a=b", "is not NAME=HOST:PORT"},
 		{"--cluster a=b:1,a=b:2", "is listed twice"},
 		{"--join x", "join: address \"x\": write HOST:PORT"},
-		{"--copies 3", "copies 3: a standalone broker has only one copy"},
+		{"--copies 3", "copies 3: a standalone broker has only one replica"},
 		{"--copies 0", "--copies 0: at least 1"},
 		{"--fsync sometimes", "use always, interval, never"},
 		{"--ack-quorum most", "use leader, majority, all"},

@@ -147,7 +147,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 		if n := len(empty) - shown; n > 0 {
 			more = fmt.Sprintf(" and %d more", n)
 		}
-		p.Line("%s has no copy of these queues, which will be empty: %s%s", s.Broker, ui.VisibleCell(strings.Join(empty[:min(len(empty), shown)], ", ")), more)
+		p.Line("%s has no replica of these queues, which will be empty: %s%s", s.Broker, ui.VisibleCell(strings.Join(empty[:min(len(empty), shown)], ", ")), more)
 	}
 	for _, o := range others {
 		if lacks, _ := s.Lacks(o); len(lacks) > 0 {

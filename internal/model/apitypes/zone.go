@@ -7,5 +7,5 @@ type ZoneRisk struct {
 }
 
 // ZoneAdvice tells the operator what to do about a ZoneRisk.
-const ZoneAdvice = "Use at least three zones and three copies, with fewer than half of the brokers in each zone. " +
-	"Copies then move by themselves, unless their group is fixed."
+const ZoneAdvice = "Use at least three zones and three replicas, with fewer than half of the brokers in each zone. " +
+	"Replicas then move by themselves, unless their group is fixed."

@@ -20,7 +20,7 @@
 //	                 A part with a lost chunk is a gap; release 0.4.0 refuses it as malformed
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
-//	   129 devices   { vhost size(v) | vhost | 0(1) and a devices.Change, or 1(1) and a devices.Retained }…;
+//	   129 MQTT      { vhost size(v) | vhost | 0(1) and a mqttstate.Change, or 1(1) and a mqttstate.Retained }…;
 //	                 MQTT's persistent sessions and retained messages, between the topology and the messages
 //	   130 AMQP 1.0  like 128, for entry.Content.Sections
 //

@@ -37,7 +37,7 @@ func (w *Writer) MQTTState(byVhost map[string]MQTTState) error {
 	return pieces.flush()
 }
 
-// takeMQTTState adds the records of one section to r.Devices.
+// takeMQTTState adds the records of one section to r.MQTTState.
 func (r *Reader) takeMQTTState(payload []byte) error {
 	in := varint.NewReader(payload)
 	for in.Len() > 0 && !in.Failed() {

@@ -88,7 +88,7 @@ func (r *Reader) Next(m *Message) error {
 }
 
 // next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
-// above, but stores any hidden parts and devices that they contain.
+// above, but stores any hidden parts and MQTT's state that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
 		switch k {

@@ -47,7 +47,7 @@ func (h *Head) version(state *topology.State) byte {
 	return 1
 }
 
-// Writer writes a backup. Call NewWriter, then Devices, then the method Messages any number of times, and
+// Writer writes a backup. Call NewWriter, then MQTTState, then the method Messages any number of times, and
 // finally either End or Break.
 type Writer struct {
 	sections sectionWriter

@@ -1,6 +1,6 @@
 package mqttstate
 
-// Limits bounds the memory of the devices of all vhosts, in bytes. 0 means no limit. No kind takes room from another.
+// Limits bounds the memory of MQTT's state of all vhosts, in bytes. 0 means no limit. No kind takes room from another.
 type Limits struct {
 	Retained int64 `json:"retained"`
 	// Sessions bounds the persistent sessions, and separately the clean ones.

@@ -3,7 +3,7 @@
 // every broker has a copy of that group, but its changes touch no route and no version of the topology.
 //
 // The state machine knows little of MQTT. It changes a session only for the session's holder, which fences a
-// connection whose device has moved on. The changes have these layouts; numbers are uvarints, and texts
+// connection whose client has moved on. The changes have these layouts; numbers are uvarints, and texts
 // and bytes have their lengths first:
 //
 //	Change    client | IfHolder | parts | the parts that are set, in this order:

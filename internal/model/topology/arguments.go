@@ -203,7 +203,7 @@ func AckQuorum(v any) (string, bool) {
 // replicas.
 func CheckAckQuorum(q *Queue, replicas int) *amqp.Error {
 	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > replicas {
-		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d copies of its group", n, describe(QueueKind, q.Vhost, q.Name), replicas)
+		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d replicas of its group", n, describe(QueueKind, q.Vhost, q.Name), replicas)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (w *checkpointWriter) recordChecked(op []byte, err error) {
 func (s *State) Checkpoint(to io.Writer) error { return s.Snapshot()(to) }
 
 // Snapshot returns a function that writes the present state as Checkpoint does. Any goroutine may call it
-// while the state changes. Snapshot encodes all but the devices at once. Those can be far larger than the
+// while the state changes. Snapshot encodes all but MQTT's state at once. That can be far larger than the
 // rest, so it only takes pointers to them.
 func (s *State) Snapshot() func(io.Writer) error {
 	var encoded bytes.Buffer
@@ -84,7 +84,7 @@ func (s *State) Snapshot() func(io.Writer) error {
 	}
 }
 
-// checkpointTopology writes the checkpoint's head, and all records except those of the devices.
+// checkpointTopology writes the checkpoint's head, and all records except those of MQTT's state.
 func (s *State) checkpointTopology(w *checkpointWriter) {
 	head := append([]byte(checkpointMagic), checkpointVersion)
 	_, w.err = w.w.Write(binary.AppendUvarint(head, s.applied))

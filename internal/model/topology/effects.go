@@ -126,7 +126,7 @@ type Effects struct {
 	// holders that have lost their sessions.
 	MQTTChanged   bool
 	FormerHolders []uint64
-	// Changed is set if anything has changed, except devices and a session's sequence number.
+	// Changed is set if anything has changed, except MQTT's state and a session's sequence number.
 	Changed bool
 
 	// Events lists the changes by the submissions of the session Watched, which the caller sets; 0 for none.

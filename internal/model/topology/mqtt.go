@@ -18,7 +18,7 @@ func (s *State) MQTTState(vhost string) *mqttstate.State {
 	return new(mqttstate.State)
 }
 
-// AllMQTTStates returns the result of Devices for each vhost, in no order.
+// AllMQTTStates returns the result of MQTTState for each vhost, in no order.
 func (s *State) AllMQTTStates() iter.Seq2[string, *mqttstate.State] {
 	return func(yield func(string, *mqttstate.State) bool) {
 		for name, h := range s.vhosts {

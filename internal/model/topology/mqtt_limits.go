@@ -31,7 +31,7 @@ func parseMQTTLimits(r *varint.Reader) mqttstate.Limits {
 	return mqttstate.Limits{Retained: int64(r.Uvarint()), Sessions: int64(r.Uvarint()), Queues: int64(r.Uvarint())}
 }
 
-// limitedOp is an op that can grow the state of the devices.
+// limitedOp is an op that can grow MQTT's state.
 type limitedOp interface {
 	// checkLimits returns Full if the op would exceed a limit. It returns OK for an op that fails anyway.
 	checkLimits(*State, mqttstate.Limits) OpResult

@@ -18,7 +18,7 @@ const (
 	fieldSize      = 96 // per field of a table or an array
 )
 
-// Size estimates the memory of all vhosts and their contents, in bytes. It leaves out the devices and
+// Size estimates the memory of all vhosts and their contents, in bytes. It leaves out MQTT's state and
 // SessionQueuesSize, which have their own limits. O(vhosts + policies + parameters).
 func (s *State) Size() (size int64) {
 	for _, h := range s.vhosts {

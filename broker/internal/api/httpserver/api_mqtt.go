@@ -33,7 +33,7 @@ func (s *mqttHandlers) mqttRoutes() []route {
 	}
 }
 
-// mqttSearchRoutes returns the routes whose work grows with the number of devices. They leave the slots for reads
+// mqttSearchRoutes returns the routes whose work grows with the number of sessions. They leave the slots for reads
 // to the other views. No broker asks another for them.
 func (s *mqttHandlers) mqttSearchRoutes() []route {
 	search := func(h mqttStateHandler) handler {
@@ -99,7 +99,7 @@ func (s *mqttHandlers) mqttUsage() (apitypes.MQTTUsage, error) {
 func (s *mqttHandlers) mqttAttention() []apitypes.Attention {
 	a := apitypes.Attention{
 		Reason: apitypes.ReasonMQTTLimit,
-		Advice: "At the limit, the brokers refuse new ones. Find the device that leaves them, and delete those that nobody needs.",
+		Advice: "At the limit, the brokers refuse new ones. Find the client that leaves them, and delete those that nobody needs.",
 	}
 	usage, _ := s.mqttUsage() // A broker that starts or stops reports no limits.
 	for _, limit := range usage.Limits {

@@ -95,9 +95,9 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 		switch {
 		case !slices.Contains(g.Members, v.self):
 		case len(g.Members) < 3 && v.isGrowing():
-			return apitypes.StopCheck{Obstacle: fmt.Sprintf("group %d has fewer than 3 copies, and copies are still being placed", id)}
+			return apitypes.StopCheck{Obstacle: fmt.Sprintf("group %d has fewer than 3 replicas, and replicas are still being placed", id)}
 		case len(g.Members) < 3:
-			check.Obstacle = fmt.Sprintf("group %d has fewer than 3 copies, so it always needs %s", id, v.self)
+			check.Obstacle = fmt.Sprintf("group %d has fewer than 3 replicas, so it always needs %s", id, v.self)
 			check.Final = true
 		case g.Leader == "":
 			return apitypes.StopCheck{Obstacle: fmt.Sprintf("group %d has no leader that answers", id)}

@@ -169,7 +169,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
 		return apitypes.Refused("%w", gateway.ErrOneReplica)
 	case !s.Layout.HasReplica(to, w.Group):
-		return apitypes.Refused("%s has no copy of group %d; the copies are on %s", to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
+		return apitypes.Refused("%s has no replica of group %d; the replicas are on %s", to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
@@ -209,8 +209,8 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	}
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasReplica(name, g) {
-			return apitypes.Refused("group %d, which %s had a copy of, has no leader: start the brokers with its other copies first; "+
-				`if most of its copies are lost, see "A majority is lost for good" in the manual`, g, name)
+			return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas first; "+
+				`if most of its replicas are lost, see "A majority is lost for good" in the manual`, g, name)
 		}
 	}
 	c.Replace(name, id)

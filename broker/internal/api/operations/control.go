@@ -26,7 +26,7 @@ func (s *Source) CheckNewReplicas() error {
 	}
 	for g := range s.Gateways.All() {
 		if s.Layout.HasReplica(s.Name, g) && !s.Membership.IsVoter(g) {
-			return apitypes.NotReady("the new copy of group %d on %s has not caught up yet", g, s.Name)
+			return apitypes.NotReady("the new replica of group %d on %s has not caught up yet", g, s.Name)
 		}
 	}
 	return nil

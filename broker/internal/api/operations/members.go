@@ -175,5 +175,5 @@ func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	case len(queues) > shown:
 		would += fmt.Sprintf(" and %d more", len(queues)-shown)
 	}
-	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their copies are unreachable: start that broker, or other brokers that have copies", name, would)
+	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas", name, would)
 }

@@ -59,7 +59,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	case errors.Is(err, queuegroup.ErrCapturing):
 		return apitypes.Refused("another backup is under way")
 	case errors.Is(err, bodies.ErrNoReplica):
-		return apitypes.Refused("this broker lacks copies of some queues, and can't ask another broker: %w", err)
+		return apitypes.Refused("this broker lacks replicas of some queues, and can't ask another broker: %w", err)
 	case err != nil:
 		return err
 	}

@@ -27,7 +27,7 @@ func hasMQTTState(selected topology.Selection, vhost string) bool {
 	return selected.Queue == "" && (selected.Vhost == "" || selected.Vhost == vhost)
 }
 
-// deviceBytes has a size for each of mqttstate.Limits.
+// mqttBytes has a size for each of mqttstate.Limits.
 type mqttBytes struct{ retained, sessions, queues int64 }
 
 func (b *mqttBytes) add(d backupfile.MQTTState) {

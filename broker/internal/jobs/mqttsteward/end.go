@@ -14,7 +14,7 @@ import (
 // pending will is published, and a steward finishes the work after a failure.
 
 // errMigration protects the messages of a client that has continued its session at the old broker.
-var errMigration = apitypes.Refused("a migration is under way, so a device may use its session at the old broker: finish the migration first")
+var errMigration = apitypes.Refused("a migration is under way, so a client may use its session at the old broker: finish the migration first")
 
 // End ends a session, and deletes its queues with their messages. It returns apitypes.ErrNotFound if there is no
 // such session, and apitypes.ErrRefused if its client is connected.

@@ -40,7 +40,7 @@ const (
 	never int64 = math.MaxInt64
 )
 
-// Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
+// Store is this broker's replica of the topology, with MQTT's state. metadata.Store documents the methods.
 type Store interface {
 	mqttsessions.Store
 	Record(ctx context.Context, ops []byte) error
@@ -96,7 +96,7 @@ func Run(ctx context.Context, config Config) {
 // work starts the tasks that are due. It returns the timer for the next call.
 func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
 	if s.Sessions.Usage() == (mqttstate.Usage{}) {
-		return nil // A broker without devices needs no timer.
+		return nil // A broker without sessions needs no timer.
 	}
 	if s.Partitioned() != nil { // Each task would fail.
 		return time.After(tickTime)

@@ -73,10 +73,10 @@ func TestGroupsAndTheirLeadersAreSpreadEvenly(t *testing.T) {
 					}
 				}
 				if most := spread(has, names); most > 1 {
-					t.Errorf("%d brokers, %d copies, %d groups: copies per broker are %v, want a difference of at most 1", brokers, replicas, groups, has)
+					t.Errorf("%d brokers, %d replicas, %d groups: replicas per broker are %v, want a difference of at most 1", brokers, replicas, groups, has)
 				}
 				if most := spread(leads, names); most > 1 {
-					t.Errorf("%d brokers, %d copies, %d groups: leaders per broker are %v, want a difference of at most 1", brokers, replicas, groups, leads)
+					t.Errorf("%d brokers, %d replicas, %d groups: leaders per broker are %v, want a difference of at most 1", brokers, replicas, groups, leads)
 				}
 				before = placed
 			}
@@ -97,14 +97,14 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: 5, replicas: 3},
 		{what: "a new directory, two brokers", config: LayoutConfig{Cluster: []string{"b1", "b2"}}, logged: -1, groups: 3, replicas: 2},
 		{what: "a new directory, standalone", logged: -1, groups: 1, replicas: 1},
-		{what: "explicit groups and copies", config: LayoutConfig{Cluster: five, Groups: 4, Replicas: 5}, logged: -1, groups: 4, replicas: 5},
-		{what: "stored groups and copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, replicas: 2},
+		{what: "explicit groups and replicas", config: LayoutConfig{Cluster: five, Groups: 4, Replicas: 5}, logged: -1, groups: 4, replicas: 5},
+		{what: "stored groups and replicas", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, replicas: 2},
 		{what: "old file format", file: "b1\nb2\nb3\nb4\nb5\n", config: LayoutConfig{Cluster: five}, logged: 4, groups: 4, replicas: 5},
 		{what: "old file format, standalone", file: "alone\n", logged: 0, groups: 1, replicas: 1},
 		{what: "more groups are requested, which the topology adds later", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 5}, logged: 2, groups: 2, replicas: 1},
 		{what: "flags changed while the log is empty", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Replicas: 5, Groups: 2}, logged: -1, groups: 2, replicas: 5},
 		{what: "fewer groups", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 1}, logged: 2, groups: 2, replicas: 1, ignored: "flag=--groups given=1 \"in force\"=2"},
-		{what: "a different number of copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Replicas: 5}, logged: 6, groups: 6, replicas: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
+		{what: "a different number of replicas", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Replicas: 5}, logged: 6, groups: 6, replicas: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
 		{what: "data of a cluster with different brokers", file: "b1\nb2\ncopies 2\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "a cluster of b1, b2, not to one of b1, b2, b3, b4, b5: start the broker with the --cluster that it had"},
 		{what: "standalone data started with --cluster", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
 		{what: "cluster data started without --cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
@@ -129,7 +129,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 			t.Errorf("%s: unexpected error: %v", c.what, err)
 			continue
 		case m.Groups() != c.groups || m.Replicas() != c.replicas:
-			t.Errorf("%s: %d groups, %d copies, want %d and %d", c.what, m.Groups(), m.Replicas(), c.groups, c.replicas)
+			t.Errorf("%s: %d groups, %d replicas, want %d and %d", c.what, m.Groups(), m.Replicas(), c.groups, c.replicas)
 		}
 		if (c.ignored == "" && logs.Len() > 0) || !strings.Contains(logs.String(), c.ignored) {
 			t.Errorf("%s: the log has %q, want %q", c.what, logs.String(), c.ignored)
@@ -137,7 +137,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		// The next start finds the same numbers.
 		c.config.Groups, c.config.Replicas = 0, 0
 		if again, err := OpenLayout(data, c.config, 7, max(c.logged, 0), logger); err != nil || again.Groups() != c.groups || again.Replicas() != c.replicas {
-			t.Errorf("%s, reopened: the layout is %+v, %v; want the same groups and copies", c.what, again, err)
+			t.Errorf("%s, reopened: the layout is %+v, %v; want the same groups and replicas", c.what, again, err)
 		}
 	}
 }

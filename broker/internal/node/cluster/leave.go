@@ -81,7 +81,7 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 func Resize(m *topology.Members, replicas, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	if replicas != 0 && replicas != int(m.Replicas) && (replicas < 1 || replicas > active) {
-		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", replicas, active)
+		return nil, fmt.Errorf("%d replicas: must be from 1 to the %d brokers that are active", replicas, active)
 	}
 	if err := checkGroups(have, groups); err != nil {
 		return nil, err

@@ -20,12 +20,12 @@ func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
 		return // From format level 1 on (Version > 0), the topology decides both numbers.
 	}
-	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, but this broker has %d copies in %d groups: give all brokers the same --copies and --groups",
+	err := fmt.Errorf("broker %s has %d replicas of each queue in %d groups, but this broker has %d replicas in %d groups: give all brokers the same --copies and --groups",
 		name, replicas, groups, own.Replicas(), own.Groups())
 	if !c.firstMismatch(name) {
 		return
 	}
-	c.Logger.Error("another broker has different numbers of copies or groups", "err", err)
+	c.Logger.Error("another broker has different numbers of replicas or groups", "err", err)
 	if replicas != own.Replicas() && !c.Broker.Ready() {
 		c.Spawn(func() {
 			_ = base.Sleep(c.Context, mismatchDelay)

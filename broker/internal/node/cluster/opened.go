@@ -46,7 +46,7 @@ func WithBackbone(m *topology.Members, address string, replicas, groups int) (*t
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
 	case replicas < 0 || replicas > slots:
-		return nil, fmt.Errorf("%d copies: must be from 1 to %d", replicas, slots)
+		return nil, fmt.Errorf("%d replicas: must be from 1 to %d", replicas, slots)
 	}
 	if err := checkGroups(have, groups); err != nil {
 		return nil, err

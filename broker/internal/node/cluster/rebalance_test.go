@@ -31,7 +31,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 				continue
 			}
 			if gone := slices.DeleteFunc(slices.Clone(p.Before), func(n uint64) bool { return slices.Contains(p.Brokers, n) }); len(gone) > 1 || len(p.Replicas()) > len(p.Before)+1 {
-				t.Fatalf("group %d moves from %v to %v in one step, want at most one copy changed", g, p.Before, p.Brokers)
+				t.Fatalf("group %d moves from %v to %v in one step, want at most one replica changed", g, p.Before, p.Brokers)
 			}
 			if Rebalance(next, everybody, nobody) != nil {
 				t.Fatalf("a second group is rebalanced before group %d has finished", g)
@@ -79,7 +79,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 					}
 				}
 				if has != min(int(m.Replicas), len(active)) || len(p.Brokers) > int(m.Replicas) {
-					t.Fatalf("group %d is on the brokers %v, want %d copies, or one per active broker if there are fewer; the brokers are %+v", g+1, p.Brokers, m.Replicas, m.Brokers)
+					t.Fatalf("group %d is on the brokers %v, want %d replicas, or one per active broker if there are fewer; the brokers are %+v", g+1, p.Brokers, m.Replicas, m.Brokers)
 				}
 			}
 			for _, b := range m.Brokers {
@@ -90,7 +90,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 			replicas := func(s *share) int { return s.replicas }
 			leads := func(s *share) int { return s.leads }
 			if spread(active, replicas) > 1 || spread(active, leads) > 2 {
-				t.Fatalf("the brokers differ by %d in copies held and by %d in groups led, want at most 1 and 2: %+v", spread(active, replicas), spread(active, leads), m.Groups)
+				t.Fatalf("the brokers differ by %d in replicas held and by %d in groups led, want at most 1 and 2: %+v", spread(active, replicas), spread(active, leads), m.Groups)
 			}
 		}
 	})
@@ -113,12 +113,12 @@ func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 		t.Errorf("with b4 unreachable, the groups moved to %+v, want no change", next.Groups)
 	}
 	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Replicas(), 4) {
-		t.Errorf("with b1 unreachable, the members are %+v, want a copy of group 1 on b4", next)
+		t.Errorf("with b1 unreachable, the members are %+v, want a replica of group 1 on b4", next)
 	}
 	// If the destination broker is lost, the rebalancing step is reversed.
 	next := Rebalance(m, everybody, nobody)
 	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Replicas(), 4) {
-		t.Errorf("with b4 lost, the members are %+v, want no copy of group 1 on b4", back)
+		t.Errorf("with b4 lost, the members are %+v, want no replica of group 1 on b4", back)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 	for range m.Groups[1:] {
 		next := Rebalance(m, func(number uint64) bool { return number != 2 }, nobody)
 		if next == nil {
-			t.Fatalf("Rebalance drops no copy although there are too many: %+v", m)
+			t.Fatalf("Rebalance drops no replica although there are too many: %+v", m)
 		}
 		for g := range next.Groups {
 			next.Groups[g].Before = nil
@@ -137,7 +137,7 @@ func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 	}
 	for g, p := range m.Groups[1:] {
 		if slices.Contains(p.Brokers, 2) {
-			t.Errorf("group %d is on the brokers %v, want no copy on the unreachable broker 2", g+1, p.Brokers)
+			t.Errorf("group %d is on the brokers %v, want no replica on the unreachable broker 2", g+1, p.Brokers)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestNewGroupsGoToReachableBrokers(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Replicas: 2}, 0)
 	for g, p := range WithGroups(m, 6, func(number uint64) bool { return number != 3 }).Groups[len(m.Groups):] {
 		if slices.Contains(p.Brokers, 3) {
-			t.Errorf("new group %d is on the brokers %v, want no copy on the unreachable broker 3", g, p.Brokers)
+			t.Errorf("new group %d is on the brokers %v, want no replica on the unreachable broker 3", g, p.Brokers)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestLeavingBrokerStaysWhileNeededForAMajority(t *testing.T) {
 			}
 		}
 		if gone != want {
-			t.Errorf("while %s is leaving and b2 is unreachable, the broker that loses its copy is %d, want %d (0 means none)", name, gone, want)
+			t.Errorf("while %s is leaving and b2 is unreachable, the broker that loses its replica is %d, want %d (0 means none)", name, gone, want)
 		}
 	}
 }
@@ -206,7 +206,7 @@ func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
 		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Replicas: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()
-		m.Cluster, m.Replicas = 1, rapid.Uint64Range(1, 5).Draw(t, "copies wanted")
+		m.Cluster, m.Replicas = 1, rapid.Uint64Range(1, 5).Draw(t, "replicas wanted")
 		m.Brokers[0].State, m.Brokers[0].Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
 		away := rapid.Uint64Range(0, 5).Draw(t, "away")
 		up := func(number uint64) bool { return number != away }
@@ -256,10 +256,10 @@ func TestResize(t *testing.T) {
 	} {
 		next, err := Resize(m, c.replicas, c.groups, everybody)
 		if (err != nil) != (c.refusal != "") || (err != nil && !strings.Contains(err.Error(), c.refusal)) || (next != nil) != c.changes {
-			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.replicas, c.groups, next, err, c.changes, c.refusal)
+			t.Errorf("%d replicas, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.replicas, c.groups, next, err, c.changes, c.refusal)
 		}
 		if next != nil && (next.Version != m.Version+1 || (c.replicas > 0 && int(next.Replicas) != c.replicas) || (c.groups > 0 && len(next.Groups) != c.groups+1) || m.Replicas != 2) {
-			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.replicas, c.groups, next)
+			t.Errorf("%d replicas, %d groups: Resize = %+v, want a next version with these numbers", c.replicas, c.groups, next)
 		}
 	}
 	if len(m.Groups) != 4 {

@@ -63,7 +63,7 @@ func (c *Cluster) complete(g entry.GroupID, k *completion) {
 			k.succeeded.Store(true)
 			return
 		}
-		c.Logger.Error("a group keeps a copy that it should give up, because the leader's streams are damaged", "group", g, "err", err)
+		c.Logger.Error("a group keeps a replica that it should give up, because the leader's streams are damaged", "group", g, "err", err)
 		k.retryAfter.Store(int64(max(completionRetry, 4*time.Since(began)))) // Each attempt may read all streams.
 	})
 }

@@ -38,7 +38,7 @@ func (m *Member) AlignReplicas(ctx context.Context) error {
 				m.Life.Fail(err)
 				return err
 			}
-			m.Logger.Info("this broker gets a copy of a queue group", "group", id, "brokers", m.Layout.BrokersOf(id))
+			m.Logger.Info("this broker gets a replica of a queue group", "group", id, "brokers", m.Layout.BrokersOf(id))
 		case has && !wanted:
 			if err := m.closeReplica(ctx, id); err != nil {
 				errs = append(errs, fmt.Errorf("group %d: %w", id, err))
@@ -84,12 +84,12 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 		}
 		return err
 	}
-	m.Logger.Info("this broker has given up its copy of a queue group, which is elsewhere now", "group", id, "brokers", m.Layout.BrokersOf(id))
+	m.Logger.Info("this broker has given up its replica of a queue group, which is elsewhere now", "group", id, "brokers", m.Layout.BrokersOf(id))
 	return nil
 }
 
 // errStillMember means that a replica must stay open.
-var errStillMember = errors.New("the group still counts on this broker's copy")
+var errStillMember = errors.New("the group still counts on this broker's replica")
 
 func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {
 	member, err := m.Gateways.Get(id).HasMember(ctx, m.Layout.ID())

@@ -23,7 +23,7 @@ func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 		return
 	}
 	if stored != "" {
-		m.Logger.Warn("this broker's zone has changed, so copies may move: check --zone", "before", stored, "now", zone)
+		m.Logger.Warn("this broker's zone has changed, so replicas may move: check --zone", "before", stored, "now", zone)
 	}
 	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
 		return cluster.WithZone(members, m.Layout.ID(), zone)

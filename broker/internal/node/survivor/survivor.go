@@ -176,7 +176,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	streams, err := streamfiles.OpenAlone(streamfiles.Config{
 		Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
 		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
-			return chunks.Run{}, errors.New("there is no other copy")
+			return chunks.Run{}, errors.New("there is no other replica")
 		},
 	}, state.Streams(), state.Applied())
 	if err != nil {

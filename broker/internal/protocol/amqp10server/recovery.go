@@ -54,5 +54,5 @@ func (c *connection) awaitMajority(ctx context.Context, queue string) error {
 	if reaches || ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return forced("%s can't reach a majority of the copies of queue '%s' in vhost '%s': try another broker", c.server.Broker, q.Name, q.Vhost)
+	return forced("%s can't reach a majority of the replicas of queue '%s' in vhost '%s': try another broker", c.server.Broker, q.Name, q.Vhost)
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // exactBindings is how many patterns a hub binds as they are. It binds further ones by their first words,
-// and after as many of those, binds "#". So any number of devices takes a bounded part of the topology.
+// and after as many of those, binds "#". So any number of clients takes a bounded part of the topology.
 const exactBindings = 500
 
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A filter may match all retained messages, and many devices may subscribe at once. So a long list takes only one
+// A filter may match all retained messages, and many clients may subscribe at once. So a long list takes only one
 // place among a sender's waiting messages. The sender takes a few at a time from it, as the client reads them.
 
 const (

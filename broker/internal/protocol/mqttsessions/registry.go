@@ -21,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// Store is this broker's copy of the topology and of the devices. metadata.Store documents the methods.
+// Store is this broker's replica of the topology, with MQTT's state. metadata.Store documents the methods.
 type Store interface {
 	View(func(*topology.State))
 	RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error)

@@ -74,7 +74,7 @@ func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uin
 }
 
 // ErrNoReplica is returned when this broker has no replica of a group and can't ask another broker.
-var ErrNoReplica = errors.New("no copy on this broker")
+var ErrNoReplica = errors.New("no replica on this broker")
 
 func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (*localBacklog, error) {
 	g := s.Groups.Get(id)

@@ -28,7 +28,7 @@ const (
 
 var (
 	errNoBody            = fmt.Errorf("%w: the brokers that have it did not answer in time", gateway.ErrBodyUnavailable)
-	errIncompleteReplica = errors.New("broker: this broker has no complete copy of the group")
+	errIncompleteReplica = errors.New("broker: this broker has no complete replica of the group")
 )
 
 // fetch gets message bodies from other brokers, in the order of refs. It tries one broker after

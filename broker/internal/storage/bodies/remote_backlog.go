@@ -28,7 +28,7 @@ var errBacklogClosed = errors.New("broker: the backlog was closed")
 // captureElsewhere requests a group's backlog from the brokers that have a replica of the group. It
 // asks the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
-	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
+	err := fmt.Errorf("group %d: no broker that has a replica can be reached", id)
 	for attempt := range s.Peers.ReachableReplicas(id) {
 		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.Asker.NextCall()}
 		b.context, b.cancel = context.WithCancel(ctx)

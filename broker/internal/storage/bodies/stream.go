@@ -191,7 +191,7 @@ func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, req
 
 // FetchChunks implements streamfiles.Config.Fetch. It asks each other replica once.
 func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error) {
-	failure := errors.New("no other copy can be reached")
+	failure := errors.New("no other replica can be reached")
 	if s.Peers == nil {
 		return chunks.Run{}, failure
 	}

@@ -141,9 +141,9 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	}
 	switch {
 	case !ok || n < 1:
-		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.replicas)
+		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of replicas from 1 to %d", AckQuorumKey, k.replicas)
 	case n > int64(k.replicas):
-		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.replicas)
+		return 0, amqp.PreconditionFailed("%s header %d is above the %d replicas of the queue", AckQuorumKey, n, k.replicas)
 	case n == 1:
 		// With a single replica, ofReplicas(1) would return QuorumMajority. Callers rely on QuorumLeader to
 		// mean that the header does not raise the quorum.

@@ -157,10 +157,10 @@ func (s *survey) checkMQTT(f *findings) {
 	sessions := s.bridged(func(q *Queue) bool { return strings.HasPrefix(q.Name, "mqtt-subscription-") })
 	if len(sessions) > 0 || slices.ContainsFunc(s.clients, func(c Connection) bool { return c.speaks([]string{"MQTT"}) }) {
 		f.add(warning, "mqtt-retained", "MQTT's retained messages and wills stay at the old broker.",
-			"Publish the retained messages again in this cluster. A device sets its will anew when it connects.")
+			"Publish the retained messages again in this cluster. A client sets its will anew when it connects.")
 	}
-	f.about(sessions, note, "mqtt-sessions", "These queues of persistent MQTT sessions come with their bindings. A device continues its session when it connects to this cluster.",
-		"Let a device of MQTT 5 subscribe again if it needs its subscriptions' options or identifiers.")
+	f.about(sessions, note, "mqtt-sessions", "These queues of persistent MQTT sessions come with their bindings. A client continues its session when it connects to this cluster.",
+		"Let a client of MQTT 5 subscribe again if it needs its subscriptions' options or identifiers.")
 }
 
 // checkVersion reports how the old broker's version or service affects the migration.

@@ -110,7 +110,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
   const pages: [string, string, boolean][] = [
     ["queues", "Queues", here === "queues"],
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
-    ["devices", "Devices", here === "devices"],
+    ["devices", "MQTT", here === "devices"],
     ["exchanges", "Exchanges", here === "exchanges"],
     ["traces", "Traces", here === "traces"],
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],

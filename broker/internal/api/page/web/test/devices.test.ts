@@ -49,7 +49,7 @@ test("an operator finds a flood of sessions and a wrong retained value, and dele
   await follow("boiler");
   await page.getByText("orders/#").waitFor();
 
-  await follow("Devices");
+  await follow("MQTT");
   await follow("Retained messages");
   await follow("home/");
   await follow("home/hall/");

@@ -22,7 +22,7 @@ export function Devices({ route: { path, query } }: { route: Route }) {
   return (
     <div class="devices">
       <div class="bar">
-        <h1>MQTT devices</h1>
+        <h1>MQTT</h1>
         <nav class="segments" aria-label="Sections">
           {Object.entries(tabs)
             .filter(([name]) => rights.monitors || name === "retained")
