@@ -67,8 +67,3 @@ func (s *simulation) playCut() {
 	s.network.heal()
 	s.playFor(stands)
 }
-
-func (s *simulation) playFor(d time.Duration) {
-	for until := s.now + d; s.now < until && s.step(); {
-	}
-}

@@ -333,3 +333,8 @@ func (s *simulation) leader(g entry.GroupID) (leader *simBroker) {
 	}
 	return leader
 }
+
+func (s *simulation) playFor(d time.Duration) {
+	for until := s.now + d; s.now < until && s.step(); {
+	}
+}
