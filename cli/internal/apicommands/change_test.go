@@ -152,7 +152,7 @@ func TestARefusedClusterChangeIsExplained(t *testing.T) {
 		{"drain b4", 503, "no majority", exit.Timeout, "no majority"},
 		{"move group 9 b1 b2 b3", 404, "the cluster has no queue group of that number", exit.NotFound, "there is no queue group 9"},
 		{"move queue q 9", 404, "the cluster has no queue group of that number", exit.NotFound, "no queue group of that number"},
-		{"set copies 9", 409, "9 copies: from 1 to the 3 brokers that are active", exit.Refused, "9 replicas"},
+		{"set copies 9", 409, "9 replicas: from 1 to the 3 brokers that are active", exit.Refused, "9 replicas"},
 	} {
 		f := &changingCluster{views: []apitypes.Cluster{viewOf(0)}, code: c.answer, reason: c.reason}
 		clitest.Run(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).Want(t, c.code, c.says)

@@ -89,8 +89,3 @@ func sameJSON(a, b string) bool {
 	second, _ := decode(b)
 	return ok && reflect.DeepEqual(first, second)
 }
-
-// HasLinks reports whether the file defines shovels or federation links.
-func (d *File) HasLinks() bool {
-	return slices.ContainsFunc(d.Parameters, func(one Defined[topology.Parameter]) bool { return links.IsComponent(one.Is.Component) })
-}

@@ -250,7 +250,7 @@ func TestResize(t *testing.T) {
 		{3, 0, true, ""},
 		{0, 5, true, ""},
 		{3, 5, true, ""},
-		{4, 5, false, "4 copies: must be from 1 to the 3 brokers that are active"},
+		{4, 5, false, "4 replicas: must be from 1 to the 3 brokers that are active"},
 		{3, 2, false, "2 queue groups: must be from the current 3 to 256"},
 		{3, 257, false, "257 queue groups"},
 	} {

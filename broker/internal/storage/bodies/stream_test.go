@@ -29,7 +29,7 @@ func TestAStoppingBrokerFetchesNoMoreChunks(t *testing.T) {
 	defer stop()
 	peer, gateways := new(refusingPeer), new(base.Table[entry.GroupID, *gateway.Client])
 	gateways.Put(1, gateway.NewClient(gateway.Config{Group: 1}))
-	s := New(Config{Runtime: base.Runtime{Context: life}, Gateways: gateways, Peers: peer})
+	s := New(Config{Runtime: base.Runtime{Context: life}, Gateways: gateways, Peers: peer, Asker: gateway.NewAsker(peer)})
 	for range 2 {
 		if _, err := s.FetchChunks(t.Context(), 1, chunks.Query{}, 1); err == nil || peer.asked != 1 {
 			t.Fatalf("got %v after %d requests, want an error, and only the request before the stop", err, peer.asked)

@@ -48,13 +48,10 @@ func TestALateRejectionAlsoKillsReassignedMessages(t *testing.T) {
 	}
 }
 
-// Regression: a repeated rejection was answered before the log marked the message as redelivered.
-// The next leader would have delivered it unmarked.
-func TestRepeatedRejectionWaitsForRedeliveredMark(t *testing.T) {
+func TestARepeatedRejectionWaitsForAllEarlierJobs(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
-	order := u.makeStallable()
 	b2.consume(1)
 	u.publish(2)
 	b2.expect("1 2")
@@ -67,16 +64,12 @@ func TestRepeatedRejectionWaitsForRedeliveredMark(t *testing.T) {
 	b2.returns()
 	b1.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 2, Last: 2}})})
 	u.run()
-	order.stalled = true
-	for _, x := range worker.taken { // The worker had to leave the first job's message in its queue.
-		x.Done()
-	}
+	worker.taken[1].Done()
 	u.run()
 	if held := b2.Unacked(b2.holder, linkQueue); answered != 0 || !held.Has(1) {
 		t.Errorf("%d rejections are answered and b2 has %v, want 0 and message 1", answered, held.Ranges())
 	}
-	order.stalled = false
-	u.Wake()
+	worker.taken[0].Done() // The worker had to leave this message in its queue.
 	u.run()
 	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.deadLettering.busy()) != 0 {
 		t.Errorf("%d rejections are answered, b2 has %v, %d queues have jobs; want 2, nothing, 0", answered, held.Ranges(), len(u.deadLettering.busy()))
