@@ -67,9 +67,6 @@ func (c *viewCache) current() *view {
 	defer c.mu.Unlock()
 	v := c.mu.last
 	c.metadata.View(func(s *topology.State) {
-		if s.IsBelowLowestLevel() {
-			return // The engine writes nothing while its view is empty.
-		}
 		first := v.byID == nil
 		if first || s.LinksVersion() != c.mu.definitions {
 			began := time.Now()

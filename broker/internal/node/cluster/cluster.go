@@ -283,7 +283,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 func (c *Cluster) Disconnect() error { return c.backbone().Close() }
 
 // NextChange returns a channel that is closed when this broker's view of the cluster may have changed. That view has
-// the reachable brokers, their alarms, the members, each group's voters, and the leaders that accept the gateways.
+// the reachable brokers, their alarms and releases, the members, each group's voters, and the leaders that accept the gateways.
 func (c *Cluster) NextChange() <-chan struct{} { return c.changed.Next() }
 
 // NoteSession must be called when a leader has accepted a gateway, or confirmed its session.

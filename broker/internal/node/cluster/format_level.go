@@ -4,18 +4,21 @@ import (
 	"context"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // announce records a broker's number of queue groups, and the highest format level that the broker
-// can read.
-func (p *peers) announce(name string, level uint64, groups int) {
+// can read. It reports whether the level is news.
+func (p *peers) announce(name string, level uint64, groups int) (isNews bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.mu.byName[name]; peer != nil {
+		isNews = peer.level != level
 		peer.level, peer.groups = level, groups
 	}
+	return isNews
 }
 
 // mostGroups returns the highest number of queue groups that any trusted broker has. The numbers can
@@ -55,8 +58,8 @@ func (c *Cluster) AwaitReleases(ctx context.Context) (absent []string, err error
 	}
 	brief, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	c.applied.waitUntil(brief, func() bool { return len(unknown()) == 0 })
-	c.applied.waitUntil(ctx, func() bool {
+	_ = base.Await(brief, c.NextChange, func() bool { return len(unknown()) == 0 })
+	_ = base.Await(ctx, c.NextChange, func() bool {
 		absent = unknown()
 		return !slices.ContainsFunc(absent, c.Trusted) && !c.LacksMajority(entry.Topology)
 	})

@@ -107,9 +107,11 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	switch m.Kind {
 	case gateway.MsgApplied:
 		a := m.Applied()
-		c.peers.announce(from, a.FormatLevel, a.Groups)
+		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase))
 		c.checkRelease(from, a.FormatLevel)
-		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase)) // This wakes AwaitReleases.
+		if c.peers.announce(from, a.FormatLevel, a.Groups) {
+			c.changed.Notify()
+		}
 		if !c.peers.wiped(from) {
 			c.checkLayout(from, a.Replicas, a.Groups)
 		}

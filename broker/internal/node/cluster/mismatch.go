@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -29,9 +30,26 @@ func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	if replicas != own.Replicas() && !c.Broker.Ready() {
 		c.Spawn(func() {
 			_ = base.Sleep(c.Context, mismatchDelay)
-			c.Broker.Fail(err)
+			if own.Members().Version == 0 { // Otherwise the ids fit, and an operator has changed the number since the founding.
+				c.Broker.Fail(err)
+			}
 		})
 	}
+}
+
+// CheckFirstMembers compares the topology's first member list with the groups that this broker has opened by its
+// flags. A founder that starts late may have groups that the cluster was founded without. The cluster would give
+// those other voters, so the broker stores the list, and returns ErrDataLost to start again.
+func (c *Cluster) CheckFirstMembers(m *topology.Members) error {
+	own := c.Layout.Members()
+	sameVoters := func(a, b topology.Placement) bool { return slices.Equal(a.Founders, b.Founders) }
+	if own.Version > 0 || c.Alone() || slices.EqualFunc(own.Groups, m.Groups[:min(len(own.Groups), len(m.Groups))], sameVoters) {
+		return nil
+	}
+	return c.rewrite(func() error {
+		c.Logger.Warn("the cluster was founded with fewer groups than this broker's --groups", "given", c.Layout.Groups())
+		return writeMembers(c.Data, m)
+	})
 }
 
 // releases names the first release that read each format level.

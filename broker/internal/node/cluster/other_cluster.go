@@ -13,7 +13,7 @@ const otherClusterText = "a listed broker belongs to another cluster: choose the
 // sender belongs to another cluster. The sender then counts as wiped. So it gets a MsgWiped in return,
 // and comes to the same result.
 //
-// A cluster gets its id once all founders have met. Until then, its id counts as 0.
+// A cluster gets its id with its first member list. Until then, its id counts as 0.
 func (c *Cluster) refuseOtherCluster(name string, members *topology.Members) bool {
 	own, other := c.Layout.Members().Cluster, uint64(0)
 	if members != nil {
@@ -41,6 +41,9 @@ func (p *peers) markForeign(name string) bool {
 	peer.state, peer.isForeign, peer.level = peerWiped, true, 0
 	return true
 }
+
+// HasMet reports whether this broker knows another one's data directory, also from an earlier run.
+func (c *Cluster) HasMet(name string) bool { return c.peers.knownIncarnations()[name] != 0 }
 
 // NoteOtherFounders records whether an absent broker runs in a cluster with other founders. That only informs
 // operators: the broker still counts as away.

@@ -55,6 +55,10 @@ func New(c Config) *Member {
 
 // SetMembers is called when the member list in the local topology changes.
 func (m *Member) SetMembers(members *topology.Members) {
+	if err := m.Cluster.CheckFirstMembers(members); err != nil {
+		m.Life.Fail(err)
+		return
+	}
 	m.Cluster.SetMembers(members)
 	if !m.Cluster.IsMember() {
 		m.Life.Spawn(m.awaitRemoval)

@@ -16,12 +16,13 @@ const foundersInterval = 10 * time.Second
 // watchFounders finds the listed brokers that run in a cluster with other founders, such as one that began as a
 // standalone broker. The backbone never connects them, so they would only seem to be down.
 //
-// It asks only while a second cluster is likely: this broker has no majority, or its founders have never all met.
+// It asks only while a second cluster is likely: this broker has no majority, or has never met the other one.
 // It asks no broker through external NATS, where a broker of any cluster might answer.
 func (m *Member) watchFounders(ctx context.Context) {
 	for m.Endpoint.Config().NATS == "" && base.Sleep(ctx, foundersInterval) == nil {
-		isLikely := !m.Cluster.IsFounding() && (m.Life.Partitioned() != nil || m.Layout.Members().Cluster == 0)
+		isPartitioned := m.Life.Partitioned() != nil
 		for _, p := range m.Cluster.Peers() {
+			isLikely := !m.Cluster.IsFounding() && (isPartitioned || !m.Cluster.HasMet(p.Name))
 			m.Cluster.NoteOtherFounders(p.Name, isLikely && !p.Up && m.hasOtherFounders(ctx, p.Name))
 		}
 	}

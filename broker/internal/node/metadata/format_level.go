@@ -24,14 +24,14 @@ func (m *Store) ReachLowestLevel(ctx context.Context) error {
 			return err
 		}
 		level := max(topology.LowestLevel, m.Cluster.FormatLevel())
-		if _, err := m.commit(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
+		if _, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
 			return err
 		}
 		if len(absent) > 0 {
 			m.Logger.Warn("the format level has risen without some brokers: start them with this release", "format level", level, "absent", absent)
 		}
 	}
-	return m.Await(ctx, func(s *topology.State) bool { return s.Members() != nil })
+	return m.Await(ctx, func(s *topology.State) bool { return !s.IsBelowLowestLevel() && s.Members() != nil })
 }
 
 // raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless

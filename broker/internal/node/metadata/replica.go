@@ -135,6 +135,11 @@ func (m *Store) CatchUp(ctx context.Context) error {
 
 // commit is like Change, but does not wait for other brokers to apply the ops, and their results may be lost.
 func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
+	if len(ops) > 0 && m.FormatLevel() < topology.LowestLevel { // For example, a queue expires while this broker starts.
+		if err := m.AwaitFormatLevel(ctx, topology.LowestLevel); err != nil {
+			return raftgroup.Outcome{}, err
+		}
+	}
 	g, r := m.Gateways.Get(entry.Topology), &m.replica
 	done := r.results.expect(g.Session)
 	defer done()

@@ -7,16 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Adopt returns the ops that make another group take over queues. It also returns the queues that
-// this group doesn't have, or that would make the ops too large. The argument number is a random value
-// that the other group stores with each of the queues: see queue.Machine.AppendAdopt.
-func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
-	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
-	ops, missing = m.adoption()
-	return ops, missing, err
-}
-
-// TakeOver is like Adopt, for queues that are sealed with the given epoch: see queue.Machine.AppendTakeOver.
+// TakeOver returns the ops that make another group take over queues that are sealed with the given epoch: see
+// queue.Machine.AppendTakeOver. It also returns the queues that this group lacks, or that would make the ops too large.
 func (c *Client) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()
