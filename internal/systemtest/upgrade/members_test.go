@@ -44,8 +44,10 @@ func openWithoutLast(t *testing.T, dir string, m *manifest) {
 		t.Errorf("the format level is %d, want %d while a broker is absent", status.FormatLevel, topology.LowestLevel)
 	}
 	r := newReader(t, m, c)
-	r.compare()
-	r.declareAgain()
+	if status.Replicas > 2 { // Otherwise the groups of the absent broker have no majority.
+		r.compare()
+		r.declareAgain()
+	}
 	if m.Configured {
 		expectConfigured(t, c, m, status)
 	}
