@@ -60,11 +60,11 @@ func (s step) hit() stage.Event  { return stage.Event("a fault hits as " + s) }
 
 var (
 	loggedSteps = map[string]step{
-		"a queue has moved":                        moveFinished,
-		"sending a checkpoint to a mirror":         checkpointOffered,
-		"caught up to a checkpoint":                checkpointInstalled,
-		"a broker joins the cluster":               joinAccepted,
-		"changing the members of a group":          membersChanging,
+		"a queue has moved":                           moveFinished,
+		"sending a checkpoint to a mirror":            checkpointOffered,
+		"caught up to a checkpoint":                   checkpointInstalled,
+		"a broker joins the cluster":                  joinAccepted,
+		"changing the members of a group":             membersChanging,
 		"this broker gets a replica of a queue group": copyBegun,
 	}
 	electorSteps = map[elect.MessageKind]step{

@@ -80,23 +80,23 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 
 func TestInconsistentMembersAreInvalid(t *testing.T) {
 	for what, spoil := range map[string]func(*Members){
-		"no version":                  func(m *Members) { m.Version = 0 },
-		"no founder":                  func(m *Members) { m.Founders = nil },
-		"no broker":                   func(m *Members) { m.Brokers = nil },
-		"no group":                    func(m *Members) { m.Groups = nil },
-		"no cluster":                  func(m *Members) { m.Cluster = 0 },
-		"no replicas":                   func(m *Members) { m.Replicas = 0 },
-		"a number not yet assigned":   func(m *Members) { m.Next = 2 },
-		"a duplicate number":          func(m *Members) { m.Brokers[1].Number = 1 },
-		"a duplicate name":            func(m *Members) { m.Brokers[1].Name = "b1" },
-		"a duplicate raft id":         func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
-		"no raft id":                  func(m *Members) { m.Brokers[1].RaftIDs = nil },
-		"an unknown state":            func(m *Members) { m.Brokers[1].State = "lost" },
+		"no version":                     func(m *Members) { m.Version = 0 },
+		"no founder":                     func(m *Members) { m.Founders = nil },
+		"no broker":                      func(m *Members) { m.Brokers = nil },
+		"no group":                       func(m *Members) { m.Groups = nil },
+		"no cluster":                     func(m *Members) { m.Cluster = 0 },
+		"no replicas":                    func(m *Members) { m.Replicas = 0 },
+		"a number not yet assigned":      func(m *Members) { m.Next = 2 },
+		"a duplicate number":             func(m *Members) { m.Brokers[1].Number = 1 },
+		"a duplicate name":               func(m *Members) { m.Brokers[1].Name = "b1" },
+		"a duplicate raft id":            func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
+		"no raft id":                     func(m *Members) { m.Brokers[1].RaftIDs = nil },
+		"an unknown state":               func(m *Members) { m.Brokers[1].State = "lost" },
 		"a replica at an unknown broker": func(m *Members) { m.Groups[1].Brokers = []uint64{3} },
-		"two replicas at one broker":    func(m *Members) { m.Groups[1].Brokers = []uint64{2, 2} },
-		"an unknown previous broker":  func(m *Members) { m.Groups[1].Before = []uint64{3} },
+		"two replicas at one broker":     func(m *Members) { m.Groups[1].Brokers = []uint64{2, 2} },
+		"an unknown previous broker":     func(m *Members) { m.Groups[1].Before = []uint64{3} },
 		"a replica at a removed broker":  func(m *Members) { m.Brokers[1].State = Removed },
-		"a founder that is unknown":   func(m *Members) { m.Groups[1].Founders = []uint64{5} },
+		"a founder that is unknown":      func(m *Members) { m.Groups[1].Founders = []uint64{5} },
 	} {
 		d, m := newDriver(t), sampleMembers(7)
 		spoil(m)

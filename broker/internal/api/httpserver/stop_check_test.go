@@ -50,7 +50,7 @@ func TestAStopNeedsAConnectedMajorityOfTheOthers(t *testing.T) {
 		"the leader is out of date": {3, false, func(v survey, _ group) { v.views["b3"].Groups[0].Term++ }},
 		"one of four is silent":     {4, false, func(v survey, _ group) { delete(v.views, "b3") }},
 		"one of five is silent":     {5, true, func(v survey, _ group) { delete(v.views, "b3") }},
-		"b1 has no replica":            {3, true, func(_ survey, g group) { g.Members = g.Members[1:] }},
+		"b1 has no replica":         {3, true, func(_ survey, g group) { g.Members = g.Members[1:] }},
 	} {
 		v, g := healthySurvey(c.brokers)
 		c.change(v, g)
