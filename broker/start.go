@@ -128,7 +128,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.links = b.startLinks()
 	b.operations.Open(b.components())
 	if err := b.awaitReady(ctx); err != nil {
-		if failed := b.life.Failure(); failed != nil && errors.Is(err, context.Canceled) {
+		if failed := b.life.Failure(); failed != nil && (errors.Is(err, context.Canceled) || errors.Is(err, failed)) {
 			return failed // The failure cancelled the wait.
 		}
 		return errors.Join(err, b.life.Failure())

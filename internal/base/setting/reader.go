@@ -143,10 +143,13 @@ func (r *Reader) Checked(key, standard string, check func(string) error) string 
 // OneOf returns a value that must be among the choices, or the default.
 func (r *Reader) OneOf(key, standard string, choices ...string) string {
 	return r.Checked(key, standard, func(value string) error {
-		if !slices.Contains(choices, value) {
-			return errors.New("want " + strings.Join(choices, " or "))
+		switch {
+		case slices.Contains(choices, value):
+			return nil
+		case len(choices) > 2:
+			return errors.New("want one of " + strings.Join(choices, ", "))
 		}
-		return nil
+		return errors.New("want " + strings.Join(choices, " or "))
 	})
 }
 

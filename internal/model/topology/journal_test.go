@@ -45,14 +45,14 @@ func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
 	if !slices.Equal(entries, slices.Collect(s.journal.After(0))) || restored.journal.Last() != 2+4*rounds {
 		t.Errorf("the restored journal ends at %d, want the same entries, up to %d", restored.journal.Last(), 2+4*rounds)
 	}
-	want := journal.Entry{journal.RemovalsShelf, 2, 7, QueueDeleted, "/", "orders", "type=", ann}
+	want := journal.Entry{Shelf: journal.RemovalsShelf, ID: 2, Time: 7, Kind: QueueDeleted, Vhost: "/", Name: "orders", Details: "type=", By: ann}
 	if got := entries[len(entries)-2]; got != want {
 		t.Errorf("the second entry is %+v, want %+v", got, want)
 	}
 }
 
 func BenchmarkJournal(b *testing.B) {
-	for name, by := range map[string]journal.Author{"without": {}, "with": {"ann", "127.0.0.1:50000", "AMQP 0-9-1", "b1"}} {
+	for name, by := range map[string]journal.Author{"without": {}, "with": {User: "ann", Address: "127.0.0.1:50000", Via: "AMQP 0-9-1", Broker: "b1"}} {
 		b.Run(name, func(b *testing.B) {
 			s := New()
 			for b.Loop() {

@@ -15,7 +15,7 @@ const mismatchDelay = time.Second
 
 // checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers
 // that disagree on the number of replicas compute different raft ids and can't exchange raft
-// messages. In that case this broker stops with an error, unless it already serves clients.
+// messages. In that case this broker stops with an error, unless it gets a member list.
 func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	own := c.Layout
 	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
@@ -26,15 +26,17 @@ func (c *Cluster) checkLayout(name string, replicas, groups int) {
 	if !c.firstMismatch(name) {
 		return
 	}
-	c.Logger.Error("another broker has different numbers of replicas or groups", "err", err)
-	if replicas != own.Replicas() && !c.Broker.Ready() {
-		c.Spawn(func() {
-			_ = base.Sleep(c.Context, mismatchDelay)
-			if own.Members().Version == 0 { // Otherwise the ids fit, and an operator has changed the number since the founding.
-				c.Broker.Fail(err)
-			}
-		})
-	}
+	isFatal := replicas != own.Replicas()
+	c.Spawn(func() {
+		// A late founder gets the member list meanwhile, if the numbers have only changed since the founding.
+		if base.Sleep(c.Context, mismatchDelay) != nil || own.Members().Version > 0 {
+			return
+		}
+		c.Logger.Error("another broker has different numbers of replicas or groups", "err", err)
+		if isFatal {
+			c.Broker.Fail(err)
+		}
+	})
 }
 
 // CheckFirstMembers compares the topology's first member list with the groups that this broker has opened by its
