@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"slices"
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -91,14 +90,6 @@ func (q *Queue) Deduplication() (d Deduplication) {
 		d, _, _ = parseDeduplication(q.Argument)
 	}
 	return d
-}
-
-// deduplicationSettings lists the settings of deduplication in a policy.
-var deduplicationSettings = []string{"message-deduplication", deduplicationArgument, "cache-size", "cache-ttl", "deduplication-header"}
-
-// deduplicates reports whether the policy has a setting of deduplication.
-func (p *Policy) deduplicates() bool {
-	return slices.ContainsFunc(deduplicationSettings, func(name string) bool { return p.Definition[name] != nil })
 }
 
 // deduplicationOf returns an exchange's deduplication, or nil.
