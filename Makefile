@@ -54,7 +54,7 @@ build: ## build the static binary ./mirrormq
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./log ./bench ./elect ./queue
+SLOW_TESTS := ./elect ./queue ./log ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./bench
 # `make suite NAME=system` and `make check` run these packages.
 OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
@@ -76,7 +76,7 @@ $(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $
 
 test: build ## run the tests; PLAY=all adds the long repetitions, as in the gate
 	$(if $(filter-out all short,$(PLAY)),$(error PLAY=$(PLAY): use all or short))
-	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
+	@echo "Running the tests. The results come in a fixed order, and the package broker takes about seven minutes."
 	@$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) $(SHORT) -timeout 20m -skip '$(LONG_SIMULATIONS)' $(SLOW_TESTS) \
 	$$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
 
@@ -118,7 +118,7 @@ released: ## record test data with the program MIRRORMQ of RELEASE, which every 
 	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run 'WriteDataSets/$(SETS)' -release '$(RELEASE)'
 
 bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appends to bench/history.jsonl
-	.ci/with-peer ./$(BINARY) bench compare --against rabbitmq,jetstream,null --scenario one-broker,cluster,latency --driver lean \
+	.ci/with-peer ./$(BINARY) bench compare --against rabbitmq,jetstream,null --scenario typical,one-broker,cluster,latency --driver lean \
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
@@ -126,7 +126,7 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 # The verdict shows those pages, but doesn't judge them. With five rounds, a build failed against its own copy.
 # Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
 # measurement that included this moment only sometimes varied by 20 %. The light load ends before it.
-no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD (15 minutes for one)
+no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD (19 minutes for one)
 	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
 	if [ -z "$(OLD)" ]; then \
 		git archive --prefix source/ $(LAST_RELEASE) | tar -x -C "$$copies" || exit; \
@@ -137,7 +137,7 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
 	done; \
 	compare() { "$$copies/new" bench compare --against "$$against" --no-worse --driver lean --duration 5s "$$@" $(ARGS); }; \
-	failed=0; compare --scenario one-broker,cluster,steady --rounds 9 --warm-up 2s || failed=$$?; \
+	failed=0; compare --scenario typical,one-broker,cluster,steady --rounds 9 --warm-up 2s || failed=$$?; \
 	compare --scenario light --rounds 9 --warm-up 1s --duration 4s || failed=$$?; \
 	compare --scenario idle --rounds 5 --warm-up 8s && exit $$failed
 

@@ -27,6 +27,11 @@ func Scenarios() []Named {
 	return []Named{
 		change("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed, 2 consumers", 1, func(*Scenario) {}),
 		change("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed, 2 consumers", 3, func(*Scenario) {}),
+		change("typical", "three brokers, 60 publishers that wait for each confirm, 600 bytes, a topic exchange to 3 of 12 queues, 24 consumers", 3, func(s *Scenario) {
+			s.Publishers, s.Window, s.Sizes = 60, 1, Fixed(600)
+			s.FanOut, s.Topics, s.Queues = true, 4, 12
+			s.Consumers, s.Prefetch = 24, 20
+		}),
 		change("latency", "three brokers, one publisher that waits for each confirm", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window = 1, 1, 1
 		}),

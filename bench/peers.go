@@ -93,7 +93,7 @@ func (p Peer) version(ctx context.Context) (string, error) {
 
 // supports reports whether the peer can run the scenario. The null broker supports neither backlog
 // nor failover scenarios. Brokers that were already running must not be killed, which excludes failover.
-// The patterns and AMQP 1.0 need a complete AMQP broker.
+// The patterns, topics and AMQP 1.0 need a complete AMQP broker.
 func (p Peer) supports(s Scenario) bool {
 	if s.MQTT != 0 || p.onlyMQTT {
 		return s.MQTT != 0 && p.mqtt != nil
@@ -101,7 +101,7 @@ func (p Peer) supports(s Scenario) bool {
 	if s.Streams {
 		return !p.isNull
 	}
-	if s.Patterns || s.AMQP10 {
+	if s.Patterns || s.AMQP10 || s.Topics > 0 {
 		return !p.isNull && p.driver == nil
 	}
 	return !(p.isNull && s.Backlog) && !((p.isNull || p.running != nil) && s.KillAfter > 0)

@@ -93,7 +93,7 @@ func (r *run) queueName(worker int) string {
 // route returns the route of the given publisher. For a consumer's route, see the method run.source.
 func (r *run) route(id int) driver.Route {
 	if r.FanOut {
-		return driver.Route{Exchange: r.topology().Exchange}
+		return driver.Route{Exchange: r.topology().Exchange, Topic: r.topicOf(id)}
 	}
 	return driver.Route{Queue: r.queueName(id)}
 }
@@ -110,6 +110,9 @@ func (r *run) topology() driver.Topology {
 	t := driver.Topology{QueueType: r.QueueType, AckQuorum: r.AckQuorum, MaxUnacked: r.Prefetch * max(r.Consumers, 1)}
 	for queue := range r.Queues {
 		t.Queues = append(t.Queues, r.queueName(queue))
+		if r.Topics > 0 {
+			base.Put(&t.Topics, r.queueName(queue), r.topicOf(queue))
+		}
 	}
 	if r.FanOut {
 		t.Exchange = fmt.Sprintf("mirrormq-bench-%x", r.id)
@@ -258,7 +261,7 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Copies: 1, Written: -1, Fsyncs: -1, Allocations: -1,
 	}
 	if r.FanOut {
-		result.Copies = r.Queues
+		result.Copies = r.queuesPerTopic()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -397,7 +400,7 @@ func sum[W any](workers []W, counter func(W) uint64) (total uint64) {
 // missing messages.
 func (r *run) caughtUp(messages uint64) bool {
 	if r.FanOut {
-		messages *= uint64(r.Queues)
+		messages *= uint64(r.queuesPerTopic())
 	}
 	r.deliveryGap.last.CompareAndSwap(0, now())
 	return len(r.consumers) == 0 || sum(r.consumers, receivedOf) >= messages ||
@@ -441,9 +444,9 @@ func (r *run) verify(result *report.Report) {
 	if r.Consumers == 0 {
 		return
 	}
-	for _, seen := range r.ledgers() {
+	for queue, seen := range r.ledgers() {
 		result.Redelivered += seen.counts.redelivered
-		result.Problems = append(result.Problems, seen.problems(sent)...)
+		result.Problems = append(result.Problems, seen.problems(r.sentTo(queue, sent))...)
 	}
 }
 

@@ -20,6 +20,9 @@ type Scenario struct {
 	Queues int
 	// FanOut sends every message to all the queues, through an exchange.
 	FanOut bool
+	// Topics, if it is above 0, makes that exchange a topic exchange. Publisher i and queue i then have topic i mod Topics,
+	// and a message reaches only its topic's queues. Each message has a routing key of its own, an id and a header.
+	Topics int `json:",omitempty"`
 	// Backlog makes the run publish all messages before the first consumer connects. Count must be set
 	// too.
 	Backlog bool
@@ -128,6 +131,8 @@ func (s *Scenario) validate() error {
 		return errors.New("bench: the scenario everyday kills no broker: leave out --kill-after")
 	case s.AMQP10 && (s.KillAfter > 0 || s.QueueType == "stream"):
 		return errors.New("bench: the scenario amqp10 takes neither --kill-after nor --queue-type stream")
+	case s.Topics > 0 && (!s.FanOut || s.Queues%s.Topics != 0):
+		return fmt.Errorf("bench: the scenario %s needs its exchange, and a multiple of %d queues", s.Name, s.Topics)
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check
 	case (!s.FanOut && s.Queues > s.Publishers) || (s.Consumers > 0 && s.Queues > s.Consumers):
 		return fmt.Errorf("bench: %d queues need at least as many publishers and consumers", s.Queues)

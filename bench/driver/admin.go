@@ -54,10 +54,10 @@ func (t Topology) Arguments() amqp091.Table {
 }
 
 // Declare creates the queues. If t has an exchange, Declare also creates that exchange as a durable
-// fanout exchange, and binds the queues to it.
+// exchange, and binds the queues to it.
 func (a *amqpAdmin) Declare(t Topology) error {
 	if t.Exchange != "" {
-		if err := a.ch.ExchangeDeclare(t.Exchange, amqp091.ExchangeFanout, true, false, false, false, nil); err != nil {
+		if err := a.ch.ExchangeDeclare(t.Exchange, t.exchangeKind(), true, false, false, false, nil); err != nil {
 			return fmt.Errorf("driver: declare %s: %w", t.Exchange, err)
 		}
 	}
@@ -68,7 +68,7 @@ func (a *amqpAdmin) Declare(t Topology) error {
 		if t.Exchange == "" {
 			continue
 		}
-		if err := a.ch.QueueBind(queue, "", t.Exchange, false, nil); err != nil {
+		if err := a.ch.QueueBind(queue, t.bindingKey(queue), t.Exchange, false, nil); err != nil {
 			return fmt.Errorf("driver: bind %s: %w", queue, err)
 		}
 	}

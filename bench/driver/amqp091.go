@@ -100,7 +100,12 @@ func (p *amqpPublisher) Publish(persistent bool, body []byte) error {
 	if persistent {
 		message.DeliveryMode = amqp091.Persistent
 	}
-	return p.ch.PublishWithContext(context.Background(), p.to.Exchange, p.to.Queue, false, false, message)
+	key := p.to.Queue
+	if p.to.Topic != "" {
+		message.MessageId, key = newEvent(p.to.Topic)
+		message.Headers = eventHeaders
+	}
+	return p.ch.PublishWithContext(context.Background(), p.to.Exchange, key, false, false, message)
 }
 
 // Flush does nothing: amqp091-go writes each publish to the socket at once.

@@ -24,6 +24,8 @@ type Topology struct {
 	// address a queue by name.
 	Queues   []string
 	Exchange string
+	// Topics maps each queue to the only Route.Topic that it gets. It is nil for a fanout exchange. Only AMQP 0-9-1 has topics.
+	Topics map[string]string
 	// QueueType is the x-queue-type argument, and AckQuorum is x-ack-quorum. "" omits the argument.
 	QueueType, AckQuorum string
 	// MaxUnacked limits the unacked messages of all consumers of a queue together. It is used for
@@ -35,6 +37,8 @@ type Topology struct {
 // read from the Queue.
 type Route struct {
 	Exchange, Queue string
+	// Topic, unless it is "", makes the messages events. Each has an id, a header, and a routing key of the topic and the id.
+	Topic string
 	// Start is where a stream's consumer begins: "first", an int64 offset or a time.Time. It is nil for a
 	// queue. JetStream always begins with the first message.
 	Start any

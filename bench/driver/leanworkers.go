@@ -12,6 +12,7 @@ type leanPublisher struct {
 	confirmed  func(tag uint64, multiple, ack bool)
 	exchange   []byte
 	routingKey []byte
+	topic      string
 	transient  []byte // encoded properties
 	persistent []byte
 }
@@ -30,7 +31,7 @@ func (Lean) OpenPublisher(url string, to Route, confirmed func(tag uint64, multi
 	to = to.published()
 	p := &leanPublisher{
 		leanConn: c, confirmed: confirmed, transient: properties.Append(nil),
-		exchange: []byte(to.Exchange), routingKey: []byte(to.Queue),
+		exchange: []byte(to.Exchange), routingKey: []byte(to.Queue), topic: to.Topic,
 	}
 	properties.DeliveryMode = 2
 	p.persistent = properties.Append(nil)
@@ -42,6 +43,9 @@ func (p *leanPublisher) Publish(persistent bool, body []byte) error {
 	properties := p.transient
 	if persistent {
 		properties = p.persistent
+	}
+	if p.topic != "" {
+		p.routingKey, properties = encodeEvent(p.topic, persistent)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
