@@ -3,7 +3,7 @@
 // or one direction of it, or drop some of its packets, such as the large ones. The links of package testcluster can't do
 // that. Brokers, clients and the ledger of messages come from testcluster. This package also starts
 // the brokers of packaging/kubernetes as their pods would, with a DNS server that begins to resolve
-// their names only after a delay.
+// their names only after a delay. And it measures brokers beside RabbitMQ on a slow network: see Delay.
 //
 // Everything runs in private namespaces that vanish when the test exits for any reason, so the
 // machine's network is not touched. That needs root, iproute2 and nftables. `make suite NAME=hosts` runs the
