@@ -14,7 +14,7 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = 11
+	checkpointVersion       = 12
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
@@ -148,8 +148,10 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 // broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
-	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.later) > 0 }):
+	case slices.ContainsFunc(s.producers, producerImage.hasQueueWindows):
 		return checkpointVersion
+	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.later) > 0 }):
+		return 11
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
 		return 10
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received[deadLetters].empty() }):
@@ -264,7 +266,7 @@ func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte 
 	}
 	b = binary.LittleEndian.AppendUint64(out.flush(b), uint64(p.seen))
 	if version > 10 {
-		return p.appendWindows(out, b)
+		return p.appendWindows(out, b, version)
 	}
 	return p.window.append(out, b)
 }

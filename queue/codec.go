@@ -131,6 +131,8 @@ const (
 	SettleRelocated Kind = 61
 	// NoteConsumer records that an auto-delete queue has had a consumer. See auto_delete.go.
 	NoteConsumer Kind = 62
+	// ForEachQueue precedes a producer's op, and limits its record to the publish's queues. See producer_queues.go.
+	ForEachQueue Kind = 63
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -141,7 +143,7 @@ func (k Kind) String() string {
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
-		"delete-offset", "cut-stream", "settle-relocated", "note-consumer"}
+		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

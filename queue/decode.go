@@ -55,10 +55,11 @@ type Op struct {
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
-	checksum    uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
-	delayOffset int    // enqueues with a delay: where Delay.For is in the payload
-	tracked     bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
-	HasPriority bool   // enqueues: tells priority 0 from no priority
+	checksum     uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
+	delayOffset  int    // enqueues with a delay: where Delay.For is in the payload
+	tracked      bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
+	forEachQueue bool   // enqueues with a Sequence: see AppendForEachQueue
+	HasPriority  bool   // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
 	deduplication deduplicationCache
@@ -181,7 +182,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, KeptLetter, Retried, Tracked, Checked:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, KeptLetter, Retried, Tracked, Checked, ForEachQueue:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -213,6 +214,9 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		o.readRetried(r)
 	case Tracked:
 		o.readTracked(r)
+	case ForEachQueue:
+		o.readFollowingProducer(r)
+		o.forEachQueue = true
 	case Checked:
 		o.readChecked(r)
 	case DeadLetter, KeptLetter:
@@ -235,10 +239,10 @@ func (o *Op) readProducer(r *varint.Reader) {
 		o.producer, o.withoutUser = key[:r.Offset()-start], o.producer
 	}
 	o.Sequence = readSequence(r)
-	o.checksum = 0
+	o.checksum, o.forEachQueue = 0, false
 }
 
-// readFollowingProducer reads the producer's op that must follow an op Tracked or Checked.
+// readFollowingProducer reads the producer's op that must follow an op Tracked, Checked or ForEachQueue.
 func (o *Op) readFollowingProducer(r *varint.Reader) {
 	o.Kind = Kind(r.Byte())
 	if o.Kind != ProducerSequence && o.Kind != UserProducerSequence {

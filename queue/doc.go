@@ -199,6 +199,7 @@
 //	CutStream            60 | queue(8) | offset(v)
 //	SettleRelocated      61 | queue(8) | ranges
 //	NoteConsumer         62 | queue(8)
+//	ForEachQueue         63 | an op 10 or 19
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -378,13 +379,13 @@
 //
 // # Checkpoint
 //
-//	checkpoint = "MMQC" | version(1)=11 | applied index(v) | now(8) |
+//	checkpoint = "MMQC" | version(1)=12 | applied index(v) | now(8) |
 //	             sessions(v) | { session(8) | sequence(v) | seen(8) | refusals }… |
 //	             recipients(v) | session(8)… |
 //	             queues(v)   | queue… |
 //	             entry times(v) | { index - previous index(v) | batch's now(8) }… |
 //	             producers(v) | { producer | user size(v) | user | seen(8) | windows }… | "END\n"
-//	windows    = count(v) | { epoch(v) | window }…
+//	windows    = count(v) | { epoch(v) | queue(v), or 0 for all | window }…
 //	queue      = id(8) | settings size(v) | settings | arrived(1) | arrival (optional) | level… |
 //	             messages(v) | message… |
 //	             expirations(v) | { id - previous id(v) | when(8) }… |
@@ -417,13 +418,14 @@
 // with priorities, a message may be in an earlier entry than the previous message, so the difference
 // of their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 10 are still in use:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 11 are still in use:
 //
 //	6  has no field "user" in producers; written as long as no producer has a user
 //	7  has no arrivals; written as long as no queue has come from another group
 //	8  has no fields "departed", "deaths" and "received"; written as long as no queue uses them
 //	9  has no sections; written as long as no queue has one
 //	10 has one window in place of "windows"; written as long as no producer has a window with an epoch
+//	11 has no field "queue" in windows; written as long as no window belongs to one queue
 //
 // The checkpoint does not store how many messages refer to each entry. That number is recomputed from
 // the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has

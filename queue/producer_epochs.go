@@ -21,6 +21,7 @@ import (
 // epochWindow holds the sequence numbers of a producer's publishes with one epoch above 0.
 type epochWindow struct {
 	epoch uint64
+	queue entry.QueueID // if it is set, the window covers only this queue, and has no epoch: see producer_queues.go
 	dedupWindow
 }
 
@@ -48,10 +49,16 @@ func (m *Machine) epochOf(op *Op) (epoch uint64) {
 	return epoch
 }
 
-// hasPublish reports whether q has a publish that some of its other queues may lack. That is possible only if
-// the publish has an epoch. REQUIRES: Machine.isNew has seen the publish, if it has a sequence number.
+// hasPublish reports whether q has a publish that some of its other queues may lack.
+// REQUIRES: Machine.isNew has seen the publish, if it has a sequence number.
 func (m *Machine) hasPublish(q *queueState, op *Op) bool {
-	return op.Sequence > 0 && op.epoch > 0 && (m.producers.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
+	if op.Sequence == 0 {
+		return false
+	}
+	if m.producers.find(op.producer).queueHas(q.id, op) {
+		return true
+	}
+	return op.epoch > 0 && (m.producers.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
 }
 
 // highest returns the producer's highest sequence number.
@@ -72,11 +79,11 @@ func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
 		return true
 	}
 	for i := range p.later {
-		if w := &p.later[i]; w.epoch >= epoch && w.hasPublish(op) {
+		if w := &p.later[i]; w.queue == 0 && w.epoch >= epoch && w.hasPublish(op) {
 			return true
 		}
 	}
-	return false
+	return p.allQueuesHave(op)
 }
 
 // add records a publish. REQUIRES: !p.below(op.Sequence).
@@ -84,37 +91,65 @@ func (p *producer) add(op *Op) {
 	for i := range op.Queues() {
 		p.targets |= queueBit(op.QueueAt(i))
 	}
-	if op.epoch == 0 {
+	switch {
+	case op.forEachQueue:
+		for i := range op.Queues() {
+			p.addToWindow(0, op.QueueAt(i), op)
+		}
+	case op.epoch == 0:
 		p.window.addPublish(op)
-		return
+	default:
+		p.addToWindow(op.epoch, 0, op)
 	}
-	at := slices.IndexFunc(p.later, func(w epochWindow) bool { return w.epoch == op.epoch })
-	if at < 0 {
-		p.later = slices.DeleteFunc(p.later, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
-		at, p.later = len(p.later), append(p.later, epochWindow{epoch: op.epoch})
-	}
-	p.later[at].addPublish(op)
 }
 
-// appendWindows encodes the producer's windows for a checkpoint of version 11.
-func (p *producerImage) appendWindows(out *blockWriter, b []byte) []byte {
+// findWindow returns the window of an epoch or of a queue, or nil.
+func (p *producer) findWindow(epoch uint64, q entry.QueueID) *epochWindow {
+	for i := range p.later {
+		if w := &p.later[i]; w.epoch == epoch && w.queue == q {
+			return w
+		}
+	}
+	return nil
+}
+
+// addToWindow records a publish in the window of an epoch or of a queue. A new window replaces those that are too old.
+func (p *producer) addToWindow(epoch uint64, q entry.QueueID, op *Op) {
+	w := p.findWindow(epoch, q)
+	if w == nil {
+		p.later = slices.DeleteFunc(p.later, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
+		p.later = append(p.later, epochWindow{epoch: epoch, queue: q})
+		w = &p.later[len(p.later)-1]
+	}
+	w.addPublish(op)
+}
+
+// appendWindows encodes the producer's windows for a checkpoint from version 11 on.
+func (p *producerImage) appendWindows(out *blockWriter, b []byte, version byte) []byte {
 	windows := p.later
 	if p.window.highest != 0 {
-		windows = append([]epochWindow{{0, p.window}}, windows...)
+		windows = append([]epochWindow{{dedupWindow: p.window}}, windows...)
 	}
 	b = binary.AppendUvarint(out.flush(b), uint64(len(windows)))
 	for i := range windows {
-		b = windows[i].append(out, binary.AppendUvarint(out.flush(b), windows[i].epoch))
+		b = binary.AppendUvarint(out.flush(b), windows[i].epoch)
+		if version > 11 {
+			b = binary.AppendUvarint(b, uint64(windows[i].queue))
+		}
+		b = windows[i].append(out, b)
 	}
 	return b
 }
 
 // restoreWindows reads what appendWindows wrote.
-func (p *producer) restoreWindows(in *blockReader) {
+func (p *producer) restoreWindows(in *blockReader, version uint64) {
 	for n := in.uvarint(); n > 0 && !in.failed(); n-- {
 		w := epochWindow{epoch: in.uvarint()}
+		if version > 11 {
+			w.queue = entry.QueueID(in.uvarint())
+		}
 		w.restore(in)
-		if w.epoch == 0 {
+		if w.epoch == 0 && w.queue == 0 {
 			p.window = w.dedupWindow
 		} else {
 			p.later = append(p.later, w)
@@ -140,7 +175,7 @@ func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
 			add(p.key, p.window, m.now-p.seen)
 		}
 		for _, w := range p.later {
-			if w.epoch >= q.arrivalEpoch() {
+			if w.queue == q.id || (w.queue == 0 && w.epoch >= q.arrivalEpoch()) {
 				add(p.key, w.dedupWindow, m.now-p.seen)
 			}
 		}

@@ -197,7 +197,7 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 		key, hasUser := in.producerKey(version)
 		p := &producer{key: key, hasUser: hasUser, seen: in.time(), targets: math.MaxUint64}
 		if version > 10 {
-			p.restoreWindows(in)
+			p.restoreWindows(in, version)
 		} else {
 			p.window.restore(in)
 		}
