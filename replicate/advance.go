@@ -24,7 +24,7 @@ type Apply func(term, index uint64, payload []byte) error
 // can handle ticks and messages first. Otherwise any remaining work waits for the log,
 // another member or a tick. If the callback returns an error, the Node fails.
 //
-// REQUIRES: the callback calls no method of the Node except SendCommits.
+// REQUIRES: the callback calls no method of the Node except SendCommits, ShareSyncs and VoterCount.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
 	if n.err != nil {
 		return false, n.err
@@ -48,6 +48,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 			}
 		}
 		n.send()
+		n.shareSyncs()
 		if n.started {
 			return false, nil
 		}
@@ -102,6 +103,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 			n.uncommitted, n.proposed, n.proposedEarly = 0, 0, 0
 			n.role, n.leader = role, s.Lead
 			n.transferred = false
+			n.sharing = nil
 			clear(n.snapshots)
 			clear(n.delayedAppends)
 			n.lazyMirrors = n.lazyMirrors[:0]
@@ -170,6 +172,7 @@ func (n *Node) write(m *raftpb.Message) error {
 		n.ring.put(e)
 		n.sizes.append(e.GetIndex(), len(e.GetData()))
 		n.storage.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
+		n.noteStored(e)
 	}
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
 		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)

@@ -41,13 +41,7 @@ func (n *Node) delayAppends() {
 }
 
 // isReplicating reports whether raft streams entries to a mirror, rather than probing its position.
-func (n *Node) isReplicating(id uint64) bool {
-	yes := false
-	n.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
-		yes = yes || (other == id && p.State == tracker.StateReplicate)
-	})
-	return yes
-}
+func (n *Node) isReplicating(id uint64) bool { return n.progressOf(id).State == tracker.StateReplicate }
 
 // SendCommits sends the delayed appends of each member that matches the predicate. For one second
 // afterwards, entries for these members are not delayed (see lazy_append.go). Unlike other methods,

@@ -72,6 +72,8 @@ type Config struct {
 	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
 	// are not needed for a commit. The owner sends the entries with SendDelayed. See lazy_append.go.
 	LazyAppends bool
+	// IsLandmark selects entries for Node.LastLandmark. It is nil if nobody calls that.
+	IsLandmark func(payload []byte) bool
 	// Feeder reads entries for mirrors that are far behind. If it is nil, the Node reads their entries
 	// from the Log on the owner's loop, as for any other mirror.
 	Feeder Feeder

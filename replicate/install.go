@@ -160,6 +160,7 @@ func (n *Node) adopt(s *raftpb.Snapshot) {
 	n.ring.clear()
 	n.sizes = sizes{}
 	n.applied = at
+	n.assumeLandmark()
 	n.installing = n.writes.push(nil, nil)
 }
 

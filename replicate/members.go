@@ -178,3 +178,6 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	n.repeatReadIndex()
 	return nil
 }
+
+// VoterCount returns the number of voters as of the last applied entry. The Apply callback may call it.
+func (n *Node) VoterCount() int { return len(n.storage.members.Voters) }

@@ -3,6 +3,7 @@ package replicate
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -107,6 +108,8 @@ type Node struct {
 	readConfirmed, readAsked uint64
 	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
+	landmark    atomic.Uint64 // see LastLandmark
+	sharing     []sharedSync  // see shared_sync.go
 	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
 	// n.collect.
 	mirrors []Mirror
@@ -155,6 +158,7 @@ func New(config Config) (node *Node, err error) {
 		commitSentAt:   make(map[uint64]uint64),
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
+	n.assumeLandmark()
 	n.fence = handed.Term // The stored term may be a fence that was set before the restart.
 	defer n.recoverRaft(&err)
 	n.raft, err = raft.NewRawNode(config.raft(n.storage, raftLogger{config.Logger.With("group", config.Group)}))
