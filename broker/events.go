@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -171,3 +172,5 @@ func (b *Broker) memoryUses(ctx context.Context) (all []queue.MemoryUse) {
 	}
 	return all
 }
+
+func (e events) OnVouched(answer gateway.Vouch) { e.metadata.Vouched(answer) }

@@ -57,6 +57,9 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	// The topology group sends appends and commit indexes without delay, because each topology change
 	// waits until all brokers have applied the change.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
+	if g == entry.Topology {
+		c.IsLandmark = topology.ChangesAdmissions
+	}
 	var node *replicate.Node
 	c.OnRecent = func() { raftgroup.ExpireRecent(l, node) }
 	node, err := replicate.New(c)
@@ -155,7 +158,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
 	c.Server = b.servers.Get(id)
 	if c.Node != nil {
-		c.Cluster = b.cluster
+		c.Cluster, c.Gateway = b.cluster, b.gateways.Get(id)
 	}
 	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }

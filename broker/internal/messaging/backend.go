@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -36,6 +37,8 @@ type Metadata interface {
 	// before the call. Refresh waits for that.
 	BeginRefresh() <-chan struct{}
 	Refresh(context.Context) error
+	// BeginProof is like BeginRefresh, but covers only the changes that were answered, and is faster.
+	BeginProof() *freshness.Proof
 	// Change proposes ops that were built with the topology.Append… functions. It returns their results
 	// once this broker has applied the ops.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)

@@ -26,6 +26,7 @@ type Connection struct {
 	access    access     // what the user may do
 	router    router     // which queues a publish goes to
 	refresh   refresh    // whether the routes are up to date
+	proved    refresh    // like refresh, for proofs
 	publisher publisher  // producers' names, and rewritten properties
 	submitter submitter  // the ops that wait for the next flush
 	tally     tally      // the counts that are not in the shared counters yet

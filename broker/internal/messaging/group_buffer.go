@@ -33,13 +33,14 @@ type groupBuffer struct {
 	published int              // the number of publishes in ops; acks are appended after them
 	early     int              // how many of those publishes may take effect before their fsync
 	confirms  []confirmRange   // confirm tags of the publishes in ops
-	named     namedRoutes      // of those publishes
+	unproved  unprovedRoutes   // of those publishes
 	quorum    replicate.Quorum // the ack quorum of those publishes
 	mix       raftgroup.Mix    // of those publishes
 	patient   bool             // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in submitter.dirty
 
+	recorded    recordedQueues
 	annotations []byte // ops that must precede the settlements, or nil
 }
 
@@ -72,7 +73,7 @@ func (b *groupBuffer) enqueue(ch *Channel, r *route, t *target, properties, body
 	b.ops = ch.incoming.options.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
-	b.named.add(ch.incoming.named)
+	b.unproved.add(ch.incoming.unproved)
 	b.markDirty()
 }
 
@@ -122,10 +123,10 @@ func (b *groupBuffer) flush() {
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
 	timesOut := len(confirms) > 0 && !b.patient
-	named := b.named
-	b.mix, b.patient, b.named = raftgroup.Mix{}, false, namedRoutes{}
+	unproved := b.unproved
+	b.mix, b.patient, b.unproved = raftgroup.Mix{}, false, unprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	s := &submission{confirms: confirms, named: named, relocated: relocated, Submission: gateway.Submission{
+	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 const (
@@ -33,7 +34,7 @@ type incoming struct {
 	mandatory   bool
 	retained    bool // see SetRetained
 	route       *route
-	named       *route                   // the route, if it needs no refresh because it names its queue
+	unproved    unprovedRoute
 	unrefreshed bool                     // the route may be outdated: see refresh.go
 	options     queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
@@ -167,17 +168,14 @@ func (ch *Channel) takeProperties(properties amqp.RawProperties, sections []byte
 			return err
 		}
 	}
-	if err := ch.refreshRoute(len(more) > 0); err != nil {
+	if c.bridge && len(in.route.exchange) == 0 {
+		more = nil
+	}
+	if err := ch.completeRoute(more, properties); err != nil {
 		return err
 	}
 	if c.bridge && len(in.route.exchange) == 0 {
-		properties, more = ch.takeBridgeHeader(properties), nil
-	}
-	if in.route.varies || len(more) > 0 {
-		if in.route, err = c.router.ofMessage(in.route, more, properties, &in.options); err != nil {
-			return err
-		}
-		in.routed = in.route.size()
+		properties = ch.takeBridgeHeader(properties)
 	}
 	if options.MayDelay {
 		properties = ch.takeDelay(properties)
@@ -254,6 +252,9 @@ func (ch *Channel) assemble() {
 
 // appendOrigin appends the ops that precede the enqueue of the arriving publish.
 func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
+	if ch.incoming.unproved.proof != nil && ch.incoming.options.Sequence > 0 {
+		ops = queue.AppendForEachQueue(ops)
+	}
 	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.options, r, t), r.deduplicated...)
 }
 
@@ -338,7 +339,7 @@ func (ch *Channel) enqueueAssembled() {
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
 	tag, mandatory := ch.nextTag(), in.mandatory
-	named := in.named
+	unproved := in.unproved
 	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.isLink)
 	c.tally.published(ch, in.route, in.size)
 	if c.service.isTapped() {
@@ -354,7 +355,7 @@ func (ch *Channel) enqueueAssembled() {
 			raftgroup.GiveOps(ops)
 		}
 		b.published++
-		b.named.add(named)
+		b.unproved.add(unproved)
 		b.markDirty()
 		if tag != 0 {
 			b.confirmTo(ch, tag, mandatory, nil)
@@ -372,7 +373,7 @@ func (ch *Channel) enqueueAssembled() {
 	s := &submission{Submission: gateway.Submission{
 		Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed, Early: early,
 	}}
-	s.named.add(named)
+	s.unproved.add(unproved)
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag, mandatory: mandatory}}
 	}

@@ -3,6 +3,7 @@ package messaging
 import (
 	"bytes"
 	"crypto/sha256"
+	"slices"
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -121,4 +122,42 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 		*kept = properties
 	}
 	return properties
+}
+
+// mayRecordForEachQueue reports whether a numbered publish may have the op queue.ForEachQueue. It counts the publish's
+// queues against queue.MaxQueueWindows. Links and MQTT have records of their own kind.
+func (p *publisher) mayRecordForEachQueue(o *queueargs.PublishOptions, r *route) bool {
+	if p.isTracked(o) || o.Checksum != 0 {
+		return false
+	}
+	for i := range r.targets {
+		if t := &r.targets[i]; !t.buffer.recorded.admit(t.queues) {
+			return false
+		}
+	}
+	return true
+}
+
+// recordedQueues lists the queues of one group that have their own windows for a connection's producers.
+type recordedQueues struct {
+	queues    []entry.QueueID
+	publishes int // since the list was emptied; the group forgets older windows too
+}
+
+// admit adds a publish's queues, and reports whether all of them fit.
+func (r *recordedQueues) admit(queues []entry.QueueID) bool {
+	r.publishes++
+	if r.publishes > queue.ProducerWindow {
+		*r = recordedQueues{}
+	}
+	for _, q := range queues {
+		if slices.Contains(r.queues, q) {
+			continue
+		}
+		if len(r.queues) == queue.MaxQueueWindows {
+			return false
+		}
+		r.queues = append(r.queues, q)
+	}
+	return true
 }

@@ -2,16 +2,6 @@ package messaging
 
 import "testing"
 
-type countedRefreshes struct {
-	Metadata
-	begun int
-}
-
-func (m *countedRefreshes) BeginRefresh() <-chan struct{} {
-	m.begun++
-	return make(chan struct{})
-}
-
 type arrivingPeer struct {
 	textPeer
 	arrived, read uint64
@@ -21,8 +11,8 @@ func (p arrivingPeer) Arrivals() (arrived, read uint64) { return p.arrived, p.re
 
 func TestARefreshCoversOnlyInputThatArrivedBeforeIt(t *testing.T) {
 	var r refresh
-	var m countedRefreshes
-	for i, step := range []struct {
+	begun := 0
+	for _, step := range []struct {
 		what          string
 		arrived, read uint64
 		want          int
@@ -33,9 +23,11 @@ func TestARefreshCoversOnlyInputThatArrivedBeforeIt(t *testing.T) {
 		{"input that the system doesn't count", 0, 0, 3},
 		{"more of that", 0, 0, 4},
 	} {
-		r.cover(uint64(i), arrivingPeer{arrived: step.arrived, read: step.read}, &m)
-		if m.begun != step.want {
-			t.Fatalf("after %s, %d refreshes have begun, want %d", step.what, m.begun, step.want)
+		if r.missesInput(arrivingPeer{arrived: step.arrived, read: step.read}) {
+			begun++
+		}
+		if begun != step.want {
+			t.Fatalf("after %s, %d refreshes have begun, want %d", step.what, begun, step.want)
 		}
 	}
 }

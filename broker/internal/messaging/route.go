@@ -1,6 +1,8 @@
 package messaging
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -10,18 +12,20 @@ import (
 // basis holds. Owned by the connection's reader goroutine.
 type route struct {
 	exchange, key []byte
-	basis         topology.Basis // only for a cached route
-	relocations   uint64         // value of Metadata.Relocations before the route was computed or last checked
-	relocating    bool           // one of the queues is about to be relocated: see relocation.go
+	basis         topology.Basis
+	relocations   uint64 // value of Metadata.Relocations before the route was computed or last checked
+	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
 	// varies says that each message needs a route of its own, for example because of its headers. In
 	// that case the route has no list of targets.
 	varies       bool
+	isOfMessage  bool // this is such a route of one message
 	exchangeType countedType
 	fanout       uint64          // number of queues
 	movable      int             // number of queues that can be relocated: those on disk
 	counts       *exchangeCounts // nil if the exchange isn't counted
-	// mayOutliveName is set if topology.Queue.MayOutliveName holds for one of the queues.
+	// mayOutliveName is set if topology.Queue.MayOutliveName holds for one of the queues, except the connection's own. A
+	// client means its own exclusive queue, never a successor.
 	mayOutliveName bool
 	// deduplicated is the op that precedes each enqueue, if the route passes deduplicating exchanges.
 	deduplicated []byte
@@ -52,4 +56,9 @@ func (t *target) required(least replicate.Quorum) replicate.Quorum {
 		return t.quorum
 	}
 	return t.buffer.submitter.service.quorums.Load().ForPublish(t.quorum, least)
+}
+
+// reaches reports whether the route has a queue, in that queue's present group.
+func (r *route) reaches(q *topology.Queue) bool {
+	return slices.ContainsFunc(r.targets, func(t target) bool { return t.buffer.id == q.Group && slices.Contains(t.queues, q.ID) })
 }

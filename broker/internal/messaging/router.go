@@ -125,12 +125,14 @@ func (rt *router) ofMessage(r *route, more []string, properties amqp.RawProperti
 		return t
 	}
 	for {
+		var basis topology.Basis
+		m.Basis = &basis
 		made, err := rt.make(r.exchange, m)
 		if err != nil {
 			return nil, err
 		}
 		if !made.relocating || !rt.submitter.awaitRelocation(made.relocations) {
-			made.counts = r.counts
+			made.counts, made.basis, made.isOfMessage = r.counts, basis, true
 			return made, nil
 		}
 	}
@@ -189,7 +191,7 @@ func (rt *router) make(exchange []byte, m topology.Message) (*route, error) {
 // addQueue adds a queue to a route, in the target of the queue's group.
 func (rt *router) addQueue(r *route, q *topology.Queue) error {
 	r.relocating = r.relocating || q.Next != 0
-	r.mayOutliveName = r.mayOutliveName || q.MayOutliveName()
+	r.mayOutliveName = r.mayOutliveName || (q.MayOutliveName() && q.Owner != rt.client.id)
 	b := rt.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)

@@ -18,7 +18,7 @@ type submission struct {
 	size      int
 	number    uint64 // see Mark
 	confirms  []confirmRange
-	named     namedRoutes
+	unproved  unprovedRoutes
 	relocated []relocatedAcks
 	result    func(error) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
@@ -30,7 +30,7 @@ type submission struct {
 // submit waits until the flow-control windows have room for a submission, and then hands the
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
-	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
+	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.size(), s.complete
 	b.submitter.service.held.addHuge(s.size)
 	// A dead connection still submits the acks and publishes that it has read.
 	out := b.submitter.outbox
@@ -55,9 +55,9 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
 // acks were dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
-func (p *txPart) submit(named namedRoutes, result func(error)) {
+func (p *txPart) submit(unproved unprovedRoutes, result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, named: named, needsQueue: p.needsQueue, Submission: gateway.Submission{
+		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
 		if i == len(p.full) {
@@ -95,8 +95,8 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
-	checksNames := lacksQueue && s.named.last != nil
-	if o.Err != nil || (!checksNames && len(s.relocated) == 0) {
+	checksNames := lacksQueue && s.unproved.named.last != nil
+	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.isProved()) {
 		s.answer(o)
 		return
 	}
@@ -104,7 +104,10 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		from := s.buffer.submitter
 		o.Err = from.service.forwardAcks(s.relocated)
 		if o.Err == nil && checksNames {
-			o.Err = s.named.check(from.service, from.outbox.client.vhost)
+			o.Err = s.unproved.checkNames(from)
+		}
+		if o.Err == nil && !s.unproved.isProved() {
+			o.Err = s.unproved.checkAhead(from, s.buffer.id < entry.Volatile)
 		}
 		s.answer(o)
 	}(o.Clone())

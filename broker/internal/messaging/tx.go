@@ -32,7 +32,7 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	named       namedRoutes
+	unproved    unprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed: see refresh.go. The commit then rolls the transaction back.
 	refusal error
@@ -89,7 +89,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
 	}
-	tx.named.add(ch.incoming.named)
+	tx.unproved.add(ch.incoming.unproved)
 	tx.fansOut = tx.fansOut || r.movable > 1
 	switch {
 	case !ch.incoming.unrefreshed:
@@ -217,7 +217,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(tx.named, func(err error) { results <- err })
+			tx.parts[i].submit(tx.unproved, func(err error) { results <- err })
 		}
 		c.submitter.endCommit()
 	})

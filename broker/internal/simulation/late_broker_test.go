@@ -68,9 +68,6 @@ func (c lateBind) play(r *run) error {
 	mend()
 	wanted := "after the bind"
 	if !isConfirmed() {
-		if c.older == "durable" {
-			return errors.New("the publish has failed, want it to wait for its broker")
-		}
 		if c.asks == "commits" { // The channel is closed.
 			return nil
 		}

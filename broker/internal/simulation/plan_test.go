@@ -20,6 +20,7 @@ type plan struct {
 	badDisk           int    // the index of the only host whose disk may be damaged or lost
 	publishTimeout    time.Duration
 	syncTime          time.Duration // the longest usual one
+	distance          time.Duration // the round trip between two brokers, besides the world's own delays
 	gap               time.Duration // the longest time between two faults
 	storm             time.Duration // how long the phase Stormy lasts
 	stretch           int           // see stage.Pace
@@ -37,6 +38,9 @@ const quietEvery = 50
 
 const observedEvery = 4
 
+// In every distantEvery-th seed the brokers are far apart, so that mirrors confirm well before their leaders.
+const distantEvery = 3
+
 // In the seeds that end in pausingDigit, a partitioned broker sends its clients away.
 const pausingDigit = 7
 
@@ -52,6 +56,9 @@ func drawPlan(seed uint64) plan {
 		storm:          *stormLength,
 		observed:       seed%observedEvery == 0,
 		grows:          random.IntN(2) == 0,
+	}
+	if seed%distantEvery == 0 {
+		p.distance = 10 * time.Millisecond
 	}
 	if seed%10 == pausingDigit {
 		p.configure = pausesMinority
@@ -118,7 +125,7 @@ func (p plan) sudden() []fault {
 }
 
 // roundTrip returns about the longest time from a publish to its confirm, without faults.
-func (p plan) roundTrip() time.Duration { return p.syncTime + 3*time.Millisecond }
+func (p plan) roundTrip() time.Duration { return p.syncTime + p.distance + 3*time.Millisecond }
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 

@@ -48,6 +48,13 @@ func newRun(w *world.World, seed uint64, p plan) *run {
 	for i := range p.founders + p.joiners {
 		r.addHost(i >= p.founders)
 	}
+	for _, from := range r.hosts {
+		for _, to := range r.hosts {
+			if from != to {
+				w.SetDistance(from.Host, to.Host, p.distance/2)
+			}
+		}
+	}
 	return r
 }
 

@@ -52,12 +52,20 @@ func (b *Basis) note(s *stamp) {
 // REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after Replace.
 func (b *Basis) Holds(version uint64) bool {
 	if version != b.version {
-		for _, r := range b.readings {
-			if r.stamp.Load() != r.value {
-				return false
-			}
+		if !b.IsCurrent() {
+			return false
 		}
 		b.version = version
+	}
+	return b.readings != nil
+}
+
+// IsCurrent is like Holds, but always reads the stamps. Any goroutine may call it.
+func (b *Basis) IsCurrent() bool {
+	for _, r := range b.readings {
+		if r.stamp.Load() != r.value {
+			return false
+		}
 	}
 	return b.readings != nil
 }

@@ -132,6 +132,9 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	if s.members != nil {
 		w.record(AppendPutMembers(w.op, s.members))
 	}
+	for _, broker := range s.Admitted() {
+		w.record(AppendAdmit(w.op, broker, s.admissions[broker]))
+	}
 	if s.definitions != "" {
 		w.record(AppendNoteDefinitions(w.op, s.definitions))
 	}
@@ -272,7 +275,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.Done(ErrMalformed)
 	case opRelocateQueue, opArrival, opRelocation:
 		return s.restoreHome(kind, &r, fx)
-	case opJournal:
+	case opJournal, opSetAdmission:
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
 		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain, opSetTopicKeys:
 	default:

@@ -93,6 +93,7 @@ import (
 //	    the op queue.SettleRelocated (LateAckLevel)
 //	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer (StorageLevel)
 //	    the history of terms in a checkpoint (TermHistoryLevel)
+//	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue (AdmissionLevel)
 const FormatLevel = 6
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.

@@ -74,6 +74,7 @@ const (
 	opDeleteRetained     opCode = 61
 	opAuthor             opCode = 64 // belongs to its whole submission: see AppendAuthor
 	opJournal            opCode = 65
+	opSetAdmission       opCode = 66
 )
 
 // op is one change, decoded.
@@ -185,6 +186,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return parseMQTTOp(code, r)
 	case opSetTopicKeys, opRebindSessions:
 		return parseTopicKeysOp(code, r)
+	case opSetAdmission:
+		return setAdmission{r.Text(), r.Uvarint()}
 	case opIfHolder:
 		return parseIfHolder(r)
 	case opFence:

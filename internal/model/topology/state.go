@@ -41,6 +41,7 @@ type State struct {
 	repairEpoch uint64 // see RepairFence
 	term        uint64 // see SetTerm; in no checkpoint
 	hadPolicies bool
+	admissions  map[string]uint64                // see admission.go
 	parameters  map[parameterKey]storedParameter // the global parameters
 	migration   map[parameterKey]storedParameter // see migration.go
 	progress    migrationstate.State
@@ -78,6 +79,7 @@ func empty() *State {
 		parameters: make(map[parameterKey]storedParameter),
 		migration:  make(map[parameterKey]storedParameter),
 		links:      links{assigned: make(map[LinkID]Assignment), withdrawn: make(map[string]bool)},
+		admissions: make(map[string]uint64),
 		relocating: make(map[entry.QueueID]*Queue),
 	}
 }
@@ -168,7 +170,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 // policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
-	case addToJournal: // It must not outdate any route.
+	case addToJournal, setAdmission: // They must not outdate any route.
 		return o.apply(s, fx)
 	case changeMQTT, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
 		return o.apply(s, fx)

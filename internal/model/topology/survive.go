@@ -16,5 +16,6 @@ func (s *State) Survive(members *Members) {
 	s.disown(func(string) bool { return true })
 	clear(s.links.assigned)
 	clear(s.links.withdrawn)
+	clear(s.admissions)
 	s.members, s.formatLevel = members, max(s.formatLevel, LowestLevel)
 }

@@ -86,7 +86,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 		}
 	}
 	s.report(p)
-	return p.result(), nil
+	return p.result(), s.Metadata.EnforceRoutes(ctx) // The plan leaves out the bindings that exist.
 }
 
 // checkResults returns an error if a concurrent change made an op fail. It is not an error if a vhost

@@ -128,3 +128,10 @@ func (c *Cluster) FlushedEverywhere(index uint64) bool {
 	defer c.applied.mu.Unlock()
 	return !isBehind(c.applied.flushed, index, names)
 }
+
+// HasApplied reports whether a broker has announced that it has applied the topology's entry with the given index.
+func (c *Cluster) HasApplied(name string, index uint64) bool {
+	c.applied.mu.Lock()
+	defer c.applied.mu.Unlock()
+	return c.applied.byName[name] >= index
+}

@@ -160,6 +160,8 @@ type Broker interface {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp()
 	OnPeerDown(name string)
+	// OnVouched is called with each answer to AskToVouch. It must not block.
+	OnVouched(gateway.Vouch)
 	// OnRebalanced is called once a group that this broker leads is rebalanced. It runs on the group's
 	// loop. The argument "at" holds the broker numbers of the group's members.
 	OnRebalanced(g entry.GroupID, at []uint64)

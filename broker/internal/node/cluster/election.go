@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -309,3 +310,13 @@ func (e *election) HasMember(id uint64) bool {
 
 // ReceivesCheckpoint reports whether a group's leader is sending a checkpoint to this broker.
 func (c *Cluster) ReceivesCheckpoint(g entry.GroupID) bool { return c.transfers.Receiving(g) }
+
+// ShareSyncs implements gateway.Peers. A broker of an earlier release would gain nothing, and nor would the topology.
+func (e *election) ShareSyncs(with string) {
+	if e.group == entry.Topology || e.cluster.Broker.FormatLevel() < topology.AdmissionLevel {
+		return
+	}
+	if id := e.voterID(with); id != 0 {
+		e.node.ShareSyncs(id)
+	}
+}

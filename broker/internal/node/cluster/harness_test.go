@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -136,3 +137,5 @@ func (b testBackbone) AddPeer(name string, _ uint8, _ string) error {
 	b.from.added = append(b.from.added, name)
 	return nil
 }
+
+func (*testBroker) OnVouched(gateway.Vouch) {}

@@ -131,6 +131,10 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		c.transfers.Throttle.Announced(from, m.Duration())
 	case gateway.MsgSlowDown:
 		c.transfers.Throttle.SlowDown(m.Duration())
+	case gateway.MsgVouch:
+		c.vouchFor(from, m.Vouch())
+	case gateway.MsgVouched:
+		c.Broker.OnVouched(m.Vouch())
 	case gateway.MsgAsk:
 		c.answer(from, m)
 	default:

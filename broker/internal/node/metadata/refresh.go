@@ -12,7 +12,8 @@ import (
 // A change waits only a second for the other brokers. So a broker that is slow, paused or partitioned may lack a
 // binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
 // stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
-// It costs a round trip to the leader, one from there to a majority, and no write.
+// It costs a round trip to the leader, one from there to a majority, and no write. Most publishes need only a
+// proof, which is cheaper: see admission.go.
 
 // refreshes runs one refresh at a time. All who ask meanwhile share the next one.
 type refreshes struct {

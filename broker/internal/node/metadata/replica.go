@@ -64,7 +64,8 @@ type replica struct {
 
 	mu struct {
 		sync.RWMutex
-		state *topology.State
+		state           *topology.State
+		routesChangedAt uint64 // no later entry has changed a route
 	}
 	// applied is notified after every applied entry.
 	applied base.Signal
@@ -80,6 +81,7 @@ func (m *Store) open(state *topology.State) {
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())
+	r.mu.routesChangedAt = state.Applied()
 	r.loop.SetMachine(r)
 }
 
@@ -110,7 +112,7 @@ func (m *Store) View(f func(*topology.State)) {
 func (m *Store) Version() uint64 { return m.replica.version.Load() }
 
 // Change proposes ops to the topology's leader and waits until they are applied locally. It then
-// waits up to a second for all living brokers to apply them. It returns their results, even if the leader
+// waits up to a second for all living brokers to apply them, and skips the others. It returns their results, even if the leader
 // changes. After an error the ops may have been applied, or may still be, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	hasOps := len(ops) > 0
@@ -121,8 +123,8 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	if hasOps && o.Topology == nil {
 		return nil, errResultsLost
 	}
-	if !m.Cluster.Alone() {
-		m.Cluster.AwaitApplied(ctx, o.Index)
+	if err := m.enforce(ctx, o.Index); err != nil {
+		return nil, err
 	}
 	return o.Topology, nil
 }
@@ -231,7 +233,10 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 
 // outdateRoutes must run before a refresh sees the entry as applied, so that no connection keeps a cached route
 // from before it. The version must rise again after the relocations are counted. REQUIRES: mu held.
-func (r *replica) outdateRoutes() { r.version.Add(1) }
+func (r *replica) outdateRoutes() {
+	r.mu.routesChangedAt = r.mu.state.Applied()
+	r.version.Add(1)
+}
 
 func (r *replica) AfterRound() {
 	if applied := r.mu.state.Applied(); applied != r.announced {
@@ -282,6 +287,7 @@ func (r *replica) trim() {
 func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 
 func (r *replica) announce() {
+	r.shareView()
 	r.announced = r.mu.state.Applied()
 	r.store.Cluster.AnnounceApplied(r.announced, r.flushed(), r.phase())
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -82,6 +83,8 @@ type Store struct {
 	recording atomic.Int64 // see maxRecording
 	removals  removals
 	refreshes refreshes
+	admission admission
+	prover    *freshness.Prover
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating    chan struct{}
 	mqttWatcher   atomic.Pointer[MQTTWatcher]
@@ -91,6 +94,7 @@ type Store struct {
 // New returns a store with the given initial state. The caller must run the store's loop.
 func New(config Config, state *topology.State) *Store {
 	m := &Store{Config: config, relocating: make(chan struct{}, 1)}
+	m.prover = m.newProver()
 	m.open(state)
 	return m
 }

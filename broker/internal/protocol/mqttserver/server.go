@@ -24,6 +24,7 @@ type Store interface {
 	mqttsessions.Store
 	MQTTLimits() mqttstate.Limits
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	EnforceRoutes(context.Context) error
 	WatchMQTT(func(formerHolders []uint64, unknown bool))
 }
 

@@ -152,9 +152,13 @@ func (c *connection) list(s *subscription) {
 // bind makes a subscription's messages reach its queue, and the client.
 func (c *connection) bind(ctx context.Context, s *subscription) error {
 	ch, err := c.consume(ctx, s.queue(), s)
-	if b := c.bindingOf(s); err == nil && !c.server.hasBinding(&b) {
-		err = c.changeBinding(ctx, ch, b, true)
+	if err != nil {
+		return err
 	}
+	if b := c.bindingOf(s); !c.server.hasBinding(&b) {
+		return c.changeBinding(ctx, ch, b, true)
+	}
+	c.WaitFor(func() { err = c.server.Store.EnforceRoutes(ctx) })
 	return err
 }
 

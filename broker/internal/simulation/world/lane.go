@@ -3,6 +3,8 @@ package world
 import (
 	"slices"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Lane carries functions from one process to another, in order, after a random delay.
@@ -36,6 +38,13 @@ func (l *Lane) Clear() {
 	l.flight = nil
 }
 
+// SetDistance adds a fixed time to the delay of all messages from one host to another.
+func (w *World) SetDistance(from, to string, oneWay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	base.Put(&w.distances, [2]string{from, to}, oneWay)
+}
+
 // The methods below require World.mu.
 
 func (l *Lane) send(do func()) {
@@ -46,7 +55,7 @@ func (l *Lane) send(do func()) {
 	if len(l.flight) == 0 && !slices.Contains(w.busy, l) {
 		w.busy = append(w.busy, l)
 	}
-	l.flight = append(l.flight, message{w.Now() + w.delay(), do})
+	l.flight = append(l.flight, message{w.Now() + w.delay() + w.distances[[2]string{l.from.host, l.to.host}], do})
 }
 
 // delay returns how much later than the next turn a message arrives.

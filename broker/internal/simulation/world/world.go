@@ -41,6 +41,7 @@ type World struct {
 	processes []*Process // those that still get turns
 	busy      []*Lane    // the lanes with messages in flight
 	cuts      map[[2]string]bool
+	distances map[[2]string]time.Duration // see SetDistance
 	listeners map[string]*listener
 	ports     int
 }

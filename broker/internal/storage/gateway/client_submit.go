@@ -269,3 +269,26 @@ func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
 	c.trimUnconfirmed()
 	return timedOut
 }
+
+// mayCompleteAtMirror reports whether the commit is all that a submission waits for. Settlements also change the
+// leader's memory, so only the leader completes them.
+func mayCompleteAtMirror(quorum replicate.Quorum, settlements []Settlement) bool {
+	return quorum == replicate.QuorumMajority && len(settlements) == 0
+}
+
+// AppliedAtMirror confirms publishes once this broker's own replica has applied them, unless the leader's result came
+// first. Both have the same outcome. The leader may apply the entry later, but it answers no question about a queue
+// before it has applied all that it has proposed. The argument voters is the group's present number.
+func (c *Client) AppliedAtMirror(term uint64, voters int, r *queue.Result, index uint64) {
+	if r.Session != c.Session {
+		return
+	}
+	c.mu.Lock()
+	s := c.submission(term, r.Seq)
+	// While a replica is being replaced, a commit may need fewer disks than the ack quorum does.
+	completes := s != nil && s.WantsConfirm && mayCompleteAtMirror(s.Quorum, s.Settlements) && voters == 3 && c.Voters == 3
+	c.mu.Unlock()
+	if completes {
+		c.completed(term, r.Seq, raftgroup.Outcome{Ops: r.Ops, Index: index})
+	}
+}

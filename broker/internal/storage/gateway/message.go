@@ -86,6 +86,10 @@ const (
 	// Between any two brokers that read format level 5.
 	MsgCatchUp
 	MsgSlowDown
+
+	// Between any two brokers, from format level 6 on.
+	MsgVouch
+	MsgVouched
 	msgEnd
 )
 

@@ -91,3 +91,19 @@ func NewAnswer(call uint64, answer []byte) *Message {
 
 // Payload returns a copy of the request in a MsgAsk, or of the answer in a MsgAnswer.
 func (m *Message) Payload() []byte { return slices.Clone(m.data) }
+
+// Vouch is a question to a voter of the topology, or its answer: see package freshness.
+type Vouch struct {
+	// Boot identifies the asking process, and Round numbers its questions.
+	Boot, Round uint64
+	// In an answer, Voter is the sender's raft id, and Landmark is its replicate.Node.LastLandmark.
+	Voter, Landmark uint64
+}
+
+// NewVouch returns a MsgVouch or a MsgVouched.
+func NewVouch(kind Kind, v Vouch) *Message {
+	return &Message{Kind: kind, seq: v.Boot, Call: v.Round, n: v.Voter, m: v.Landmark}
+}
+
+// Vouch reads a MsgVouch or a MsgVouched.
+func (m *Message) Vouch() Vouch { return Vouch{Boot: m.seq, Round: m.Call, Voter: m.n, Landmark: m.m} }

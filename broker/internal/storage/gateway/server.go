@@ -50,6 +50,8 @@ type Peers interface {
 	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's replica of the group.
 	TellCommits(to string)
+	// ShareSyncs lets a broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
+	ShareSyncs(with string)
 	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
 	// still be needed.
 	HasMember(id uint64) bool
@@ -63,6 +65,7 @@ type noPeers struct{}
 func (noPeers) NeverReached() []string { return nil }
 func (noPeers) Heard(string) time.Time { return time.Time{} }
 func (noPeers) Transfer(string) error  { return ErrOneReplica }
+func (noPeers) ShareSyncs(string)      {}
 func (noPeers) TellCommits(string)     {}
 func (noPeers) HasMember(uint64) bool  { return false }
 func (noPeers) Needed() []uint64       { return nil }

@@ -213,6 +213,9 @@ func (s *Session) submit(m *Message) {
 	if weak && s.server.handler.HasQueuesOf(m) {
 		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
+	if s.local == nil && mayCompleteAtMirror(sub.Quorum, m.Settlements) && s.server.loop.HasDistantMirrors() {
+		s.server.peers.ShareSyncs(s.broker)
+	}
 	s.server.loop.Submit(sub)
 }
 

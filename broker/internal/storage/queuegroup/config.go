@@ -46,6 +46,8 @@ type Config struct {
 	// Tap may be nil. Otherwise the group needs IsEnding, and Spawn, which is base.Runtime.Spawn.
 	Tap   *traces.Tap
 	Spawn func(func()) bool
+	// Gateway is this broker's gateway to the group. It is nil for an in-memory group.
+	Gateway *gateway.Client
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
 	// OnLost runs on the loop, and must not block: see Group.ReportLost. It may be nil.

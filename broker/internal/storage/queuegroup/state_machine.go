@@ -90,6 +90,9 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	for i := range fx.Results {
 		r := &fx.Results[i]
 		g.loop.Complete(r.Session, r.Seq, index, raftgroup.Outcome{Ops: r.Ops, Index: index})
+		if g.dispatcher == nil && g.config.Gateway != nil {
+			g.config.Gateway.AppliedAtMirror(term, g.config.Node.VoterCount(), r, index)
+		}
 	}
 	g.released = append(g.released, fx.Released...)
 	g.applied.set(index)

@@ -1,6 +1,9 @@
 package raftgroup
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A publish may linger (be delayed) to share an entry with later publishes, if the delay doesn't
 // slow down its publisher:
@@ -50,6 +53,7 @@ type entryPace struct {
 	since       time.Time
 	took        time.Duration // average time from proposing an entry to applying it, capped at maxPublishLinger
 	latency     time.Duration // the same average without a cap
+	quickest    time.Duration // the shortest such time in this term, or 0
 	submissions float64       // average number of submissions per entry
 }
 
@@ -65,6 +69,7 @@ func (p *entryPace) applied(index uint64, now time.Time) {
 		return
 	}
 	took := now.Sub(p.since)
+	p.quickest = min(took, cmp.Or(p.quickest, took))
 	p.latency += (took - p.latency) / paceWeight
 	p.took += (min(took, maxPublishLinger) - p.took) / paceWeight
 	p.index = 0
@@ -77,3 +82,10 @@ func (p *entryPace) linger() time.Duration {
 	}
 	return min(max(lingerEntries*p.took, publishLinger), maxPublishLinger)
 }
+
+// slowCommit is more than a commit takes within one rack, and less than it takes between zones.
+const slowCommit = 1500 * time.Microsecond
+
+// HasDistantMirrors reports whether even this leader's quickest commit was slow. A round trip to the mirrors then
+// costs more than a further message.
+func (l *Loop) HasDistantMirrors() bool { return l.pace.quickest >= slowCommit }

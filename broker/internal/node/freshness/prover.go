@@ -1,0 +1,230 @@
+package freshness
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+)
+
+const (
+	// roundGap is the least time between two rounds of questions, while the first has no answer. Rounds must overlap,
+	// or a publish would wait for half a round trip more. A round for each publish would cost too many packets.
+	roundGap = time.Millisecond
+	// patience is how long the voters may take, before a refresh begins. A question may have been lost.
+	patience = 500 * time.Millisecond
+)
+
+// Voters reaches the topology's voters by their raft ids. cluster.Cluster implements it.
+type Voters interface {
+	ReachesVoter(id uint64) bool
+	// AskToVouch may call Prover.Vouched before it returns.
+	AskToVouch(id uint64, question gateway.Vouch)
+}
+
+// Config holds a Prover's dependencies. Its functions must not block.
+type Config struct {
+	Context context.Context
+	Spawn   func(func()) bool
+	Boot    uint64 // identifies this process
+	Voters  Voters
+	// Pauses returns the number of this process's known pauses.
+	Pauses func() uint32
+	// BeginRefresh returns a channel that is closed once the topology has all changes committed before the call.
+	BeginRefresh func() <-chan struct{}
+	// Admission returns this process's admission in the applied topology, or 0.
+	Admission func() uint64
+	// SeekAdmission asks for one in the background.
+	SeekAdmission func()
+}
+
+// View is the applied topology at one index.
+type View struct {
+	Applied   uint64
+	Voters    []uint64
+	Admission uint64
+}
+
+// Prover makes the proofs of one broker. Safe for concurrent use.
+type Prover struct {
+	config Config
+	wake   chan struct{}
+	start  sync.Once
+
+	mu struct {
+		sync.Mutex
+		view    View
+		next    *Proof   // shared by all callers until its round begins
+		asked   []*Proof // the incomplete rounds, oldest first
+		round   uint64
+		vouched map[uint64]uint64 // each voter's latest round
+		// doubts is set while the voters can't complete the proofs, so that a refresh must.
+		doubts bool
+		pauses uint32 // of the latest complete proof
+	}
+}
+
+// New returns a Prover, which costs nothing until its first proof.
+func New(c Config) *Prover {
+	p := &Prover{config: c, wake: make(chan struct{}, 1)}
+	p.mu.vouched = make(map[uint64]uint64)
+	return p
+}
+
+// SetView must follow the entries that the topology applies. It may be late.
+func (p *Prover) SetView(v View) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.view = v
+}
+
+// Begin returns a proof that covers all changes that were answered before the call.
+func (p *Prover) Begin() *Proof {
+	p.start.Do(func() { p.config.Spawn(p.run) })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.next == nil {
+		next := &Proof{done: make(chan struct{}), pauses: p.config.Pauses()}
+		// These signs only spare clients a failed publish. A broker may be skipped without any of them.
+		if !p.mu.doubts && next.pauses == p.mu.pauses && p.isMajority(p.config.Voters.ReachesVoter) {
+			next.admission = p.mu.view.Admission
+		}
+		p.mu.next = next
+		p.signal()
+	}
+	return p.mu.next
+}
+
+// Vouched takes a voter's answer. It also holds for all earlier rounds.
+func (p *Prover) Vouched(answer gateway.Vouch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if answer.Boot != p.config.Boot || len(p.mu.asked) == 0 {
+		return
+	}
+	if answer.Landmark > p.mu.view.Applied || p.mu.view.Admission == 0 {
+		p.mu.doubts = true
+		p.signal()
+		return
+	}
+	p.mu.vouched[answer.Voter] = max(p.mu.vouched[answer.Voter], answer.Round)
+	if p.isMajority(func(id uint64) bool { return p.mu.vouched[id] >= answer.Round }) {
+		p.complete(answer.Round, p.mu.view.Admission)
+	}
+}
+
+// isMajority reports whether a condition holds for most voters. REQUIRES: mu held.
+func (p *Prover) isMajority(holds func(id uint64) bool) bool {
+	count := 0
+	for _, id := range p.mu.view.Voters {
+		if holds(id) {
+			count++
+		}
+	}
+	return count > len(p.mu.view.Voters)/2
+}
+
+// complete ends the proofs up to a round. REQUIRES: mu held.
+func (p *Prover) complete(round, admission uint64) {
+	for len(p.mu.asked) > 0 && p.mu.asked[0].round <= round {
+		proof := p.mu.asked[0]
+		p.mu.asked = p.mu.asked[1:]
+		p.mu.doubts, p.mu.pauses = false, proof.pauses
+		proof.kept = admission
+		close(proof.done)
+	}
+	if len(p.mu.asked) == 0 && p.mu.next != nil {
+		p.signal()
+	}
+}
+
+func (p *Prover) signal() {
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run asks the voters and begins refreshes, until the broker stops.
+func (p *Prover) run() {
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	var refreshed <-chan struct{} // nil unless a refresh is under way
+	var covered uint64            // the last round that began before that refresh
+	for {
+		now := time.Now()
+		round, voters := p.beginRound(now, refreshed != nil)
+		for _, id := range voters {
+			p.config.Voters.AskToVouch(id, gateway.Vouch{Boot: p.config.Boot, Round: round})
+		}
+		if p.needsRefresh(now) && refreshed == nil {
+			covered, refreshed = round, p.config.BeginRefresh()
+		}
+		if due := p.nextDue(); !due.IsZero() {
+			timer.Reset(due.Sub(now))
+		}
+		select {
+		case <-p.wake:
+		case <-timer.C:
+		case <-refreshed:
+			refreshed = nil
+			p.endRefresh(covered)
+		case <-p.config.Context.Done():
+			return
+		}
+	}
+}
+
+// beginRound begins the next proof, if one waits and its time has come. It returns the latest round, and the voters to
+// ask. No round begins while a refresh is the only hope, so a partitioned broker doesn't pile them up.
+func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, voters []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	next, asked := p.mu.next, p.mu.asked
+	if next == nil || (p.mu.doubts && isRefreshing) || (len(asked) > 0 && now.Sub(asked[len(asked)-1].began) < roundGap) {
+		return p.mu.round, nil
+	}
+	p.mu.round++
+	next.round, next.began = p.mu.round, now
+	p.mu.next, p.mu.asked = nil, append(asked, next)
+	if p.mu.view.Admission == 0 {
+		return p.mu.round, nil // A broker of an earlier release doesn't know the question.
+	}
+	return p.mu.round, p.mu.view.Voters
+}
+
+// needsRefresh reports whether the voters fail to complete the oldest proof.
+func (p *Prover) needsRefresh(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.asked) > 0 && (p.mu.view.Admission == 0 || now.Sub(p.mu.asked[0].began) >= patience) {
+		p.mu.doubts = true
+	}
+	return p.mu.doubts
+}
+
+// nextDue returns when run must look again without a signal, or zero.
+func (p *Prover) nextDue() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch asked := p.mu.asked; {
+	case len(asked) == 0 || p.mu.doubts:
+		return time.Time{}
+	case p.mu.next != nil:
+		return asked[len(asked)-1].began.Add(roundGap)
+	default:
+		return asked[0].began.Add(patience)
+	}
+}
+
+// endRefresh completes the rounds that a refresh covers. The view may be late, so it asks the topology itself.
+func (p *Prover) endRefresh(covered uint64) {
+	admission := p.config.Admission()
+	if admission == 0 {
+		p.config.SeekAdmission()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.complete(covered, admission)
+}

@@ -1,0 +1,59 @@
+package topology
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// An admitted broker may route a publish before it knows that its topology is current. In return, no change is answered
+// until that broker has applied it, or until a later entry has ended the admission. Package freshness has the protocol.
+
+// AdmissionLevel is the format level from which brokers are admitted.
+const AdmissionLevel = 6
+
+// setAdmission replaces a broker's admission. The token 0 ends it.
+type setAdmission struct {
+	broker string
+	token  uint64
+}
+
+// AppendAdmit admits a broker. Each admission needs a new token other than 0. The op must begin its submission.
+func AppendAdmit(dst []byte, broker string, token uint64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opSetAdmission)), broker), token)
+}
+
+// AppendSkip ends a broker's admission. Only ops of this kind may precede it in its submission.
+func AppendSkip(dst []byte, broker string) []byte { return AppendAdmit(dst, broker, 0) }
+
+func (o setAdmission) apply(s *State, _ *Effects) OpResult {
+	if o.token == 0 {
+		delete(s.admissions, o.broker)
+	} else {
+		s.admissions[o.broker] = o.token
+	}
+	return OpResult{}
+}
+
+// Admission returns the token of a broker's admission, or 0 if it has none.
+func (s *State) Admission(broker string) uint64 { return s.admissions[broker] }
+
+// Admitted returns the admitted brokers, sorted. Some may no longer be members.
+func (s *State) Admitted() []string { return slices.Sorted(maps.Keys(s.admissions)) }
+
+// ChangesAdmissions reports whether an entry begins or ends an admission. It decodes no op.
+func ChangesAdmissions(payload []byte) bool {
+	r := varint.NewReader(payload)
+	r.Byte()   // the version
+	r.Uint64() // the time
+	for r.Len() > 0 && !r.Failed() {
+		r.Uvarint() // the session
+		r.Uvarint() // the sequence number
+		if ops := r.Bytes(); len(ops) > 0 && opCode(ops[0]) == opSetAdmission {
+			return true
+		}
+	}
+	return false
+}
