@@ -255,7 +255,8 @@ func (c *conn) receiveOnDetour(h head, rest, whole []byte) {
 		c.b.malformed(c.class, h.sender)
 	case to == c.b.self:
 		c.receiveFrame(frame, via)
-	case via == c.b.self:
+	case via == c.b.self && c.b.epochs[to].Load() != 0:
+		// A peer that is down gets nothing. On a new connection, a relayed hello could overtake the padding.
 		c.w.ordered(item{subject: c.b.subject(c.class, 1<<to), bytes: whole})
 	}
 }
