@@ -95,11 +95,18 @@ type Ref struct {
 	Size   uint32
 }
 
-// In returns the message's bytes in the payload of its entry. The error wraps ErrContent.
+// In returns the message's bytes in the payload of its entry, which may be thin. The error wraps ErrContent or ErrNotFound.
 func (r Ref) In(payload []byte) ([]byte, error) {
-	end := uint64(r.Offset) + uint64(r.Size)
+	if IsThin(payload) {
+		return r.inThin(payload)
+	}
+	return r.from(uint64(r.Offset), payload)
+}
+
+func (r Ref) from(start uint64, payload []byte) ([]byte, error) {
+	end := start + uint64(r.Size)
 	if end > uint64(len(payload)) {
 		return nil, fmt.Errorf("%w: entry %d has %d bytes, message ends at %d", ErrContent, r.Index, len(payload), end)
 	}
-	return payload[r.Offset:end], nil
+	return payload[start:end], nil
 }
