@@ -48,9 +48,11 @@ type compactor struct {
 	// recentLive replaces the live bytes in the bound after many entries were released at once: see
 	// followLive. Log.mu guards it.
 	recentLive int64
+	rest       restDetector
 
 	// This mutex is held while a segment is compacted, and while a checkpoint replaces a group's log.
 	compacting longlock.Mutex
+	borrowed   int64 // the space that Shrink has taken from a disk that is short of it; guarded by compacting
 }
 
 func newCompactor(l *Log) *compactor {
@@ -95,10 +97,11 @@ func (m *compactor) run() {
 	for {
 		select {
 		case <-m.wake:
+			m.rest.watch()
 		case <-calm:
-			if err := m.log.spares.trim(m.log.files); err != nil {
-				m.log.options.Logger.Warn("spare file not removed", "error", err)
-			}
+			m.trimSpares(calmSpares)
+		case <-m.rest.due:
+			m.rest.look()
 		case <-m.quit:
 			return
 		case <-m.log.failure.ch:
@@ -115,6 +118,15 @@ func (m *compactor) run() {
 			m.saveIndexes()
 			calm = time.After(calmTime)
 		}
+		if m.rest.isResting() {
+			m.trimSpares(0)
+		}
+	}
+}
+
+func (m *compactor) trimSpares(leave int) {
+	if err := m.log.spares.trim(m.log.files, leave); err != nil {
+		m.log.options.Logger.Warn("spare file not removed", "error", err)
 	}
 }
 
@@ -143,6 +155,7 @@ func (m *compactor) indexDir() string { return filepath.Join(m.log.dir, indexesN
 // then stall every publisher until compaction has caught up. So recentLive falls only as compaction frees
 // the disk, and by two bytes for each appended byte. REQUIRES: Log.mu is held for writing.
 func (m *compactor) followLive(appended int64) {
+	m.rest.appended.Add(appended)
 	m.recentLive = max(m.log.mu.live, min(m.recentLive-2*appended, m.log.mu.disk))
 }
 
@@ -166,7 +179,7 @@ func (m *compactor) checkDueLocked() bool {
 		default:
 		}
 	}
-	return due
+	return due || (m.rest.isResting() && c.dueAtRest(slack))
 }
 
 // compactOldest copies the live entries of the oldest segment to the end of the log. It then drops
@@ -175,6 +188,14 @@ func (m *compactor) checkDueLocked() bool {
 func (m *compactor) compactOldest() error {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
+	if m.log.Stats().Segments == 1 {
+		return nil // Shrink has done the work meanwhile.
+	}
+	return m.compactOldestLocked()
+}
+
+// REQUIRES: compacting held, and the oldest segment is sealed.
+func (m *compactor) compactOldestLocked() error {
 	oldest, live := m.oldest()
 	if live > 0 {
 		if err := m.rewriteLive(oldest); err != nil {

@@ -54,6 +54,7 @@
 //
 //	kind 1 entry       a raft entry; discards the group's older entries with this or a higher index
 //	kind 2 rewritten   an entry that compaction copied; only the entry's place changes.
+//	                   Below the floor it may have a smaller payload (shrink.go).
 //	                   `mirrormq log inspect` prints it as "moved"
 //	kind 3 hard state  raft's term, commit index and vote. The field "index" holds the commit
 //	                   index, and the payload is the vote (8 bytes). Only the newest one is valid
@@ -150,7 +151,8 @@
 //     then appends a record of the kind "front", and syncs these records.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
-// After a crash between any two steps the log opens with the same entries.
+// After a crash between any two steps the log opens with the same entries. A log at rest has a tighter
+// bound (rest.go).
 //
 // # The role of tidwall/wal
 //

@@ -3,6 +3,8 @@ package log
 import (
 	"errors"
 	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 var (
@@ -14,7 +16,7 @@ var (
 	// ErrNotFound is returned for an entry that the log does not have: it was never
 	// appended, was discarded by a conflict, or was released and is covered by a
 	// checkpoint.
-	ErrNotFound = errors.New("log: no such entry")
+	ErrNotFound = entry.ErrNotFound
 	// ErrNoCheckpoint is returned if a group has no valid checkpoint.
 	ErrNoCheckpoint = errors.New("log: no checkpoint")
 	// ErrDamaged matches every *DamagedError with errors.Is.

@@ -196,7 +196,7 @@ func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 			l.mu.release(g, i)
 		}
 	}
-	due := l.mu.due(l.options.SlackBytes)
+	due := l.mu.due(l.options.SlackBytes) || (!l.compactor.rest.isWatching.Load() && l.mu.dueAtRest(l.options.SlackBytes))
 	l.mu.Unlock()
 	if due {
 		l.compactor.trigger()

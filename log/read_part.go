@@ -21,13 +21,13 @@ const (
 )
 
 // blockSums holds the checksums of the blocks of a segment's records. They take at most 0.5 % of
-// the segment's size, and are freed with the segment. The zero value is ready for use.
+// the segment's size, plus the directories of thin entries, and are freed with the segment. The zero value is ready for use.
 type blockSums struct {
 	mu       sync.Mutex
-	byOffset map[int64][]uint32 // key: the record's offset. The slices never change.
+	byOffset map[int64]*verifiedRecord // key: the record's offset. The values never change.
 }
 
-func (s *blockSums) get(offset int64) []uint32 {
+func (s *blockSums) get(offset int64) *verifiedRecord {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byOffset[offset]
@@ -39,12 +39,17 @@ func (s *blockSums) add(offset int64, record []byte) {
 	for block := range slices.Chunk(record, partBlock) {
 		sums = append(sums, crc32.Checksum(block, castagnoli))
 	}
+	v := &verifiedRecord{sums: sums}
+	if payload := record[headerSize:]; entry.IsThin(payload) {
+		d, _ := entry.DirectoryOf(payload) // An empty directory leaves each error to Read.
+		v.directory = new(d.Clone())
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byOffset == nil {
-		s.byOffset = make(map[int64][]uint32)
+		s.byOffset = make(map[int64]*verifiedRecord)
 	}
-	s.byOffset[offset] = sums
+	s.byOffset[offset] = v
 }
 
 // ReadPart returns the verified bytes that ref names. They lie in the second result, which is the
@@ -55,24 +60,15 @@ func (l *Log) ReadPart(id entry.GroupID, ref entry.Ref, buffer []byte) (part, gr
 	if err != nil {
 		return nil, buffer, err
 	}
-	start := headerSize + int(ref.Offset)
-	if end := start + int(ref.Size); at.size >= minBlocks*partBlock && end <= int(at.size) {
-		from, to := 0, int(at.size)
-		sums := at.file.sums.get(int64(at.offset))
-		if sums != nil {
-			from, to = start/partBlock*partBlock, min((end+partBlock-1)/partBlock*partBlock, to)
+	if at.size >= minBlocks*partBlock {
+		if known := at.file.sums.get(int64(at.offset)); known != nil {
+			part, buffer = l.readBlocks(at, known, ref, buffer)
+		} else {
+			part, buffer = l.readFirst(at, id, ref, buffer)
 		}
-		buffer = slices.Grow(buffer[:0], to-from)[:to-from]
-		switch {
-		case l.readAt(at.file, buffer, int64(at.offset)+int64(from)) != nil:
-		case sums == nil:
-			if _, _, err := verify(buffer, id, ref.Index, at); err == nil {
-				at.file.sums.add(int64(at.offset), buffer)
-				return buffer[start:end], buffer, nil
-			}
-		case matchSums(buffer, sums[from/partBlock:]):
-			return buffer[start-from : end-from], buffer, nil
-		}
+	}
+	if part != nil {
+		return part, buffer, nil
 	}
 	// The record is small, has moved, or is damaged. Read handles each of these cases.
 	payload, err := l.Read(id, ref.Index, buffer)
@@ -81,6 +77,45 @@ func (l *Log) ReadPart(id entry.GroupID, ref entry.Ref, buffer []byte) (part, gr
 	}
 	part, err = ref.In(payload)
 	return part, payload, err
+}
+
+// verifiedRecord is what ReadPart knows of a record that it has read.
+type verifiedRecord struct {
+	sums      []uint32
+	directory *entry.Directory // nil unless the entry is thin
+}
+
+// readFirst reads and verifies a whole record, and keeps its checksums. The part is nil after any failure.
+func (l *Log) readFirst(at located, id entry.GroupID, ref entry.Ref, buffer []byte) (part, grown []byte) {
+	buffer = slices.Grow(buffer[:0], int(at.size))[:at.size]
+	if l.readAt(at.file, buffer, int64(at.offset)) != nil {
+		return nil, buffer
+	}
+	if _, payload, err := verify(buffer, id, ref.Index, at); err == nil {
+		at.file.sums.add(int64(at.offset), buffer)
+		part, _ = ref.In(payload)
+	}
+	return part, buffer
+}
+
+// readBlocks is like readFirst, but reads only the blocks that hold the part.
+func (l *Log) readBlocks(at located, known *verifiedRecord, ref entry.Ref, buffer []byte) (part, grown []byte) {
+	offset := uint64(ref.Offset)
+	var err error
+	if known.directory != nil {
+		offset, err = known.directory.Find(ref)
+	}
+	start := headerSize + int(offset)
+	end := start + int(ref.Size)
+	if err != nil || end > int(at.size) {
+		return nil, buffer
+	}
+	from, to := start/partBlock*partBlock, min((end+partBlock-1)/partBlock*partBlock, int(at.size))
+	buffer = slices.Grow(buffer[:0], to-from)[:to-from]
+	if l.readAt(at.file, buffer, int64(at.offset)+int64(from)) != nil || !matchSums(buffer, known.sums[from/partBlock:]) {
+		return nil, buffer
+	}
+	return buffer[start-from : end-from], buffer
 }
 
 // matchSums reports whether consecutive blocks have the given checksums.

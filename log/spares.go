@@ -70,9 +70,9 @@ func (s *spares) takeBeyond(leave int) string {
 	return path
 }
 
-// trim removes the files that only a busy log needs.
-func (s *spares) trim(system files.System) (err error) {
-	for path := s.takeBeyond(calmSpares); path != ""; path = s.takeBeyond(calmSpares) {
+// trim removes all but the given number of files.
+func (s *spares) trim(system files.System, leave int) (err error) {
+	for path := s.takeBeyond(leave); path != ""; path = s.takeBeyond(leave) {
 		err = errors.Join(err, ignoreMissing(system.Remove(path)))
 	}
 	return err
