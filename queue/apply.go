@@ -58,6 +58,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	m.op = Op{} // The op points into the payload, and would keep a large payload in memory.
 	if m.current > 0 {
 		m.entries.put(index, m.current)
+		m.references += uint64(m.current)
 		m.noteTime()
 	} else {
 		fx.Released = append(fx.Released, index)
@@ -330,6 +331,7 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 		}
 		run++
 		q.bytes -= uint64(r.size)
+		m.removedBytes += uint64(r.size)
 	})
 	if run > 0 {
 		m.release(index, run, fx)
@@ -384,10 +386,15 @@ func (m *Machine) create(ordinal int, q *queueState, op *Op, fx *Effects) error 
 func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 	before := q.length()
 	except := fx.keep(op.Ranges)
+	var purged []entry.Range
 	eachGap(except, op.UpTo, func(r entry.Range) {
 		fx.Losses.purging(q, r, false)
-		m.remove(q, uint64(r.First), uint64(r.Last), fx)
+		purged = append(purged, r)
 	})
+	m.cutMessages(q, purged)
+	for _, r := range purged {
+		m.remove(q, uint64(r.First), uint64(r.Last), fx)
+	}
 	fx.Purged = append(fx.Purged, Purged{q.id, op.UpTo, except})
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Purge, N: before - q.length()})
 	fx.noteRemoved(q.id, figures.Purged, before-q.length())
@@ -418,6 +425,7 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 
 // removeQueue removes a queue with its messages.
 func (m *Machine) removeQueue(q *queueState, fx *Effects) {
+	m.cutMessages(q, []entry.Range{{Last: math.MaxUint64}})
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil

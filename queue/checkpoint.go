@@ -74,8 +74,9 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 // Snapshot returns the machine's current state. It costs O(queues + sessions + producers + streams +
 // messages/256): 1,000,000 messages take less than 0.1 ms. The snapshot shares the messages with the
 // machine. The machine copies a chunk of up to 256 messages when it next changes that chunk, and does
-// the same for a producer's deduplication window.
+// the same for a producer's deduplication window. It first finishes the work of Free.
 func (m *Machine) Snapshot() *Snapshot {
+	m.freeAll()
 	s := &Snapshot{
 		applied: m.applied, now: m.now, recipients: m.Recipients(), entryTimes: imageOf(&m.entryTimes), producers: m.producers.snapshot(),
 	}

@@ -1,6 +1,9 @@
 package queue
 
-import "math"
+import (
+	"iter"
+	"math"
+)
 
 // Chunks come in size classes, numbered from 0. A chunk of class n has room for (minChunk << n) keys.
 const (
@@ -143,5 +146,19 @@ func (p *pool[V]) put(c *chunk[V]) {
 	if len(p.spare[class]) < poolDepth {
 		c.keys, c.vals, c.live, c.first = c.keys[:0], c.vals[:0], 0, 0
 		p.spare[class] = append(p.spare[class], c)
+	}
+}
+
+// pairs yields the keys and values of chunks, in order.
+func pairs[V comparable](chunks []*chunk[V]) iter.Seq2[uint64, V] {
+	return func(yield func(uint64, V) bool) {
+		var zero V
+		for _, c := range chunks {
+			for slot := c.first; slot < len(c.vals); slot++ {
+				if c.vals[slot] != zero && !yield(c.key(slot), c.vals[slot]) {
+					return
+				}
+			}
+		}
 	}
 }

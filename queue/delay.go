@@ -186,7 +186,10 @@ func (m *Machine) removeDelayed(q *queueState, first, last uint64, fx *Effects) 
 	d := q.delayed
 	d.readySince.deleteRange(first, last, func(uint64, int64) {})
 	if last >= uint64(FirstDelayed) && d.messages.live > 0 {
-		d.remove(first, last, func(r delayedRecord, _ delayDetails) { m.release(r.index(), 1, fx) })
+		d.remove(first, last, func(r delayedRecord, _ delayDetails) {
+			m.removedBytes += uint64(r.size)
+			m.release(r.index(), 1, fx)
+		})
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
 }

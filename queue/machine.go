@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -32,6 +33,12 @@ type Machine struct {
 	producers  producers
 	streamRuns [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
 	annotated  int          // the sum of annotations.bytes in all queues
+	// These four fields are not part of the replicated state.
+	references   uint64           // the sum of the values in entries
+	removedBytes uint64           // see RemovedBytes
+	unfreed      []*chunk[record] // removed messages that entries still counts: see bulk_removal.go
+	freed        []uint64         // the next result of Free
+
 	deathPool  pool[loggedDeath]
 	keyPools   *keyPools // nil until a queue deduplicates
 	records    pool[record]
@@ -211,6 +218,30 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 // Queues returns the ids of all queues in ascending order. It takes O(n log n) time for n queues.
 func (m *Machine) Queues() []entry.QueueID { return slices.Sorted(maps.Keys(m.queues)) }
 
+// Infos describes all queues, in any order.
+func (m *Machine) Infos() []Info {
+	infos := make([]Info, 0, len(m.queues))
+	for id := range m.queues {
+		info, _ := m.Queue(id)
+		infos = append(infos, info)
+	}
+	return infos
+}
+
+// UnsortedQueues yields the ids of all queues in any order.
+func (m *Machine) UnsortedQueues() iter.Seq[entry.QueueID] { return maps.Keys(m.queues) }
+
+// QueuesWith is like Queues, for those whose settings meet a condition.
+func (m *Machine) QueuesWith(condition func(*Settings) bool) (ids []entry.QueueID) {
+	for id, q := range m.queues {
+		if condition(&q.settings) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // Session returns the sequence number of a session's last submission, and the time of the batch
 // that contained the submission. ok is false if the session is unknown.
 func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) {
@@ -249,6 +280,7 @@ func (m *Machine) Live(index uint64) bool {
 
 // retain adds n references to an entry.
 func (m *Machine) retain(index uint64, n uint32) {
+	m.references += uint64(n)
 	if p := m.entries.ref(index); p != nil {
 		*p += n
 	} else {
@@ -260,19 +292,25 @@ func (m *Machine) retain(index uint64, n uint32) {
 func (m *Machine) release(index uint64, n uint32, fx *Effects) {
 	if index == m.applied {
 		m.current -= n
-		return
+	} else if m.releaseApplied(index, n) {
+		fx.Released = append(fx.Released, index)
 	}
+}
+
+// releaseApplied drops n references to an entry that is completely applied, and reports whether none is left.
+func (m *Machine) releaseApplied(index uint64, n uint32) bool {
+	m.references -= uint64(n)
 	p := m.entries.ref(index)
 	if p == nil || *p < n {
 		panic(fmt.Sprintf("queue: entry %d released %d times too often", index, n))
 	}
 	if *p > n {
 		*p -= n
-		return
+		return false
 	}
 	m.entries.delete(index)
 	m.forgetTime(index)
-	fx.Released = append(fx.Released, index)
+	return true
 }
 
 // HasQueuesOf reports whether all queues exist that the ops of one submission name.

@@ -102,6 +102,9 @@ func (d *Dispatcher) openInherited() {
 		if q.keys != nil {
 			d.scheduleSweep(id)
 		}
+		if q.length() == 0 && !q.settings.limited() {
+			continue
+		}
 		if q.expires() || q.settings.LimitsDeliveries || q.settings.limited() || q.dropped || q.retries != nil {
 			queues = append(queues, id)
 		}

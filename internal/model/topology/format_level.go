@@ -94,6 +94,8 @@ import (
 //	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer (StorageLevel)
 //	    the history of terms in a checkpoint (TermHistoryLevel)
 //	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue (AdmissionLevel)
+//	    thin entries, in the log and in a transfer (ThinLevel)
+//	    the call gateway.MsgChanges (ChangesLevel)
 const FormatLevel = 6
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.
@@ -110,6 +112,12 @@ const ShadowLevel = 6
 
 // TermHistoryLevel is the format level from which a checkpoint lists the first entries of the latest terms.
 const TermHistoryLevel = 6
+
+// ThinLevel is the format level from which an entry in the log may keep only its waiting messages: see entry.Thin.
+const ThinLevel = 6
+
+// ChangesLevel is the format level from which a leader lists the queues whose counts have changed.
+const ChangesLevel = 6
 
 // LateAckLevel is the format level from which acks and rejections follow their queue to another group.
 const LateAckLevel = 6

@@ -284,3 +284,6 @@ func (s *State) CheckAccess(user, vhost string, action Action, kind ResourceKind
 	}
 	return AccessRefused(action, kind, asked, vhost, user)
 }
+
+// QueueCount returns the number of queues in all vhosts. O(1).
+func (s *State) QueueCount() int { return len(s.queues) }

@@ -1,0 +1,131 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// An entry holds the messages of many queues, and most may leave long before the last. This file finds what an entry
+// still needs, so that its owner can drop the rest: see entry.Thin. An ack pays nothing for that. A reader of a snapshot
+// does the work, and looks only at the entries whose number of references has changed.
+
+// maxCollected bounds the references that are collected in one pass over the messages. Each takes 16 bytes.
+const maxCollected = 1 << 19
+
+// References is a snapshot of where a group's messages lie. Another goroutine than the machine's may read it.
+type References struct {
+	counts  tableImage[uint32]
+	ready   []*chunk[record]
+	delayed []*chunk[delayedRecord]
+}
+
+// Examined says which entries a pass has looked at. The zero value has none.
+type Examined struct {
+	counts tableImage[uint32]
+	upto   uint64
+}
+
+// References costs O(queues + messages/256). It first finishes the work of Free.
+func (m *Machine) References() *References {
+	m.freeAll()
+	r := &References{counts: imageOf(&m.entries)}
+	for _, q := range m.queues {
+		r.ready = append(r.ready, imageOf(&q.messages).chunks...)
+		if q.delayed != nil {
+			r.delayed = append(r.delayed, imageOf(&q.delayed.messages).chunks...)
+		}
+	}
+	return r
+}
+
+// Weight estimates the bytes of a checkpoint from the numbers of messages and queues. O(1).
+func (m *Machine) Weight() int64 { return 8*int64(m.references) + 100*int64(len(m.queues)) }
+
+// RemovedBytes returns the size of all messages that have left since the machine was made or restored.
+func (m *Machine) RemovedBytes() uint64 { return m.removedBytes }
+
+// NeedsEntryUpTo reports whether a message lies in an entry with at most the given index.
+func (m *Machine) NeedsEntryUpTo(index uint64) bool {
+	first, _, ok := m.entries.next(0)
+	return ok && first <= index
+}
+
+// Examined returns the record of a complete pass over Changed.
+func (r *References) Examined(upto uint64) Examined { return Examined{r.counts, upto} }
+
+// Changed yields the messages of each entry up to an index, unless the entry has lost none since an earlier pass.
+// Entries and offsets ascend. A message of several queues appears once.
+func (r *References) Changed(since Examined, upto uint64) iter.Seq[[]entry.Ref] {
+	return func(yield func([]entry.Ref) bool) {
+		wanted, total := map[uint64][]entry.Ref{}, 0
+		for index, count := range pairs(r.counts.chunks) {
+			if index > upto {
+				break
+			}
+			if before, _ := since.counts.find(index); before == count && index <= since.upto {
+				continue
+			}
+			wanted[index] = make([]entry.Ref, 0, count)
+			total += int(count) + 4 // The map takes about as much as four references.
+			if total < maxCollected {
+				continue
+			}
+			if !r.collect(wanted, yield) {
+				return
+			}
+			clear(wanted)
+			total = 0
+		}
+		r.collect(wanted, yield)
+	}
+}
+
+// collect fills the lists of the wanted entries, and yields them. It returns false if yield does.
+func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.Ref) bool) bool {
+	if len(wanted) == 0 {
+		return true
+	}
+	indexes := slices.Sorted(maps.Keys(wanted))
+	first, last := indexes[0], indexes[len(indexes)-1]
+	add := func(one record) {
+		if index := one.index(); first <= index && index <= last && wanted[index] != nil {
+			wanted[index] = append(wanted[index], one.message(0).Ref)
+		}
+	}
+	for _, one := range pairs(r.ready) {
+		add(one)
+	}
+	for _, one := range pairs(r.delayed) {
+		add(one.record)
+	}
+	for _, index := range indexes {
+		refs := wanted[index]
+		if count, _ := r.counts.find(index); int(count) != len(refs) { // The caller would drop a waiting message.
+			panic(fmt.Sprintf("queue: entry %d has %d references, but %d were found", index, count, len(refs)))
+		}
+		slices.SortFunc(refs, func(a, b entry.Ref) int { return cmp.Compare(a.Offset, b.Offset) })
+		if !yield(slices.Compact(refs)) {
+			return false
+		}
+	}
+	return true
+}
+
+// ThinPayload returns a payload with only the given messages of another one. FirstSession of its first bytes stays the same.
+func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
+	head := payload
+	if entry.IsThin(payload) {
+		d, err := entry.DirectoryOf(payload)
+		if err != nil {
+			return nil, err
+		}
+		head = d.Head
+	}
+	return entry.Thin(payload, binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(head))), keep)
+}
