@@ -33,6 +33,8 @@ type Scale struct {
 	SlackBytes   int64
 	// CheckpointBytes is how much a group's log grows between two checkpoints, at least.
 	CheckpointBytes int64
+	// ThinBytes is how many bytes of messages leave a group before it looks for entries to thin.
+	ThinBytes int64
 	// RetainBytes is how much of its log a group retains for a mirror that lags. A mirror that lags more gets a
 	// checkpoint. RetainReachableBytes applies instead while the mirror answers its leader.
 	RetainBytes, RetainReachableBytes uint64

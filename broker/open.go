@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -69,6 +70,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	l.SetConsensus(raftgroup.Raft{Node: node})
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
+		AllPresent: func() bool { return b.cluster.ReachesAllOf(g) },
 		// Release 0.5.0 must be able to read the topology's head. It then refuses the data, and names their level.
 		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.TermHistoryLevel },
 	})
@@ -141,7 +143,20 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	l, order := b.newGroupLoop(id, loop), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)
-	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order}, OnLost: b.queuesLost})
+	b.addGroup(queuegroup.Config{
+		ID: id, Loop: l, State: queue.NewMachine(), OnLost: b.queuesLost,
+		Bodies: queuegroup.MemoryBodies{Log: order}, Thinner: b.newThinner(id, thinning.InMemory{Log: order}),
+	})
+}
+
+func (b *Broker) newThinner(id entry.GroupID, store thinning.Store) *thinning.Thinner {
+	return thinning.New(thinning.Config{
+		Store: store, PassBytes: b.config.Machine.Scale.ThinBytes, Context: b.life.Context(), Spawn: b.life.Spawn,
+		OnError: func(err error) {
+			b.logger.Error("can't free the space of consumed messages", "group", id, "err", err)
+			b.readFailed(err)
+		},
+	})
 }
 
 // newGroupLoop creates the loop of a queue group, and the server that answers the group's gateways.

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -154,7 +155,8 @@ func (d diskReplicas) Open(id entry.GroupID) error {
 	}
 	b.addGroup(queuegroup.Config{
 		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints, Streams: streams,
-		Bodies: queuegroup.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
+		Bodies:  queuegroup.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
+		Thinner: b.newThinner(id, thinning.InLog{Log: d.log, Group: id, IsShortOfSpace: b.isShortOfSpace}),
 	})
 	return nil
 }
@@ -175,3 +177,5 @@ func (d diskReplicas) Forget(id entry.GroupID, reached entry.Position) error {
 func VerifyStreams(data string, states []log.State) (streamfiles.Report, error) {
 	return queuegroup.VerifyStreams(data, states)
 }
+
+func (b *Broker) isShortOfSpace() bool { return b.alarms.Resources().DiskAlarm }

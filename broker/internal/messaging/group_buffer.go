@@ -13,9 +13,6 @@ import (
 // without waiting.
 const flushBytes = 256 << 10
 
-// publishOverhead estimates the bytes of a publish's op, besides its properties and its body.
-const publishOverhead = 48
-
 // groupBuffer collects the ops of one connection for one queue group until they are
 // submitted. The connection's reader owns the fields unless their comments say otherwise.
 type groupBuffer struct {
@@ -35,7 +32,7 @@ type groupBuffer struct {
 	confirms  []confirmRange   // confirm tags of the publishes in ops
 	unproved  unprovedRoutes   // of those publishes
 	quorum    replicate.Quorum // the ack quorum of those publishes
-	mix       raftgroup.Mix    // of those publishes
+	delays    bool             // some of those publishes are delayed
 	patient   bool             // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in submitter.dirty
@@ -53,12 +50,12 @@ func (b *groupBuffer) markDirty() {
 }
 
 // prepare must precede each publish. It submits the buffered publishes if the next one can't share their
-// submission: because it is confirmed at another ack quorum, or because raftgroup.Mix forbids it.
-func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool, size int) {
-	if mix := b.mix; !mix.Add(delayed, size) || (confirmed && quorum != b.quorum && len(b.confirms) > 0) {
+// submission, because it is confirmed at another ack quorum.
+func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool) {
+	if confirmed && quorum != b.quorum && len(b.confirms) > 0 {
 		b.flush()
 	}
-	b.mix.Add(delayed, size)
+	b.delays = b.delays || delayed
 	if confirmed {
 		b.quorum = quorum
 	}
@@ -121,10 +118,10 @@ func (b *groupBuffer) flush() {
 	if len(b.ops) == 0 {
 		return
 	}
-	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
+	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
-	b.mix, b.patient, b.unproved = raftgroup.Mix{}, false, unprovedRoutes{}
+	b.delays, b.patient, b.unproved = false, false, unprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,

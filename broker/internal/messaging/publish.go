@@ -307,7 +307,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	}
 	for i := range r.targets {
 		t := &r.targets[i]
-		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
+		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0)
 		t.buffer.enqueue(ch, r, t, properties, body)
 		if tag != 0 {
 			t.buffer.confirmTo(ch, tag, mandatory, shared)
@@ -347,7 +347,7 @@ func (ch *Channel) enqueueAssembled() {
 	}
 	ch.endContent()
 	if len(ops) < ownSubmissionBytes {
-		b.prepare(tag != 0, quorum, delayed, len(ops))
+		b.prepare(tag != 0, quorum, delayed)
 		if b.ops == nil {
 			b.ops = ops
 		} else {

@@ -86,7 +86,7 @@ func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries [
 	if p.claim != 0 {
 		quorum = quorums.OfNamedProducer(q)
 	}
-	b.prepare(true, quorum, false, size+publishOverhead)
+	b.prepare(true, quorum, false)
 	keepsValues := p.claim != 0 || (p.Name == "" && hasValue(entries))
 	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })

@@ -69,3 +69,9 @@ func (c *Cluster) votersOf(g entry.GroupID) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), c.Layout.joins)
 }
+
+// ReachesAllOf reports whether every broker with a replica of a group is reachable.
+func (c *Cluster) ReachesAllOf(g entry.GroupID) bool {
+	living := c.Living()
+	return !slices.ContainsFunc(c.Layout.BrokersOf(g), func(name string) bool { return !slices.Contains(living, name) })
+}

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -63,16 +64,16 @@ func (m *Store) Deleted(id entry.QueueID) {
 func (m *Store) finishExpiries(g *queuegroup.Group) {
 	var left []entry.QueueID
 	m.View(func(s *topology.State) {
-		for _, q := range s.AllQueues() {
-			endsByItself := q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())
-			if !endsByItself || q.Group != g.ID() {
-				continue
+		for _, q := range s.UnsortedQueues() {
+			if q.Group != g.ID() || (q.Argument("x-expires") == nil && (!q.AutoDelete || q.InMemory())) {
+				continue // The queue doesn't end by itself, or not here.
 			}
 			if _, there := g.State().Queue(q.ID); !there {
 				left = append(left, q.ID)
 			}
 		}
 	})
+	slices.Sort(left)
 	for _, id := range left {
 		m.Spawn(func() { m.finishExpiry(g.ID(), id) })
 	}

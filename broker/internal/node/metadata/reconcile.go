@@ -29,19 +29,19 @@ import (
 // If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
 // the caller can pass it to the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
-	infos := make(map[entry.QueueID]queue.Info)
 	var now time.Time
-	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
+	list, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []queue.Info {
 		now = g.Loop().Now()
-		queues := g.State().Queues()
-		for _, id := range queues {
-			infos[id], _ = g.State().Queue(id)
-		}
-		return queues
+		return g.State().Infos()
 	})
 	if err != nil {
 		return nil, err
 	}
+	infos := make(map[entry.QueueID]*queue.Info, len(list))
+	for i := range list {
+		infos[list[i].ID] = &list[i]
+	}
+	there := slices.Sorted(maps.Keys(infos))
 	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
@@ -50,21 +50,22 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	}
 	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]*topology.Queue)
 	m.View(func(s *topology.State) {
-		for _, q := range s.AllQueues() {
+		for _, q := range s.UnsortedQueues() {
 			switch g.ID() {
 			case q.Group:
 				registered[q.ID] = q
 			case q.Next, q.Former:
 				delete(infos, q.ID)
 			default:
-				elsewhere[q.ID] = q
+				if infos[q.ID] != nil {
+					elsewhere[q.ID] = q
+				}
 			}
 		}
 	})
 	var outdated []*topology.Queue
 	for _, id := range there {
-		has := infos[id].Settings
-		if q := registered[id]; q != nil && !reflect.DeepEqual(has.Configured(m.Settings(q)), has) {
+		if q, has := registered[id], infos[id]; q != nil && !reflect.DeepEqual(has.Settings.Configured(m.Settings(q)), has.Settings) {
 			outdated = append(outdated, q)
 		}
 	}
@@ -75,11 +76,11 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	for _, id := range there {
 		switch info, settled := infos[id]; {
 		case registered[id] != nil:
-			ops = appendUnsealIfReleased(ops, registered[id], &info)
+			ops = appendUnsealIfReleased(ops, registered[id], info)
 			delete(registered, id)
 		case !settled: // The queue is being relocated into or out of this group.
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
-			ops = m.appendRemoveRemnant(ops, elsewhere[id], &info, g.ID())
+			ops = m.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:
 			unregistered = append(unregistered, id)
 		default:
@@ -128,13 +129,21 @@ func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []b
 // group but not in the registry is therefore an orphan.
 const sweepInterval = 2 * gateway.CallTimeout
 
+// sweptState identifies the topology and the group that a sweep has compared. If neither changes, no other is needed.
+type sweptState struct{ version, applied uint64 }
+
 // Sweep periodically reconciles the groups that this broker leads, until the broker stops.
 func (m *Store) Sweep() {
 	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
+	clean := make(map[entry.GroupID]sweptState)
 	for base.Sleep(m.Context, sweepInterval) == nil {
 		for id, g := range m.Groups.All() {
 			if led, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
 				delete(unregistered, id)
+				continue
+			}
+			now := sweptState{m.Version(), g.Applied()}
+			if clean[id] == now {
 				continue
 			}
 			if unregistered[id] == nil {
@@ -143,6 +152,8 @@ func (m *Store) Sweep() {
 			left, err := m.Reconcile(m.Context, g, unregistered[id])
 			if err != nil {
 				m.Logger.Debug("can't reconcile a group's queues with the registry", "group", id, "err", err)
+			} else if len(left) == 0 {
+				clean[id] = now
 			}
 			unregistered[id] = left
 		}

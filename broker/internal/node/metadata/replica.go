@@ -313,6 +313,9 @@ func (r *replica) LoopEnded(error) {
 // Snapshot needs no lock, because only the loop's goroutine changes the state.
 func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
 
+// Weight counts only the queues, at about 100 bytes each.
+func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.QueueCount()) }
+
 // Restore reads a state that another broker has sent.
 func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {
 	state, err := topology.Restore(in)

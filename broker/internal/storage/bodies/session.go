@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// usualHead is how many bytes of an entry nearly always include its first session.
+const usualHead = 1 << 10
+
 // entrySession is the result of Reader.Session for all messages of one log entry.
 type entrySession struct {
 	group   entry.GroupID
@@ -19,7 +22,10 @@ type entrySession struct {
 // without a replica of the group makes one fetch for each entry.
 func (r *Reader) Session(g entry.GroupID, ref entry.Ref) (entry.SessionID, error) {
 	if r.session.index != ref.Index || r.session.group != g {
-		head, err := r.readHead(g, ref)
+		head, err := r.readHead(g, entry.Ref{Index: ref.Index, Size: min(ref.Offset, usualHead)})
+		if err == nil && ref.Offset > usualHead && queue.FirstSession(head) == 0 {
+			head, err = r.readHead(g, entry.Ref{Index: ref.Index, Size: ref.Offset})
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -28,10 +34,10 @@ func (r *Reader) Session(g entry.GroupID, ref entry.Ref) (entry.SessionID, error
 	return r.session.session, nil
 }
 
-// readHead returns the bytes of a message's log entry that come before the message.
+// readHead returns the first bytes of a log entry.
 func (r *Reader) readHead(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	if r.source.has(g) {
-		head, err := r.readLocal(g, entry.Ref{Index: ref.Index, Size: ref.Offset})
+		head, err := r.readLocal(g, ref)
 		if err == nil {
 			return head, nil
 		}
@@ -44,7 +50,7 @@ func (r *Reader) readHead(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	}
 	var heads [][]byte
 	var err error
-	r.slot.ReleaseDuring(func() { heads, err = r.source.fetch(r.context, g, []entry.Ref{{Index: ref.Index, Size: ref.Offset}}) })
+	r.slot.ReleaseDuring(func() { heads, err = r.source.fetch(r.context, g, []entry.Ref{ref}) })
 	if err != nil {
 		return nil, err
 	}

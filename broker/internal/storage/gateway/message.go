@@ -90,6 +90,9 @@ const (
 	// Between any two brokers, from format level 6 on.
 	MsgVouch
 	MsgVouched
+
+	// From a Client to a Server, from format level 6 on.
+	MsgChanges
 	msgEnd
 )
 

@@ -38,7 +38,7 @@ func NewNotLeader(g entry.GroupID, term uint64) *Message {
 
 // NewSubmit carries a submission. The submission's Result arrives in a MsgResults or MsgDeliver.
 func NewSubmit(s *Submission) *Message {
-	flags := flagBits(s.weak, s.MayLinger, s.MayWait, s.Delays) // Release 0.3.0 ignores the last flag.
+	flags := flagBits(s.weak, s.MayLinger, s.MayWait, s.Delays) // Only a leader of release 0.5.0 reads the last flag.
 	return &Message{
 		Kind: MsgSubmit, seq: s.seq, quorum: int64(s.Quorum), data: s.Ops, Settlements: s.Settlements, n: flags, early: s.Early,
 	}
@@ -48,7 +48,7 @@ func NewSubmit(s *Submission) *Message {
 func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
 	return &raftgroup.Submission{
 		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),
-		Delays: m.flag(3), Early: m.early,
+		Early: m.early,
 	}, m.flag(0)
 }
 

@@ -104,7 +104,7 @@ func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 // OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts, an idle loop
 // stays idle (quiescent), because monitoring sends such a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
-	if m.IsCountNow() {
+	if m.IsCountNow() || m.Kind == MsgChanges {
 		return srv.loop.CallReadOnly(f)
 	}
 	return srv.loop.Call(f)

@@ -96,11 +96,10 @@ func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [
 	for i := range deliveries {
 		ref := deliveries[i].Ref
 		payload, there := g.Bodies.Recent(ref.Index)
-		end := uint64(ref.Offset) + uint64(ref.Size)
-		if !there || end > uint64(len(payload)) || size+int(ref.Size) > gateway.MaxInlineBytes {
+		if !there || size+int(ref.Size) > gateway.MaxInlineBytes {
 			continue
 		}
-		bodies[i] = payload[ref.Offset:end]
+		bodies[i], _ = ref.In(payload) // The receiver's own read reports an error.
 		size += int(ref.Size)
 	}
 	if size > 0 && g.config.Cluster.Room(to.Broker(), size) {

@@ -28,6 +28,8 @@ func (h *holds) postpone(index uint64) bool {
 	return h.leaving.postpone(index) || h.rest.postpone(index)
 }
 
+func (h *holds) isOpen() bool { return h.leaving.isOpen() || h.rest.isOpen() }
+
 // hold is the set of log entries that are kept for a capture (see Capture), even after their
 // messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
 // needs no more space than the entries that were live when it began, or came before Complete. Entries are released as the
@@ -52,6 +54,12 @@ func (h *hold) begin(owner *Capture) bool {
 	}
 	h.owner, h.from, h.to, h.released = owner, 0, math.MaxUint64, make(map[uint64][]uint64)
 	return true
+}
+
+func (h *hold) isOpen() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.owner != nil
 }
 
 // limit says that the capture needs no entry after the given index.

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -23,6 +24,8 @@ type Config struct {
 	Server *gateway.Server
 	State  *queue.Machine
 	Bodies Bodies
+	// Thinner may be nil. Entries then stay whole.
+	Thinner *thinning.Thinner
 	// Node is the group's raft member, and Checkpoints writes its checkpoints. Both are nil
 	// for an in-memory group.
 	Node        *replicate.Node

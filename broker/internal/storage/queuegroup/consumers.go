@@ -125,6 +125,7 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
 	}
+	g.changes.note(spec.Queue)
 	if err := g.dispatcher.Attach(spec); err != nil {
 		return err
 	}
@@ -207,6 +208,7 @@ func (g *Group) cancel(spec queue.Consumer) {
 // consumer is deleted before the callback is called, unless it waits for a new one: see auto_delete.go and absent.go.
 func (g *Group) consumerGone(c *consumer, how parting, done func()) {
 	g.ttl.used(c.Queue)
+	g.changes.note(c.Queue)
 	info, there := g.state.Queue(c.Queue)
 	switch {
 	case !there || g.dispatcher.Consumers(c.Queue) > 0 || g.loop.Err() != nil:

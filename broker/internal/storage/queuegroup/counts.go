@@ -79,7 +79,7 @@ type inheritedTotals struct {
 // startCounting takes over the totals of all queues from former leaders.
 func (g *Group) startCounting() {
 	g.inherited = make(map[entry.QueueID]inheritedTotals)
-	for _, q := range g.state.Queues() {
+	for q := range g.state.UnsortedQueues() {
 		g.inheritTotals(q)
 	}
 }
@@ -102,6 +102,7 @@ func (g *Group) inheritTotals(q entry.QueueID) {
 }
 
 func (g *Group) trafficOf(q entry.QueueID) *gateway.QueueTraffic {
+	g.changes.note(q)
 	t := g.traffic[q]
 	if t == nil {
 		t = &gateway.QueueTraffic{}

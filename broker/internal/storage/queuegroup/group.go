@@ -56,6 +56,7 @@ type Group struct {
 	forecast       *forecast // nil unless a queue was redeclared recently
 	ttl            queueTTL
 	unconsumed     queueTTL // the timers of stored auto-delete queues without consumers
+	changes        changes
 	absence        absence
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock

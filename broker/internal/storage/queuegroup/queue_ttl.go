@@ -86,7 +86,7 @@ func (t *queueTTL) setDeleting(q *expiringQueue) {
 func (g *Group) startTTL() {
 	g.ttl = queueTTL{now: func() time.Time { return g.loop.Now() }, queues: make(map[entry.QueueID]*expiringQueue)}
 	g.unconsumed = queueTTL{now: g.ttl.now, queues: make(map[entry.QueueID]*expiringQueue)}
-	for _, q := range g.state.Queues() {
+	for _, q := range g.state.QueuesWith(func(s *queue.Settings) bool { return s.UnusedFor != 0 || s.HadConsumer }) {
 		g.watchQueue(q)
 	}
 }

@@ -49,6 +49,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.closeChannel(m.Channel, parting(m.IsSentAway()), done)
 	case gateway.MsgCount:
 		g.serveCount(from, m, reply)
+	case gateway.MsgChanges:
+		reply(gateway.NewChangesReply(g.changes.since(m.Cursor(), g.loop.Term())))
 	case gateway.MsgPurge:
 		// A purge keeps unacked messages. A new leader knows which messages are unacked only after its
 		// recovery, in which the gateways report them.

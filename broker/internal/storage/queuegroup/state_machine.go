@@ -51,6 +51,8 @@ func (g *Group) proposeOwn() {
 func (g *Group) Apply(term, index uint64, payload []byte) error {
 	if g.config.Checkpoints != nil {
 		g.config.Checkpoints.EntryApplied(term, index, len(payload))
+	} else if g.config.Thinner != nil {
+		g.config.Thinner.Grow(len(payload))
 	}
 	fx := &g.effects
 	fx.ListPut = len(g.followers) > 0
@@ -75,6 +77,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		for _, c := range g.dispatcher.Applied(fx) {
 			g.cancel(c)
 		}
+		g.changes.applied(fx)
 		g.updateTTL(fx)
 		g.countAdopted(fx)
 		g.countRemoved(fx)
@@ -123,7 +126,7 @@ func (g *Group) Follow() {
 	g.config.Tap.LostLead()
 	g.cancelDeadLettering()
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
-	g.unconsumed = queueTTL{}
+	g.unconsumed, g.changes = queueTTL{}, changes{}
 	g.pendingBytes.Store(0)
 	g.consumers.clear()
 	clear(g.onArrival)
@@ -173,10 +176,7 @@ func (g *Group) AfterRound() {
 		g.retained = true
 		g.Bodies.Retain(g.state.Live)
 	}
-	g.releaseBodies()
-	if g.config.Checkpoints != nil {
-		g.config.Checkpoints.AfterRound(g.loop)
-	}
+	g.freeSpace()
 }
 
 // NextDue returns when the next message is due, or the next message or queue may expire. Only a leader has such deadlines.

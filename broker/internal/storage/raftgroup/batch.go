@@ -103,13 +103,8 @@ func (l *Loop) propose() bool {
 	}
 	l.lingerEnd = time.Time{} // From now on they wait for the log, not for the alarm.
 	proposed := false
-	// A batch that Mix splits into several entries is proposed at once, so that its entries share an fsync.
-	for left := 0; l.term != 0 && len(l.pending) > 0 && (left > 0 || l.consensus.InFlight() < maxInFlight); {
-		if left == 0 {
-			left = l.nextBatch()
-		}
-		count, size := nextEntry(l.pending[:left])
-		left -= count
+	for l.term != 0 && len(l.pending) > 0 && l.consensus.InFlight() < maxInFlight {
+		count, size := l.nextBatch()
 		l.proposedAt = l.Now()
 		payload := l.machine.AppendBatch(l.batchBuffer(size), l.proposedAt.UnixNano())
 		for _, s := range l.pending[:count] {
@@ -139,24 +134,14 @@ func (l *Loop) propose() bool {
 	return proposed
 }
 
-// nextBatch returns how many of the pending submissions fit into MaxBatchBytes.
-func (l *Loop) nextBatch() (count int) {
-	size := 64
+// nextBatch returns how many of the pending submissions fit into MaxBatchBytes, and an upper bound on their size.
+func (l *Loop) nextBatch() (count, size int) {
+	size = 64
 	for _, s := range l.pending {
 		if count > 0 && size+len(s.Ops)+32 > MaxBatchBytes {
 			break
 		}
 		count, size = count+1, size+len(s.Ops)+32
-	}
-	return count
-}
-
-// nextEntry returns how many submissions of a batch may share one entry, and an upper bound on the
-// entry's size.
-func nextEntry(batch []*Submission) (count, size int) {
-	var mix Mix
-	for size = 64; count < len(batch) && mix.Add(batch[count].Delays, len(batch[count].Ops)); count++ {
-		size += len(batch[count].Ops) + 32
 	}
 	return count, size
 }

@@ -99,24 +99,3 @@ func TestPipelinedPublishesLinger(t *testing.T) {
 		}
 	}
 }
-
-func TestDelayedPublishesShareAnEntryWithFewOtherBytes(t *testing.T) {
-	l := New(Config{Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) }})
-	log := &countedLog{MemoryLog: NewMemoryLog()}
-	l.SetConsensus(log)
-	l.SetMachine(&completingMachine{loop: l})
-	l.Round()
-	for sizes, want := range map[string]int{"LLL": 1, "dsdsds": 1, "sdds": 1, "dss": 2, "LdLdL": 5} {
-		log.proposed = 0
-		for _, size := range sizes { // The letters stand for large, small and delayed.
-			bytes := map[rune]int{'L': 3 * ordinaryPerDelayed, 's': ordinaryPerDelayed, 'd': 1}[size]
-			l.SubmitInternal(&Submission{Ops: make([]byte, bytes), Delays: size == 'd'})
-		}
-		l.propose()
-		if log.proposed != want || len(l.pending) > 0 {
-			t.Errorf("%s: got %d entries and %d pending submissions, want %d entries at once", sizes, log.proposed, len(l.pending), want)
-		}
-		for l.Round() {
-		}
-	}
-}

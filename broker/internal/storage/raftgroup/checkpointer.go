@@ -44,6 +44,8 @@ type Snapshotter interface {
 	Restore(at entry.Position, r io.Reader) (adopt func(), err error)
 	// Installed is called once the checkpoint that Restore read is stored in the log.
 	Installed()
+	// Weight returns a rough size of a checkpoint, in bytes. It takes O(1) time.
+	Weight() int64
 }
 
 // CheckpointConfig configures a Checkpointer.
@@ -58,6 +60,8 @@ type CheckpointConfig struct {
 	MinBytes int64
 	// KeepsHistory reports whether checkpoints may hold the history of terms. Nil means that they may not.
 	KeepsHistory func() bool
+	// AllPresent reports whether every broker with a replica is reachable. It may be nil.
+	AllPresent func() bool
 }
 
 // Checkpointer writes a durable group's checkpoints, and installs checkpoints that another
@@ -69,19 +73,22 @@ type Checkpointer struct {
 	// committed is set by OnCommitted. It is nil for a single broker.
 	committed func(size int)
 
-	applied   entry.Position
-	grown     int64 // how much the log has grown since the last checkpoint
-	requested bool
-	last      entry.Position // position of the last checkpoint
-	lastSize  int64
-	ready     *readyCheckpoint
-	written   chan struct{} // closed when no checkpoint is being written; nil before the first checkpoint
+	applied    entry.Position
+	grown      int64 // how much the log has grown since the last checkpoint
+	requested  bool
+	last       entry.Position // position of the last checkpoint
+	lastSize   int64
+	lastWeight int64 // the state's weight at that position
+	rest       rest
+	ready      *readyCheckpoint
+	written    chan struct{} // closed when no checkpoint is being written; nil before the first checkpoint
 }
 
 // readyCheckpoint is a state that waits to be written.
 type readyCheckpoint struct {
-	at    entry.Position
-	write func(io.Writer) error
+	at     entry.Position
+	write  func(io.Writer) error
+	weight int64
 }
 
 func NewCheckpointer(c CheckpointConfig) *Checkpointer {
@@ -91,7 +98,13 @@ func NewCheckpointer(c CheckpointConfig) *Checkpointer {
 
 // SetState sets the state machine that is checkpointed. NewCheckpointer can't do that, because the
 // checkpointer must exist before the state machine is created. Call SetState before the loop runs.
-func (k *Checkpointer) SetState(s Snapshotter) { k.state = s }
+func (k *Checkpointer) SetState(s Snapshotter) {
+	k.state = s
+	k.lastSize, k.lastWeight = s.Weight(), s.Weight()
+}
+
+// Floor returns the index of the newest checkpoint in the log.
+func (k *Checkpointer) Floor() uint64 { return k.last.Index }
 
 // OnCommitted registers f, which receives the size of each entry applied while this broker leads.
 // Call it before the loop runs.
@@ -113,6 +126,7 @@ func (k *Checkpointer) Log() CheckpointLog { return k.config.Log }
 func (k *Checkpointer) EntryApplied(term, index uint64, size int) {
 	k.applied = entry.Position{Term: term, Index: index}
 	k.grown += int64(size) + entryOverhead
+	k.rest.grown += int64(size) + entryOverhead
 	if k.committed != nil && k.config.Node.Status().Role == replicate.Leader {
 		k.committed(size)
 	}
@@ -126,16 +140,17 @@ func (k *Checkpointer) Request() { k.requested = true }
 // still needs earlier entries, so that the mirror can catch up from the log.
 // replicate.Node.RetainFrom bounds that delay. l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
-	if k.ready == nil && !k.writing() && k.due() {
+	rests := k.rest.look(l.lastRound)
+	if k.ready == nil && !k.writing() && (k.due() || (rests && k.wouldFreeMuch())) {
 		k.requested = false
 		at, write := k.Capture()
-		k.ready = &readyCheckpoint{at, write}
+		k.ready = &readyCheckpoint{at, write, k.state.Weight()}
 		k.grown = 0
 	}
-	if k.ready == nil || k.config.Node.RetainFrom() < k.ready.at.Index {
+	if k.ready == nil || k.mustRetain(rests) {
 		return
 	}
-	at, write := k.ready.at, k.ready.write
+	at, write, weight := k.ready.at, k.ready.write, k.ready.weight
 	k.ready = nil
 	written := make(chan struct{})
 	k.written = written
@@ -147,7 +162,7 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 			return
 		}
 		l.Call(func() {
-			k.lastSize, k.last = size, at
+			k.lastSize, k.lastWeight, k.last = size, weight, at
 			k.config.Node.Checkpointed(at)
 		})
 	}()
@@ -190,13 +205,9 @@ func (k *Checkpointer) Install(l *Loop, at entry.Position, head Head, adopt func
 func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 	k.config.Node.Installed(err)
 	if err == nil {
-		k.lastSize, k.last = size, at
+		k.lastSize, k.lastWeight, k.last = size, k.state.Weight(), at
 		k.state.Installed()
 	}
-}
-
-func (k *Checkpointer) due() bool {
-	return (k.requested && k.grown > 0) || k.grown >= max(k.config.MinBytes, checkpointRatio*k.lastSize)
 }
 
 func (k *Checkpointer) writing() bool {

@@ -89,3 +89,12 @@ func (m *MemoryLog) Release(indexes []uint64) {
 		delete(m.mu.payloads, index)
 	}
 }
+
+// Replace gives an entry another payload, unless it was released. Safe from any goroutine.
+func (m *MemoryLog) Replace(index uint64, payload []byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, ok := m.mu.payloads[index]; ok {
+		m.mu.payloads[index] = payload
+	}
+}

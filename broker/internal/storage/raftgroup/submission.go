@@ -30,8 +30,6 @@ type Submission struct {
 	// MayWait is set if the publisher keeps sending without waiting for confirms, so the submission
 	// may linger briefly.
 	MayWait bool
-	// Delays is set if Ops has delayed publishes: see Mix.
-	Delays bool
 	// Early is set if neither the ops' effects nor Done promise anything. The ops may then be applied
 	// before they are durable: see early.go.
 	Early bool
