@@ -37,8 +37,8 @@ func (s *Series) Add(span Span, tick int64, row []uint64) {
 	s.recent.dropBefore(tick - span.Recent)
 	if tick%span.Every == 0 {
 		s.long.add(tick/span.Every, row)
-		s.long.dropBefore(tick/span.Every - span.Long)
 	}
+	s.long.dropBefore(tick/span.Every - span.Long)
 }
 
 // Changed returns the tick of the last change.

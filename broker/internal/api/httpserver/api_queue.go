@@ -34,7 +34,7 @@ func compareQueues(a, b apitypes.Queue) int { return a.Key().Compare(b.Key()) }
 
 func (s *queueHandlers) queues(w http.ResponseWriter, r *http.Request, args []string) {
 	in := shownVhosts(r, args)
-	if !s.checkPath(w, r, args) || s.writeQueuePage(w, r, in) {
+	if !s.checkPath(w, r, args) || s.writeQueuePage(w, r, in) || s.writeManyQueues(w, r, in) {
 		return
 	}
 	list := filter(s.source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })

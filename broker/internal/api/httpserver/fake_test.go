@@ -140,6 +140,8 @@ func (f *fakeSource) Queues() []apitypes.Queue {
 	return append([]apitypes.Queue(nil), f.queueList...)
 }
 
+func (f *fakeSource) ChangedQueues() []apitypes.QueueName { return slices.Clone(f.QueueNames()) }
+
 func (f *fakeSource) Connections() []apitypes.Connection { return slices.Clone(f.connectionList) }
 
 func (f *fakeSource) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {

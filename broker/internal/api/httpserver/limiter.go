@@ -2,7 +2,7 @@ package httpserver
 
 import (
 	"bytes"
-	"compress/gzip"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -75,10 +75,11 @@ func newLimiter(slots int) *limiter {
 
 // answer is an http.ResponseWriter that buffers the response.
 type answer struct {
-	header http.Header
-	status int
-	body   bytes.Buffer
-	waited time.Duration // time spent waiting for other brokers
+	header  http.Header
+	status  int
+	body    bytes.Buffer
+	packing packing
+	waited  time.Duration // time spent waiting for other brokers
 
 	// These fields are used while the response is sent. out controls the client's connection.
 	// limiter.mu guards size and aborted.
@@ -97,7 +98,7 @@ func (a *answer) WriteHeader(status int) {
 
 func (a *answer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
-	return a.body.Write(b)
+	return a.packing.write(&a.body, b)
 }
 
 // limitHTTP wraps a handler in the concurrency limit.
@@ -159,42 +160,28 @@ func (s *limiter) build(w http.ResponseWriter, r *http.Request, next http.Handle
 	}
 	defer func() { <-s.slots }()
 	a := &answer{header: w.Header(), out: http.NewResponseController(w)}
+	a.packing.from = maxUnpacked
 	begun := time.Now()
 	next.ServeHTTP(a, r)
 	// This header shows a polling client how much each request costs.
 	a.header.Set("Server-Timing", "made;dur="+strconv.FormatFloat(float64((time.Since(begun)-a.waited).Microseconds())/1000, 'f', 1, 64))
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		a.compress()
-	}
+	a.finish(strings.Contains(r.Header.Get("Accept-Encoding"), "gzip"))
 	return a
-}
-
-// compress gzips a long response. Lists of queues and connections shrink to 1/20 of their size.
-func (a *answer) compress() {
-	if a.body.Len() < minCompressed || a.header.Get("Content-Encoding") != "" {
-		return
-	}
-	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // The level is valid, and writes to a buffer can't fail.
-	_, _ = w.Write(a.body.Bytes())
-	_ = w.Close()
-	a.body = b
-	a.header.Set("Content-Encoding", "gzip")
-	a.header.Add("Vary", "Accept-Encoding")
 }
 
 // send writes the response. It gives up if the client stops reading.
 func (s *limiter) send(w http.ResponseWriter, a *answer) {
 	s.add(a)
 	defer s.remove(a)
-	if a.body.Len() > 0 { // The length lets the client detect a truncated response.
-		w.Header().Set("Content-Length", strconv.Itoa(a.body.Len()))
+	content, length := a.content()
+	if length > 0 { // The length lets the client detect a truncated response.
+		w.Header().Set("Content-Length", strconv.Itoa(length))
 	}
 	a.WriteHeader(http.StatusOK)
 	w.WriteHeader(a.status)
 	latest := time.Now().Add(answerTime)
-	for a.body.Len() > 0 && s.extend(a, latest) {
-		if _, err := w.Write(a.body.Next(answerPiece)); err != nil {
+	for ; length > 0 && s.extend(a, latest); length -= answerPiece {
+		if _, err := io.CopyN(w, content, int64(min(length, answerPiece))); err != nil {
 			return // The client is gone, or has stopped reading.
 		}
 	}

@@ -1,7 +1,10 @@
 package httpserver
 
 import (
+	"io"
+	"iter"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,7 +68,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 			tooSlow(w)
 			return
 		}
-		writeJSON(w, narrowedViews(r, items, view))
+		writeParts(w, r, slices.Chunk(items, listPart), view)
 		return
 	}
 	wanted, ok := pageOf(w, r)
@@ -91,6 +94,28 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 		return
 	}
 	wanted.write(w, narrowedViews(r, filtered[first:last], view), last-first, len(filtered), len(items))
+}
+
+// listPart is how many items of a long list are in memory at a time, as views and as JSON.
+const listPart = 500
+
+// writeParts responds with the items of all parts, as one list.
+func writeParts[T, V any](w http.ResponseWriter, r *http.Request, parts iter.Seq[[]T], view func(*T) V) {
+	isFirst := true
+	setJSONHeaders(w)
+	_, _ = io.WriteString(w, "[") // An error means that the client is gone.
+	for part := range parts {
+		if len(part) == 0 {
+			continue
+		}
+		if !isFirst {
+			_, _ = io.WriteString(w, ",")
+		}
+		isFirst = false
+		list := marshal(narrowedViews(r, part, view))
+		_, _ = w.Write(list[1 : len(list)-1])
+	}
+	_, _ = io.WriteString(w, "]")
 }
 
 // abortCheck returns a function that reports whether the caller should give up at item i. The caller

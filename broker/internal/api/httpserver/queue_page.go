@@ -72,3 +72,29 @@ func (s *queueHandlers) writeQueuePage(w http.ResponseWriter, r *http.Request, i
 	wanted.write(w, narrowedViews(r, items, view), len(items), len(filtered), all)
 	return true
 }
+
+// writeManyQueues responds with all queues, and fetches their counts part by part. It writes nothing and returns false
+// if there are few queues, or if the request wants a page or another order.
+func (s *queueHandlers) writeManyQueues(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) bool {
+	query, names := r.URL.Query(), s.source.QueueNames()
+	if len(names) < manyQueues || query.Has("page") || query.Has("sort") || query.Has("sort_reverse") {
+		return false
+	}
+	names = slices.DeleteFunc(slices.Clone(names), func(q apitypes.QueueName) bool { return !in(q.Vhost) })
+	parts := func(yield func([]apitypes.Queue) bool) {
+		for asked := range slices.Chunk(names, describedAtOnce) {
+			for part := range slices.Chunk(s.source.Describe(asked), listPart) {
+				if !yield(part) {
+					return
+				}
+			}
+		}
+	}
+	if view, ok := s.queueViewer(w, r, len(names)); ok {
+		writeParts(w, r, parts, view)
+	}
+	return true
+}
+
+// describedAtOnce is larger than listPart, because each call costs a round trip, or a wait for a silent leader.
+const describedAtOnce = 5000

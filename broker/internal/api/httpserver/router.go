@@ -287,10 +287,13 @@ func marshal(v any) []byte {
 
 // writeJSON answers with v.
 func writeJSON(w http.ResponseWriter, v any) {
-	body := marshal(v)
+	setJSONHeaders(w)
+	_, _ = w.Write(marshal(v)) // An error means that the client is gone.
+}
+
+func setJSONHeaders(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = w.Write(body) // An error means that the client is gone.
 }
 
 // writeError answers with RabbitMQ's error object. The word is RabbitMQ's name for the status.

@@ -144,7 +144,7 @@ func unlessUnchecked(h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		h(w, r, args)
 		if a, isBuffered := w.(*answer); isBuffered && viewerOf(r).unchecked != nil {
-			a.status = 0
+			a.status, a.packing = 0, packing{}
 			a.body.Reset()
 			writeFailure(a, viewerOf(r).unchecked)
 		}

@@ -91,6 +91,9 @@ func (s *Source) QueueNames() []apitypes.QueueName {
 		return known.list
 	}
 	records := read(s, (*topology.State).UnsortedQueues)
+	if s.Life.Ready() {
+		s.Counters.Totals.KeepOnly(records)
+	}
 	records = messaging.WithoutHiddenQueues(records)
 	names := &queueNames{version, make([]apitypes.QueueName, len(records))}
 	for i, q := range records {
@@ -299,24 +302,35 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 // ownCounts is like counts, but reads this broker's replica. A mirror knows how many messages there
 // are, but not which are unacked. If this broker has no replica, all counts are zero.
 func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
+	counts = make([]gateway.QueueCounts, len(ids))
+	g := s.QueueGroups.Get(id)
+	if g == nil {
+		return counts, 0
+	}
 	type reading struct {
 		counts []gateway.QueueCounts
 		term   uint64
 	}
-	var own reading
-	if g := s.QueueGroups.Get(id); g != nil {
+	for start := 0; start < len(ids); start += gateway.MaxCounted { // The loop does other work in between.
+		part := ids[start:min(start+gateway.MaxCounted, len(ids))]
 		ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
-		defer cancel()
-		own, _ = raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
-			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}
-			for i, q := range ids {
+		own, err := raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
+			r := reading{make([]gateway.QueueCounts, len(part)), g.Loop().Term()}
+			for i, q := range part {
 				r.counts[i] = count(g, q)
 			}
 			return r
 		})
+		cancel()
+		if err != nil {
+			return counts, 0
+		}
+		copy(counts[start:], own.counts)
+		if start == 0 {
+			term = own.term
+		} else if own.term != term {
+			term = 0
+		}
 	}
-	if own.counts == nil {
-		return make([]gateway.QueueCounts, len(ids)), 0
-	}
-	return own.counts, own.term
+	return counts, term
 }

@@ -101,6 +101,7 @@ type Source struct {
 	isOpen    atomic.Bool
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
+	cursors   map[entry.GroupID]gateway.Cursor // owned by the caller of ChangedQueues
 	messaging *messaging.Service
 	servers   servers.All
 	clients   struct {

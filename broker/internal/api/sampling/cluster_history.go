@@ -47,7 +47,7 @@ type clusterHistory struct {
 }
 
 // add records one round of sampling.
-func (h *clusterHistory) add(tick int64, seconds float64, queues []apitypes.Queue, news *clientNews) {
+func (h *clusterHistory) add(tick int64, seconds float64, messages map[string]messageSums, news *clientNews) {
 	rows := make(map[string]*activityRow, len(h.vhosts))
 	rowOf := func(vhost string) *activityRow {
 		if rows[vhost] == nil {
@@ -55,13 +55,8 @@ func (h *clusterHistory) add(tick int64, seconds float64, queues []apitypes.Queu
 		}
 		return rows[vhost]
 	}
-	for i := range queues {
-		if q := &queues[i]; q.Backlog()+q.Unacked+q.Delayed > 0 {
-			row := rowOf(q.Vhost)
-			row[0] += q.Ready
-			row[1] += q.Unacked
-			row[2] += q.Delayed
-		}
+	for vhost, sums := range messages {
+		copy(rowOf(vhost)[:firstFlowColumn], sums[:])
 	}
 	for vhost, counted := range news.flows {
 		copy(rowOf(vhost)[firstFlowColumn:], counted[:])

@@ -8,6 +8,7 @@
 //	sampler.go          the goroutine, and one round
 //	rate.go             two samples of a counter; the rates of exchanges, connections and channels
 //	queue_sample.go     the sampled numbers of a queue
+//	idle_queues.go      chooses the queues that a round reads
 //	queue_history.go    the history of each queue and of this broker, stored by package history
 //	recent.go           turns samples into RabbitMQ's "…_details" and "message_stats" objects
 //	queue_order.go      sorts and filters many queues by their samples

@@ -13,6 +13,7 @@ type queueSample struct {
 	ready, unacked   uint64
 	delayed          uint64
 	bytes, consumers uint64 // not kept in the history
+	backlog          uint64 // see apitypes.Queue.Backlog
 	oldest           time.Time
 	needs            attention
 	discards         *discards // nil until the queue discards a message; shared by its samples, and guarded by Sampler.mu
@@ -26,7 +27,7 @@ type queueSample struct {
 func newQueueSample(q *apitypes.Queue) queueSample {
 	return queueSample{
 		Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, delayed: q.Delayed,
-		bytes: q.Bytes, consumers: uint64(q.Consumers), oldest: q.Oldest,
+		bytes: q.Bytes, consumers: uint64(q.Consumers), oldest: q.Oldest, backlog: q.Backlog(),
 		stale: q.Stale, epoch: q.Epoch, brokenExchange: q.BrokenExchange, getsDeadLetters: q.GetsDeadLetters,
 	}
 }
@@ -76,7 +77,7 @@ func (s *queueSample) add(other queueSample) {
 }
 
 // recordQueue records a queue's numbers, and its reasons for attention. REQUIRES: mu held.
-func (s *Sampler) recordQueue(q *apitypes.Queue, now time.Time, seconds float64) {
+func (s *Sampler) recordQueue(q *apitypes.Queue, now time.Time, seconds float64) *rate[queueSample] {
 	m := &s.mu
 	sample := newQueueSample(q)
 	sample.needs = attentionOf(q, now) | m.cases.attentionOf(q)
@@ -104,4 +105,5 @@ func (s *Sampler) recordQueue(q *apitypes.Queue, now time.Time, seconds float64)
 		}
 	}
 	queue.add(m.tick, &queue.rate)
+	return &queue.rate
 }

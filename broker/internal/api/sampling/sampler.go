@@ -24,6 +24,11 @@ type Source interface {
 	// Totals returns the broker's totals. The sums over queues cover only the given queues.
 	Totals([]apitypes.Queue) figures.Totals
 	Queues() []apitypes.Queue
+	// QueueNames returns the same slice while the topology stays the same. Describe omits deleted queues.
+	QueueNames() []apitypes.QueueName
+	Describe([]apitypes.QueueName) []apitypes.Queue
+	// ChangedQueues returns the queues whose counts may have changed since its last call. One goroutine calls it.
+	ChangedQueues() []apitypes.QueueName
 	Exchanges() []apitypes.Exchange
 	Connections() []apitypes.Connection
 	Channels() []apitypes.Channel
@@ -45,7 +50,7 @@ type Config struct {
 }
 
 // Sampler holds the last two samples of every counter that is shown with a rate, and the histories.
-// A round costs O(queues + connections), plus O(exchanges + channels) while they are sampled.
+// A round costs O(busy queues + connections), plus O(exchanges + channels) while they are sampled.
 type Sampler struct {
 	source   Source
 	interval time.Duration
@@ -53,6 +58,7 @@ type Sampler struct {
 	demanded atomic.Int32 // remaining rounds of sampling exchanges and channels
 	peers    PeerTotals
 	clients  clientReports
+	choice   queueChoice
 
 	cancel context.CancelFunc // nil before Start
 	done   sync.WaitGroup
@@ -137,6 +143,7 @@ func (s *Sampler) Demand() { s.demanded.Store(demandRounds) }
 type reading struct {
 	total       figures.Totals
 	queues      []apitypes.Queue
+	names       []apitypes.QueueName // see readQueues
 	connections []apitypes.Connection
 	exchanges   []apitypes.Exchange // only on demand
 	channels    []apitypes.Channel  // only on demand
@@ -165,8 +172,7 @@ func (s *Sampler) read(ctx context.Context, now time.Time) *reading {
 	}
 	var collecting sync.WaitGroup
 	collecting.Go(func() { r.news = s.clients.collect(ctx, now) })
-	r.queues = s.source.Queues() // Fetch queues last: waiting for a silent leader would distort the other rates.
-	SetQueueSums(&r.total, s.source.Totals(r.queues))
+	r.queues, r.names = s.readQueues() // Fetch queues last: waiting for a silent leader would distort the other rates.
 	collecting.Wait()
 	s.source.View(func(state *topology.State) {
 		for _, v := range state.Vhosts() {
@@ -189,17 +195,15 @@ func (s *Sampler) record(r *reading, now time.Time) {
 	m.at = now
 	m.tick = now.UnixNano() / int64(s.interval)
 
+	m.cases = newClientCases(r.news.cases) // recordQueue reads them.
+	s.recordQueues(r, now, seconds)
 	t := &r.total
 	m.total.sample(*t, seconds)
 	whole := queueSample{Counters: t.Counters, ready: t.MessagesReady, unacked: t.MessagesUnacked, delayed: t.MessagesDelayed}
 	m.whole.sample(whole, seconds)
 	m.whole.add(m.tick, &m.whole.rate)
-	m.cluster.add(m.tick, seconds, r.queues, &r.news)
+	m.cluster.add(m.tick, seconds, s.choice.sums, &r.news)
 	m.cluster.keepOnly(r.vhosts)
-	m.cases = newClientCases(r.news.cases) // recordQueue reads them.
-	for i := range r.queues {
-		s.recordQueue(&r.queues[i], now, seconds)
-	}
 	for i := range r.exchanges {
 		x := &r.exchanges[i]
 		sampleInto(m.exchanges, x.Key(), traffic{x.MessageStats.PublishIn, x.MessageStats.PublishOut}, seconds, m.round)
@@ -212,11 +216,12 @@ func (s *Sampler) record(r *reading, now time.Time) {
 		sampleInto(m.connections, c.Name, traffic{c.BytesIn, c.BytesOut}, seconds, m.round)
 	}
 
-	forget(m.queues, m.round)
 	forget(m.exchanges, m.round)
 	forget(m.channels, m.round)
 	forget(m.connections, m.round)
-	trim(m.queues, m.tick, maxHistoryBytes)
+	if len(s.choice.restless) > 0 { // Otherwise no history has grown.
+		trim(m.queues, m.tick, maxHistoryBytes)
+	}
 }
 
 // Totals returns the broker's totals of the last round.

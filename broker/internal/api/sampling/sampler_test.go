@@ -15,8 +15,30 @@ import (
 
 // fakeSource is a standalone broker whose numbers the test sets between rounds.
 type fakeSource struct {
-	notReady error
-	queues   []apitypes.Queue
+	notReady  error
+	queues    []apitypes.Queue
+	changed   []apitypes.QueueName
+	described int // how many queues the last call of Describe has asked for
+}
+
+func (f *fakeSource) QueueNames() (names []apitypes.QueueName) {
+	for i := range f.queues {
+		names = append(names, f.queues[i].Key())
+	}
+	return names
+}
+
+func (f *fakeSource) ChangedQueues() (changed []apitypes.QueueName) {
+	changed, f.changed = f.changed, nil
+	return changed
+}
+
+func (f *fakeSource) Describe(names []apitypes.QueueName) []apitypes.Queue {
+	f.described = len(names)
+	return slices.DeleteFunc(f.Queues(), func(q apitypes.Queue) bool {
+		_, isAsked := slices.BinarySearchFunc(names, q.Key(), apitypes.QueueName.Compare)
+		return !isAsked
+	})
 }
 
 func (f *fakeSource) Ready() error                         { return f.notReady }
