@@ -274,7 +274,7 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 
 // putAt adds a message to a queue under the given id.
 func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
-	q.messages.put(id, record{place: m.applied<<16 | deliveries, offset: op.Offset, size: op.Size})
+	q.putRecord(id, record{place: m.applied<<16 | deliveries, offset: op.Offset, size: op.Size})
 	q.bytes += uint64(op.Size)
 	m.current++
 	m.touch(q, fx)

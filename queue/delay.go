@@ -163,7 +163,7 @@ func (m *Machine) makeDue(q *queueState, former uint64, fx *Effects) {
 	if q.keys != nil {
 		q.keys.renumber(former, id)
 	}
-	q.messages.put(id, r.record)
+	q.putRecord(id, r.record)
 	q.bytes += uint64(r.size)
 	q.delayed.readySince.put(id, max(m.now, 1))
 	m.touch(q, fx)

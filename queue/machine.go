@@ -58,6 +58,9 @@ type Machine struct {
 
 // queueState is one queue.
 type queueState struct {
+	// mostDeliveries bounds the messages' delivery counts. It is not replicated, and spares a new leader a look at each.
+	mostDeliveries uint32
+
 	id       entry.QueueID
 	settings Settings
 	Level
@@ -128,6 +131,23 @@ func (r record) message(id uint64) Message {
 		Ref:        entry.Ref{Index: r.index(), Offset: r.offset, Size: r.size},
 		Deliveries: r.deliveries(),
 	}
+}
+
+func (q *queueState) putRecord(id uint64, r record) {
+	if q.messages.live == 0 {
+		q.mostDeliveries = 0
+	}
+	q.mostDeliveries = max(q.mostDeliveries, r.deliveries())
+	q.messages.put(id, r)
+}
+
+// updateRecords is table.update for a queue's messages.
+func (q *queueState) updateRecords(in entry.Range, change func(id uint64, r *record) bool) {
+	q.messages.update(uint64(in.First), uint64(in.Last), func(id uint64, r *record) bool {
+		result := change(id, r)
+		q.mostDeliveries = max(q.mostDeliveries, r.deliveries())
+		return result
+	})
 }
 
 // Info describes a queue.

@@ -122,10 +122,10 @@ func (q *queueState) subtractUnacked(messages, bytes uint64) {
 // requeue applies a Requeue to the messages of a range.
 func (m *Machine) requeue(q *queueState, r entry.Range) {
 	if !q.settings.Refuses() {
-		q.messages.update(uint64(r.First), uint64(r.Last), countDelivery)
+		q.updateRecords(r, countDelivery)
 		return
 	}
-	q.messages.update(uint64(r.First), uint64(r.Last), func(id uint64, one *record) bool {
+	q.updateRecords(r, func(id uint64, one *record) bool {
 		if one.deliveries() != droppedCount {
 			q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
 		}
@@ -148,7 +148,7 @@ func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 func (q *queueState) drop(r entry.Range) {
 	q.dropped = true
 	q.freeKeys(r)
-	q.messages.update(uint64(r.First), uint64(r.Last), func(_ uint64, one *record) bool {
+	q.updateRecords(r, func(_ uint64, one *record) bool {
 		one.place |= droppedCount
 		return true
 	})

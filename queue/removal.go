@@ -77,12 +77,18 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 // removeByCount removes a message in the range if the message has no owner and removalCause
 // reports a cause for it. The cost is linear in the number of messages in the range.
 func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
+	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
+		return
+	}
 	dq.state.messages.each(uint64(in.First), func(id uint64, r record) bool {
 		if id > uint64(in.Last) {
 			return false
 		}
 		why, ok := dq.state.removalCause(r)
-		if _, owned := dq.owners.get(id); ok && !owned {
+		if !ok {
+			return true
+		}
+		if _, owned := dq.owners.get(id); !owned {
 			dq.requeued.delete(id)
 			d.setOwner(dq, id, settlingAs(why.Removal()))
 			d.noteRemovable(dq, id, why)
@@ -127,7 +133,7 @@ func (d *Dispatcher) openInherited() {
 // removeInherited finishes the removals of an earlier leader. It is called by the first
 // dispatch, Get or Removable: by then all gateways have reported their unacked messages.
 //
-// O(messages) for each queue that has a delivery limit or may drop messages.
+// O(messages) for each queue in which a message has passed its delivery limit, or was dropped, since it was last empty.
 func (d *Dispatcher) removeInherited() {
 	for _, dq := range d.inherited {
 		if d.queues[dq.state.id] != dq {

@@ -106,7 +106,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 			run = 0
 		}
 		message, index, run, q.dropped = next, at, run+1, q.dropped || deliveries == droppedCount
-		q.messages.put(message, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
+		q.putRecord(message, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
 		q.bytes += size
 	}
 	if run > 0 {

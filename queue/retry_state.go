@@ -101,7 +101,7 @@ func (m *Machine) applyReturn(q *queueState, op *Op, fx *Effects) {
 			m.requeue(q, r)
 			continue
 		}
-		q.messages.update(uint64(r.First), uint64(r.Last), func(id uint64, one *record) bool {
+		q.updateRecords(r, func(id uint64, one *record) bool {
 			if m.returnOne(q, id, one, why) {
 				paused++
 			}
