@@ -180,7 +180,9 @@ func (s *simulation) step() {
 	case n < 38:
 		s.steer(m)
 	case n < 60 && m.up && m.node.Err() == nil:
-		switch s.random.IntN(4) {
+		switch s.random.IntN(5) {
+		case 2:
+			m.node.ShareSyncs(m.config.ID%uint64(len(s.members)) + 1)
 		case 0:
 			m.node.ExpectQuorum(QuorumAll)
 		case 1:
