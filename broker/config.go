@@ -231,6 +231,9 @@ type Config struct {
 	// OnStopRequest is called when an administrator asks the broker to stop, as rabbitmqctl stop does.
 	// It must not block, and should lead to a call of Stop. Default: such requests are refused.
 	OnStopRequest func()
+	// OnFreed gets an estimate of the memory that a group has just stopped using, in bytes. Go would notice that only at
+	// its next collection, which takes minutes in an idle program. It must not block, and may be nil.
+	OnFreed func(bytes uint64)
 	// Machine exists for this module's simulation. Default: the real machine.
 	Machine Machine
 }

@@ -171,7 +171,7 @@ func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgr
 // addGroup fills in the remaining fields of c. It then creates and registers the queue group.
 func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
-	c.Server = b.servers.Get(id)
+	c.Server, c.OnFreed = b.servers.Get(id), b.config.OnFreed
 	if c.Node != nil {
 		c.Cluster, c.Gateway = b.cluster, b.gateways.Get(id)
 	}

@@ -51,3 +51,6 @@ func (g *governor) observe(u usage, starved bool) action {
 }
 
 func (g *governor) released(after usage) { g.allocated, g.baseline = after.allocated, after.held }
+
+// freed makes memory that is no longer used count as growth does.
+func (g *governor) freed(bytes uint64) { g.baseline -= min(bytes, g.baseline) }

@@ -4,7 +4,8 @@
 // Go collects garbage when the heap has grown by some factor since the last collection. A program
 // that goes idle after a burst therefore keeps its garbage for minutes, and takes even longer to
 // return most of its memory to the system. Follow samples allocations while the program is busy,
-// and forces a collection once the program is quiet. Follow then sleeps until Go's next collection.
+// and forces a collection once the program is quiet. Follow then sleeps until Go's next collection,
+// or until the program says that it has freed memory.
 //
 //	governor.go  decides when to release memory
 //	limit.go     derives Go's memory limit from the control group's limit
@@ -16,6 +17,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -25,13 +27,14 @@ import (
 
 // Follow releases memory after bursts of load and maintains Go's memory limit, until ctx ends. It
 // affects the whole process, so libraries must not call it.
-func Follow(ctx context.Context, logger *slog.Logger) {
+func Follow(ctx context.Context, logger *slog.Logger, freed *Freed) {
 	followLimit(ctx, logger, memlimit.FromCgroup)
 	var g governor
 	starved := starvation.New()
 	for {
 		select {
 		case <-collected():
+		case <-freed.wake:
 		case <-ctx.Done():
 			return
 		}
@@ -42,6 +45,7 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 			case <-ctx.Done():
 				return
 			}
+			g.freed(freed.bytes.Swap(0))
 			if next = g.observe(read(), starved.Look(time.Now(), time.Since(due))); next == release {
 				before := read().held
 				free()
@@ -51,6 +55,24 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 				next = sleep
 			}
 		}
+	}
+}
+
+// Freed counts the memory that the program has stopped using. Safe for concurrent use.
+type Freed struct {
+	bytes atomic.Uint64
+	wake  chan struct{}
+}
+
+// NewFreed returns a counter for one call of Follow.
+func NewFreed() *Freed { return &Freed{wake: make(chan struct{}, 1)} }
+
+// Add never blocks.
+func (f *Freed) Add(bytes uint64) {
+	f.bytes.Add(bytes)
+	select {
+	case f.wake <- struct{}{}:
+	default:
 	}
 }
 

@@ -68,7 +68,9 @@ func serve(c *cli.Context) error {
 	}
 	following, stopFollowing := context.WithCancel(c.Context)
 	defer stopFollowing()
-	go memory.Follow(following, config.Logger)
+	freed := memory.NewFreed()
+	config.OnFreed = freed.Add
+	go memory.Follow(following, config.Logger, freed)
 	systemd := &supervisor{logger: config.Logger}
 	defer systemd.release()
 	systemd.tell(statusStarting)

@@ -24,6 +24,8 @@ type Config struct {
 	Server *gateway.Server
 	State  *queue.Machine
 	Bodies Bodies
+	// OnFreed may be nil: see broker.Config.
+	OnFreed func(bytes uint64)
 	// Thinner may be nil. Entries then stay whole.
 	Thinner *thinning.Thinner
 	// Node is the group's raft member, and Checkpoints writes its checkpoints. Both are nil

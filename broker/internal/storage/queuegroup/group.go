@@ -57,6 +57,7 @@ type Group struct {
 	ttl            queueTTL
 	unconsumed     queueTTL // the timers of stored auto-delete queues without consumers
 	changes        changes
+	freed          freedMemory
 	absence        absence
 	due            dueState
 	trimmedAt      int64                      // when the last op Trim was proposed, on the group's clock

@@ -52,9 +52,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgChanges:
 		reply(gateway.NewChangesReply(g.changes.since(m.Cursor(), g.loop.Term())))
 	case gateway.MsgPurge:
-		// A purge keeps unacked messages. A new leader knows which messages are unacked only after its
-		// recovery, in which the gateways report them.
-		g.server.AfterRecovery(func() { g.loop.After(func() { g.afterDue(func() { g.purge(from, m.Queue, reply) }) }) })
+		g.servePurge(from, m, reply)
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
 	case gateway.MsgAwaitDeadLetters:
@@ -83,6 +81,11 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgDeadLetter:
 		g.reject(from, m, from.IfServed(done))
 	}
+}
+
+// servePurge keeps unacked messages. A new leader knows them only after its recovery, in which the gateways report them.
+func (g *Group) servePurge(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	g.server.AfterRecovery(func() { g.loop.After(func() { g.afterDue(func() { g.purge(from, m.Queue, reply) }) }) })
 }
 
 // serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.

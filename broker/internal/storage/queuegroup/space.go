@@ -21,6 +21,32 @@ func (g *Group) freeSpace() {
 		g.config.Checkpoints.AfterRound(g.loop)
 	}
 	g.thinEntries()
+	g.reportFreed()
+}
+
+const (
+	// heapPerWeight converts queue.Machine.Weight to bytes in memory.
+	heapPerWeight    = 3
+	minReportedBytes = 4 << 20
+)
+
+// freedMemory describes the state since the last call of Config.OnFreed.
+type freedMemory struct {
+	peakWeight    int64
+	removedBefore uint64
+}
+
+func (g *Group) reportFreed() {
+	weight, removed := g.state.Weight(), g.state.RemovedBytes()
+	g.freed.peakWeight = max(g.freed.peakWeight, weight)
+	bytes := heapPerWeight * uint64(g.freed.peakWeight-weight)
+	if g.config.Node == nil { // The bodies were in memory too.
+		bytes += removed - g.freed.removedBefore
+	}
+	if bytes >= minReportedBytes && g.config.OnFreed != nil {
+		g.freed = freedMemory{weight, removed}
+		g.config.OnFreed(bytes)
+	}
 }
 
 // thinEntries begins a pass if one is due. A backup and a trace read messages that have left, so it waits for them.
