@@ -1,0 +1,98 @@
+package sizing
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+const manyQueues = 50_000
+
+func apiOf(b *launch.Broker) systemtest.API { return systemtest.API{URL: b.HTTPURL()} }
+
+func importMany(t *testing.T, cluster *launch.Cluster) {
+	var queues []map[string]any
+	for i := range manyQueues {
+		arguments := map[string]any{"x-queue-type": "quorum"}
+		queues = append(queues, map[string]any{"vhost": "/", "name": fmt.Sprint("q", i), "durable": true, "arguments": arguments})
+	}
+	began := time.Now()
+	testsupport.Must(t, apiOf(cluster.Brokers[0]).Call(t.Context(), http.MethodPost, "/api/definitions", map[string]any{"queues": queues}, nil))
+	t.Logf("the import took %v", time.Since(began).Round(100*time.Millisecond))
+}
+
+// terms returns the sum of the groups' terms, which each election raises.
+func terms(t *testing.T, b *launch.Broker) (sum int) {
+	var nodes []struct {
+		Groups []struct{ ID, Term int }
+	}
+	testsupport.Must(t, apiOf(b).Get(t.Context(), "/api/nodes", &nodes))
+	highest := map[int]int{}
+	for _, node := range nodes {
+		for _, g := range node.Groups {
+			highest[g.ID] = max(highest[g.ID], g.Term)
+		}
+	}
+	for _, term := range highest {
+		sum += term
+	}
+	if sum == 0 {
+		t.Fatal("the broker reports no term")
+	}
+	return sum
+}
+
+func TestManyQueuesOnAQuarterOfACore(t *testing.T) {
+	systemtest.Suite(t)
+	t.Parallel()
+	group, err := systemtest.NewControlGroup(t, "cpu")
+	if err != nil {
+		systemtest.Impossible(t, "a control group needs root: "+err.Error())
+	}
+	cluster := startOurs(t, 3)
+	testsupport.Must(t, errors.Join(group.LimitCPU(0.25, 100*time.Millisecond), group.PreferForCPU()))
+	for _, pid := range cluster.PIDs() {
+		testsupport.Must(t, group.Set("cgroup.procs", strconv.Itoa(pid)))
+	}
+	survivor := cluster.Brokers[1]
+	expectNoElection := func(when string, during func()) {
+		before := terms(t, survivor)
+		during()
+		<-time.After(30 * time.Second)
+		if elections := terms(t, survivor) - before; elections > 0 {
+			t.Errorf("%d elections %s, want none", elections, when)
+		}
+	}
+	expectNoElection("during and after the import", func() { importMany(t, cluster) })
+
+	_, channel := systemtest.Connect(t, survivor.URL())
+	cluster.Brokers[0].Kill()
+	began := time.Now()
+	for i := range 30 { // They lie in all groups.
+		_, err := channel.QueuePurge(fmt.Sprint("q", i), false)
+		testsupport.Must(t, err)
+	}
+	declare(t, channel, true, "new")
+	t.Logf("all groups served again %v after the kill", time.Since(began).Round(100*time.Millisecond))
+	expectNoElection("after the failover", func() {})
+}
+
+func TestMeasureIdleQueues(t *testing.T) {
+	onlyToMeasure(t)
+	empty, cluster := startOurs(t, 3), startOurs(t, 3)
+	importMany(t, cluster)
+	t.Logf("idle: %.2f %% of a core without queues, and %.2f %% with %d", idleShare(t, empty), idleShare(t, cluster), manyQueues)
+	t.Logf("a broker has %v", largestUse(t, cluster))
+
+	before := cpuTime(t, cluster)
+	var list []struct{ Name string }
+	testsupport.Must(t, apiOf(cluster.Brokers[0]).Get(t.Context(), "/api/queues", &list))
+	t.Logf("a list of %d queues took %v of CPU time; afterwards %v", len(list), cpuTime(t, cluster)-before, largestUse(t, cluster))
+}
