@@ -1,0 +1,52 @@
+package log
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func TestShrunkEntriesKeepTheirMessagesAndFreeTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const count, size, kept = 40, 40 * partBlock, 5 * partBlock
+		dir, options := t.TempDir(), Options{SegmentBytes: 256 << 10, SlackBytes: 16 << 20}
+		l := mustOpen(t, dir, options)
+		fill(t, l, 1, 1, 1, count, size)
+		mustCheckpoint(t, l, 1, 1, count-1, "state")
+		waiting := func(index uint64) []entry.Ref {
+			return []entry.Ref{{Index: index, Offset: 100, Size: kept}, {Index: index, Offset: size - 10, Size: 10}}
+		}
+		for index := uint64(1); index <= count; index++ {
+			testsupport.Must(t, l.Shrink(1, []uint64{index}, false, func(_ int, payload []byte) ([]byte, error) {
+				return entry.Thin(payload, nil, waiting(index))
+			}))
+		}
+		expectMessages := func() {
+			wantEntry(t, l, 1, 1, count, size) // It lies above the floor.
+			for index := uint64(1); index < count; index++ {
+				for _, r := range waiting(index) {
+					if part, _, err := l.ReadPart(1, r, nil); err != nil || !bytes.Equal(part, body(1, 1, index, size)[r.Offset:][:r.Size]) {
+						t.Fatalf("%+v has other bytes (error: %v)", r, err)
+					}
+				}
+				_, _, err := l.ReadPart(1, entry.Ref{Index: index, Offset: 1, Size: 1}, nil)
+				testsupport.ExpectError(t, "a dropped message", err, ErrNotFound)
+			}
+		}
+		expectMessages()
+		mustClose(t, l)
+		l = mustOpen(t, dir, options)
+		expectMessages()
+		l.ReleaseExcept(1, func(uint64) bool { return true })
+		<-time.After(3 * restTime)
+		if got, most := l.Stats().DiskBytes, 2*count*kept+options.SlackBytes/16+size; got > most {
+			t.Errorf("the log has %d bytes at rest, want at most %d", got, most)
+		}
+		expectMessages()
+		mustClose(t, l)
+	})
+}
