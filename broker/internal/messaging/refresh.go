@@ -31,10 +31,11 @@ var errOutdated = errors.New("this broker was out of touch with the others, and 
 
 // refresh is a connection's latest refresh of the topology, or its latest proof. The reader owns it.
 type refresh struct {
-	input   uint64 // it covers so many of the bytes that Peer.Traffic counts
-	arrived uint64 // what Peer.Arrivals counted before it began
-	done    <-chan struct{}
-	proof   *freshness.Proof // nil for a refresh
+	input     uint64 // it covers so many of the bytes that Peer.Traffic counts
+	arrived   uint64 // what Peer.Arrivals counted before it began
+	done      <-chan struct{}
+	proof     *freshness.Proof // nil for a refresh
+	wentAhead bool             // a publish has not waited for the proof
 	// The oldest unfinished refresh began at since. All waits count from then, so that a backlog times out together.
 	oldest <-chan struct{}
 	since  time.Time
@@ -77,7 +78,7 @@ func (ch *Channel) completeRoute(more []string, properties amqp.RawProperties) e
 				return err
 			}
 			if ch.mayGoAhead() {
-				in.unproved = unprovedRoute{in.route, cover.proof}
+				in.unproved, cover.wentAhead = unprovedRoute{in.route, cover.proof}, true
 				return nil
 			}
 		}
@@ -166,6 +167,9 @@ func (r *refresh) missesInput(peer Peer) bool {
 		return false
 	}
 	r.input = input
+	if r.wentAhead {
+		return true // Another proof costs less than asking the system.
+	}
 	arrived, read := peer.Arrivals()
 	if read > 0 && read <= r.arrived { // The new input was already waiting in the socket.
 		return false
@@ -175,7 +179,7 @@ func (r *refresh) missesInput(peer Peer) bool {
 }
 
 func (r *refresh) renew(done <-chan struct{}) {
-	r.done = done
+	r.done, r.wentAhead = done, false
 	if r.oldest == nil || base.IsClosed(r.oldest) {
 		r.oldest, r.since = done, time.Now()
 	}

@@ -26,6 +26,8 @@ const (
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
+	// From an average of crowdedBy submissions per entry on, all publishes linger: see entryPace.queueing.
+	crowdedBy = 4
 	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
 	// A publisher's recorded peak of unconfirmed publishes shrinks by the factor peakDecay with each
@@ -82,6 +84,10 @@ func (p *entryPace) linger() time.Duration {
 	}
 	return min(max(lingerEntries*p.took, publishLinger), maxPublishLinger)
 }
+
+// queueing returns how long entries wait for busy processors or disks. Publishers that wait for their confirms lose
+// that time anyway, and larger entries shorten it. On an idle machine it is near zero, however far away the mirrors are.
+func (p *entryPace) queueing() time.Duration { return min(p.latency-p.quickest, maxPublishLinger) }
 
 // slowCommit is more than a commit takes within one rack, and less than it takes between zones.
 const slowCommit = 1500 * time.Microsecond
