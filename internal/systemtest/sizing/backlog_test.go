@@ -39,8 +39,10 @@ func TestSpaceComesBack(t *testing.T) {
 				_, err = channel.QueueDelete("backlog", false, false, false)
 			}
 			testsupport.Must(t, err)
+			minute := time.After(time.Minute)
 			t.Logf("%s: %v, after %v at the start", end, awaitUse(t, cluster, use{restingDisk, restingMemory}), empty)
 
+			<-minute
 			killed := cluster.Brokers[1]
 			killed.Kill()
 			restarted, err := launch.Start(t.Context(), killed.Program, killed.Config)

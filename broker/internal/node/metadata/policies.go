@@ -78,8 +78,8 @@ func (m *Store) applyPolicies(queues []*topology.Queue) {
 // updates that the previous leader may have left unfinished. The local topology may be stale, so
 // TakeLead lets it catch up before applying the policies.
 func (m *Store) TakeLead(g *queuegroup.Group) {
-	m.finishExpiries(g)
-	m.Spawn(func() {
+	m.Spawn(func() { // The loop must not wait for the topology, which a large import locks for long.
+		m.finishExpiries(g)
 		ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 		defer cancel()
 		if m.CatchUp(ctx) != nil {

@@ -62,16 +62,22 @@ func (m *Store) Deleted(id entry.QueueID) {
 // unregister. Queues are created before they are registered, so a registered queue that is missing
 // from its group must have been deleted.
 func (m *Store) finishExpiries(g *queuegroup.Group) {
-	var left []entry.QueueID
+	var ending []entry.QueueID
 	m.View(func(s *topology.State) {
 		for _, q := range s.UnsortedQueues() {
-			if q.Group != g.ID() || (q.Argument("x-expires") == nil && (!q.AutoDelete || q.InMemory())) {
-				continue // The queue doesn't end by itself, or not here.
-			}
-			if _, there := g.State().Queue(q.ID); !there {
-				left = append(left, q.ID)
+			if q.Group == g.ID() && (q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())) {
+				ending = append(ending, q.ID)
 			}
 		}
+	})
+	if len(ending) == 0 {
+		return
+	}
+	left, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID { // After an error, the next leader does this.
+		return slices.DeleteFunc(ending, func(id entry.QueueID) bool {
+			_, there := g.State().Queue(id)
+			return there
+		})
 	})
 	slices.Sort(left)
 	for _, id := range left {

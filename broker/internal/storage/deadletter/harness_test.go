@@ -177,3 +177,8 @@ func (*workerTest) Deleted(entry.QueueID)                         {}
 func (*workerTest) Settings(q *topology.Queue) queue.Settings {
 	return queueargs.Defaults{}.Settings(q)
 }
+
+func (u *workerTest) FormatLevel() (level uint64) {
+	u.View(func(state *topology.State) { level = state.FormatLevel() })
+	return level
+}

@@ -77,6 +77,8 @@ type Cluster interface {
 type Metadata interface {
 	// View runs f with the topology.
 	View(f func(*topology.State))
+	// FormatLevel never waits for the topology.
+	FormatLevel() uint64
 	// Settings returns the settings that a queue should have.
 	Settings(*topology.Queue) queue.Settings
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.

@@ -120,7 +120,6 @@ func (g *Group) State() *queue.Machine { return g.state }
 
 // MayUseFormats reports whether the group may write on its own initiative. A starting broker can lead a group
 // before it has raised the cluster to topology.LowestLevel. Safe from any goroutine.
-func (g *Group) MayUseFormats() (may bool) {
-	g.config.Metadata.View(func(s *topology.State) { may = !s.IsBelowLowestLevel() })
-	return may
+func (g *Group) MayUseFormats() bool {
+	return g.config.Metadata.FormatLevel() >= topology.LowestLevel
 }

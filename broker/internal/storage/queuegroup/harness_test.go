@@ -332,3 +332,8 @@ func (o *heldConsensus) Advance(apply replicate.Apply) (more bool, err error) {
 func (*fakeBroker) Settings(q *topology.Queue) queue.Settings {
 	return queueargs.Defaults{}.Settings(q)
 }
+
+func (b *fakeBroker) FormatLevel() (level uint64) {
+	b.View(func(state *topology.State) { level = state.FormatLevel() })
+	return level
+}

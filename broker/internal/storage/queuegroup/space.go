@@ -59,9 +59,7 @@ func (g *Group) thinEntries() {
 	if t == nil || !t.IsDue(g.state, floor) || g.holds.isOpen() || g.tracing.examining {
 		return
 	}
-	var level uint64
-	g.config.Metadata.View(func(s *topology.State) { level = s.FormatLevel() })
-	if level >= topology.ThinLevel {
+	if g.config.Metadata.FormatLevel() >= topology.ThinLevel {
 		t.Begin(g.state, floor)
 	}
 }

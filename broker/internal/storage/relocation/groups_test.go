@@ -104,3 +104,8 @@ func TestAMessageStaysInItsFormerGroupUntilTheNewOneHasIt(t *testing.T) {
 		t.Errorf("after a failed submission, removed is %v and failed is %v; want false and true", removed, c.hasFailed())
 	}
 }
+
+func (f fixedTopology) FormatLevel() (level uint64) {
+	f.View(func(state *topology.State) { level = state.FormatLevel() })
+	return level
+}
