@@ -41,7 +41,7 @@ function Shown({ route }: { route: Route }) {
     case "exchanges":
       return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
     case "traces":
-      return second === undefined ? <Traces /> : <Stories key={key} route={route} />;
+      return second === undefined ? <Traces route={route} /> : <Stories key={key} route={route} />;
     case "links":
     case "shovels":
     case "dynamic-shovels":
@@ -112,10 +112,10 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
     ["devices", "MQTT", here === "devices"],
     ["exchanges", "Exchanges", here === "exchanges"],
-    ["traces", "Traces", here === "traces"],
     ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];
   if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);
+  pages.push(["traces", "Traces", here === "traces"]);
   pages.push(["events", "Events", here === "events"]);
   pages.push([rights.administrates ? "users" : "policies", "Admin", isAdmin(here)]);
   return (

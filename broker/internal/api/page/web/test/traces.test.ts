@@ -74,7 +74,7 @@ test("an operator finds a dead letter and a message without a binding, and follo
 
   await list();
   await button("Follow live").click();
-  await page.getByLabel("Message id").fill("order-4");
+  await page.getByLabel("Any id").fill("order-4");
   await page.getByLabel("Record bodies too").check();
   await button("Start the trace").click();
   await page.getByText("Waiting for messages…").waitFor();

@@ -1,4 +1,4 @@
-// A stream's stored offsets, and cutting off its oldest messages.
+// Changing a stream's stored offsets, and cutting off its oldest messages.
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
@@ -6,10 +6,9 @@ import { Dialog, Failed, Field, Form, useAction } from "../form";
 import { count } from "../format";
 import { usePoll } from "../poll";
 import { type Column, Table } from "../table";
-import { Badge, Loaded, Section } from "../ui";
 import { Remove } from "./listed";
 
-type Offset = { name: string; offset: number; lag: number; missed: number };
+type Offset = { name: string; offset: number };
 type Offsets = { stream_id: string; first_offset: number; next_offset: number; offsets: Offset[] };
 type CutReader = { name: string; connection?: string; loses: number };
 type Cut = { stream_id: string; first_offset: number; messages: number; readers: CutReader[]; unanswered?: string[] };
@@ -26,32 +25,22 @@ const range = (all: Offsets): string =>
     ? `The stream has the offsets ${all.first_offset} to ${all.next_offset - 1}.`
     : "The stream is empty.";
 
-/** StoredOffsets lists the named readers of a stream, also those that are not connected. */
-export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: string; changed: () => void }) {
+/** useOffsetChanges returns the buttons and dialogs for the list of a stream's readers. */
+export function useOffsetChanges(vhost: string, name: string, changed: () => void) {
   const { rights } = useApp();
   const path = at`queues/${vhost}/${name}`;
   const mayRead = rights.may("read", vhost, name);
   const poll = usePoll<Offsets>(mayRead ? `${path}/offsets` : undefined);
   const [dialog, open] = useState<{ set?: Offset; remove?: Offset; cut?: boolean }>({});
-  if (!mayRead) return null;
   const done = () => {
     poll.again();
     changed();
   };
   const change = poll.data && { path, all: poll.data, close: () => open({}), done };
-  const columns: Column<Offset>[] = [
-    { title: "Name", long: true, cell: (o) => o.name },
-    { title: "Last handled offset", number: true, cell: (o) => (o.offset === -1 ? "none" : o.offset) },
-    { title: "Lag", number: true, cell: (o) => count(o.lag) },
-    {
-      title: "Removed unread",
-      number: true,
-      cell: (o) => (o.missed > 0 ? <Badge tone="bad">{count(o.missed)}</Badge> : 0),
-    },
-    {
-      title: "Actions",
-      number: true,
-      cell: (o) => (
+  const actionsOf = (reader: string) => {
+    const o = poll.data?.offsets.find((stored) => stored.name === reader);
+    return (
+      o && (
         <span class="actions">
           <button
             type="button"
@@ -70,22 +59,17 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
             Delete…
           </button>
         </span>
-      ),
-    },
-  ];
-  return (
-    <Section
-      title="Stored offsets"
-      actions={
-        change &&
-        rights.may("configure", vhost, name) && (
-          <button type="button" onClick={() => open({ cut: true })}>
-            Cut off old messages…
-          </button>
-        )
-      }
-    >
-      <Loaded poll={poll}>{(all) => <OffsetList offsets={all.offsets} columns={columns} />}</Loaded>
+      )
+    );
+  };
+  const cutButton = change && rights.may("configure", vhost, name) && (
+    <button type="button" onClick={() => open({ cut: true })}>
+      Cut off old messages…
+    </button>
+  );
+  const dialogs = (
+    <>
+      {" "}
       {change && dialog.set && <SetOffset {...change} of={dialog.set} />}
       {change && dialog.cut && <CutStream {...change} />}
       {dialog.remove && (
@@ -99,28 +83,18 @@ export function StoredOffsets({ vhost, name, changed }: { vhost: string; name: s
           done={done}
         />
       )}
-    </Section>
-  );
-}
-
-function OffsetList({ offsets, columns }: { offsets: Offset[]; columns: Column<Offset>[] }) {
-  const [search, setSearch] = useState("");
-  if (offsets.length === 0) return <p class="muted">No reader has stored an offset.</p>;
-  const rows = offsets.filter((o) => o.name.includes(search)).sort((a, b) => a.offset - b.offset);
-  return (
-    <>
-      {(offsets.length > shown || search) && <Field label="Find a name" value={search} set={setSearch} />}
-      <Table label="Stored offsets" columns={columns} rows={rows.slice(0, shown)} rowKey={(o) => o.name} />
-      {rows.length > shown && <p class="muted">Of {count(rows.length)} names, these are furthest behind.</p>}
     </>
   );
+  return { actionsOf, cutButton, dialogs };
 }
 
 function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
   const [offset, setOffset] = useState(String(of.offset));
+  const [time, setTime] = useState("");
   const [streamID] = useState(all.stream_id); // A later poll may show another stream of this name.
   const action = async () => {
-    await call("PUT", path + at`/offsets?name=${of.name}`, { offset: Number(offset), stream_id: streamID });
+    const position = time ? { time: new Date(time).toISOString() } : { offset: Number(offset) };
+    await call("PUT", path + at`/offsets?name=${of.name}`, { ...position, stream_id: streamID });
     done();
   };
   return (
@@ -135,6 +109,7 @@ function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
           problem={problemOf(offset, -1)}
           hint={`${range(all)} With ${all.first_offset - 1}, the reader gets all messages.`}
         />
+        <Field label="Or read from this time on" type="datetime-local" value={time} set={setTime} />
       </Form>
     </Dialog>
   );

@@ -14,7 +14,6 @@ import { ConnectionLink } from "./client";
 import { CloseConnection } from "./close";
 import { Messages } from "./messages";
 import { Moves } from "./moves";
-import { StoredOffsets } from "./offsets";
 import { conditionOf } from "./picture";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
@@ -56,6 +55,8 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </h1>
               {q.type === "stream" && <Badge>stream</Badge>}
               <Reasons queue={q} />
+              <a href={link(["traces"], { vhost, queue: name })}>Its traces</a>
+              <a href={link(["events"], { search: name })}>Its history</a>
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && (
                   <button type="button" onClick={() => open("publish")}>
@@ -75,7 +76,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </div>
             </div>
             <QueueAttention queue={q} />
-            {q.type === "stream" && <Readers queue={q} />}
+            {q.type === "stream" && <Readers queue={q} changed={queue.again} />}
             {control}
             <div class="charts">
               <Chart
@@ -112,7 +113,6 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 <Empty title="You may not read from this queue." />
               </Section>
             )}
-            {q.type === "stream" && <StoredOffsets vhost={q.vhost} name={q.name} changed={queue.again} />}
             <Removed queue={q} />
             {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
             <Bindings queue={q} />

@@ -1,12 +1,14 @@
 // The readers of a stream, and how far behind each one is.
 import { useState } from "preact/hooks";
 import { at } from "../api";
+import { Field } from "../form";
 import { age, count } from "../format";
 import { usePoll } from "../poll";
 import { type Column, Pager, Table } from "../table";
 import type { ChannelDetails, Page, Queue } from "../types";
 import { Badge, Empty, Loaded, Section, type Tone } from "../ui";
 import { ConnectionLink } from "./client";
+import { useOffsetChanges } from "./offsets";
 
 interface Reader {
   name: string;
@@ -43,6 +45,11 @@ function retentionOf({ missed, retention_used: used }: Reader) {
   );
 }
 
+function lagOf(r: Reader) {
+  if (r.lag !== null) return count(r.lag);
+  return r.state === "absent" ? <Badge tone="bad">beyond the end</Badge> : none;
+}
+
 const columns: Column<Reader>[] = [
   { title: "Reader", long: true, cell: (r) => r.name || r.consumer_tag || none },
   { title: "State", cell: (r) => <Badge {...states[r.state]}>{r.state}</Badge> },
@@ -54,7 +61,7 @@ const columns: Column<Reader>[] = [
   { title: "Protocol", wide: true, cell: (r) => (r.protocol ? <Badge>{r.protocol}</Badge> : none) },
   { title: "Offset", number: true, medium: true, cell: (r) => r.offset?.toString() ?? none },
   { title: "Stored", number: true, wide: true, cell: (r) => r.stored_offset?.toString() ?? none },
-  { title: "Messages behind", number: true, cell: (r) => (r.lag === null ? none : count(r.lag)) },
+  { title: "Messages behind", number: true, cell: lagOf },
   {
     title: "Time behind",
     number: true,
@@ -67,25 +74,48 @@ const columns: Column<Reader>[] = [
 const offsetsOf = ({ messages, first_offset: first = 0, next_offset: next = 0 }: Queue) =>
   messages > 0 ? `First offset ${first}, last offset ${next - 1}` : "The stream is empty";
 
-export function Readers({ queue: q }: { queue: Queue }) {
+export function Readers({ queue: q, changed }: { queue: Queue; changed: () => void }) {
+  const [search, setSearch] = useState("");
   const [page, go] = useState(1);
-  const readers = usePoll<Page<Reader>>(`${at`stream-readers/${q.vhost}/${q.name}`}?page=${page}&page_size=10`);
+  const readers = usePoll<Page<Reader>>(
+    `${at`stream-readers/${q.vhost}/${q.name}?name=${search}`}&page=${page}&page_size=10`,
+  );
   if (page > 1 && readers.failure?.status === 400) go(1); // The list has shrunk.
+  const { actionsOf, cutButton, dialogs } = useOffsetChanges(q.vhost, q.name, () => {
+    readers.again();
+    changed();
+  });
+  const actions: Column<Reader> = { title: "Actions", number: true, cell: (r) => actionsOf(r.name) };
   return (
-    <Section title="Readers" actions={<span class="muted">{offsetsOf(q)}</span>}>
+    <Section
+      title="Readers"
+      actions={
+        <>
+          <span class="muted">{offsetsOf(q)}</span>
+          {cutButton}
+        </>
+      }
+    >
+      {(search || (readers.data?.page_count ?? 0) > 1) && <Field label="Find a name" value={search} set={setSearch} />}
       {readers.missing && <p role="status">The list lacks the readers of {readers.missing}, which gave no answer.</p>}
       <Loaded poll={readers}>
         {({ items, page_count: pages }) =>
           items.length > 0 ? (
             <>
-              <Table label="Readers" columns={columns} rows={items} rowKey={(r) => String(items.indexOf(r))} />
+              <Table
+                label="Readers"
+                columns={[...columns, actions]}
+                rows={items}
+                rowKey={(r) => String(items.indexOf(r))}
+              />
               <Pager page={page} pages={pages} go={go} />
             </>
           ) : (
-            <Empty title="Nobody reads this stream." />
+            <Empty title={search ? "No reader has such a name." : "Nobody reads this stream."} />
           )
         }
       </Loaded>
+      {dialogs}
     </Section>
   );
 }

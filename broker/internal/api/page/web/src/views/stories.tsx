@@ -28,7 +28,12 @@ interface Step {
   text: string;
 }
 
+type Gap = { time?: string; text: string };
+
 interface Story {
+  correlation_id?: string;
+  trace_id?: string;
+  gaps?: Gap[];
   exchange: string;
   message_id: string;
   routing_key: string;
@@ -47,7 +52,7 @@ interface Found {
   steps: number;
   bytes: number;
   removed: number;
-  gaps: { time?: string; text: string }[];
+  gaps: Gap[];
 }
 
 const kinds: Record<string, [string, Tone]> = {
@@ -59,6 +64,8 @@ const kinds: Record<string, [string, Tone]> = {
   requeued: ["Requeued", "warn"],
   rejected: ["Rejected", "warn"],
   dead_lettered: ["Dead-lettered", "warn"],
+  withheld: ["Withheld", "warn"],
+  moved: ["Moved", "plain"],
   discarded: ["Discarded", "bad"],
 };
 
@@ -79,6 +86,16 @@ function Cause({ vhost, exchange, step }: { vhost: string; exchange: string; ste
   return event ? <a href={link(["events"], { search: `${event} ${step.queue}` })}>See who did that</a> : null;
 }
 
+const Gaps = ({ gaps = [] }: { gaps?: Gap[] | undefined }) => (
+  <>
+    {gaps.map((gap) => (
+      <p key={gap.time + gap.text} class="notice">
+        <b>Gap{gap.time && ` before ${moment(gap.time)}`}:</b> {gap.text}
+      </p>
+    ))}
+  </>
+);
+
 const Told = ({ vhost, story: s }: { vhost: string; story: Story }) => (
   <article class="card story">
     <header>
@@ -90,6 +107,8 @@ const Told = ({ vhost, story: s }: { vhost: string; story: Story }) => (
           </>
         )}
         {size(s.size)}
+        {s.correlation_id && ` · correlation id ${s.correlation_id}`}
+        {s.trace_id && ` · trace id ${s.trace_id}`}
       </span>
     </header>
     <ol>
@@ -107,6 +126,7 @@ const Told = ({ vhost, story: s }: { vhost: string; story: Story }) => (
         </li>
       ))}
     </ol>
+    <Gaps gaps={s.gaps} />
     {s.notes && <p>{s.notes.join(" ")}</p>}
     {(s.headers || s.payload) && (
       <details class="body">
@@ -188,11 +208,6 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
 
 const Results = ({ vhost, found, follows }: { vhost: string; found: Found; follows: boolean }) => (
   <>
-    {found.gaps.map((gap) => (
-      <p key={gap.text} class="notice">
-        <b>Gap{gap.time && ` before ${moment(gap.time)}`}:</b> {gap.text}
-      </p>
-    ))}
     {found.stories.map((story) => (
       <Told key={story.steps[0]?.position} vhost={vhost} story={story} />
     ))}
@@ -200,6 +215,12 @@ const Results = ({ vhost, found, follows }: { vhost: string; found: Found; follo
       <Empty title={follows && found.running ? "Waiting for messages…" : "No message matches."}>
         You see only the steps in queues that you may read.
       </Empty>
+    )}
+    {found.gaps.length > 0 && (
+      <details open={found.stories.length === 0}>
+        <summary>The trace has {plural(found.gaps.length, "gap")}, so it may lack whole messages.</summary>
+        <Gaps gaps={found.gaps} />
+      </details>
     )}
     <div class="bar">
       <span class="muted">
@@ -238,6 +259,7 @@ export function Stories({ route: { path: parts, query } }: { route: Route }) {
     since: milliseconds(given.since),
     until: milliseconds(given.until),
     before: query.get("before") ?? "",
+    any_id: "true",
     recent: String(follows),
   });
   const [round, setRound] = useState(0);

@@ -5,7 +5,7 @@ import { useApp } from "../app";
 import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
 import { duration, moment, size } from "../format";
 import { usePoll } from "../poll";
-import { link } from "../route";
+import { link, type Route } from "../route";
 import { type Column, Table } from "../table";
 import { Badge, Empty, Loaded } from "../ui";
 import { type Removal, Remove } from "./listed";
@@ -20,6 +20,7 @@ export interface Trace {
   value?: string;
   routing_key?: string;
   bodies: boolean;
+  spans?: boolean;
   keep_seconds: number;
   max_bytes: number;
   running: boolean;
@@ -37,7 +38,7 @@ export function recorded(t: Trace): string {
     t.routing_key && `a routing key like “${t.routing_key}”`,
   ].filter(Boolean);
   const which = conditions.length > 0 ? `Messages with ${conditions.join(" and ")}` : "All messages";
-  return `${which}, ${t.bodies ? "with" : "without"} bodies`;
+  return `${which}, ${t.bodies ? "with" : "without"} bodies${t.spans ? ", also as spans" : ""}`;
 }
 
 export const TraceState = ({ trace: t }: { trace: Trace }) => (
@@ -71,7 +72,7 @@ export function FilterFields({ typed, set }: { typed: Typed; set: (typed: Typed)
   );
   return (
     <>
-      {field("message_id", "Message id", "")}
+      {field("message_id", "Any id", "message, trace, client, topic")}
       {field("header", "Header", "name=value")}
       {field("routing_key", "Routing key", "order.#")}
     </>
@@ -96,6 +97,7 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
   const [name, setName] = useState(live ? `live-${Math.random().toString(16).slice(2, 10)}` : "");
   const [typed, type] = useState<Typed>({});
   const [bodies, setBodies] = useState(false);
+  const [spans, setSpans] = useState(false);
   const [bounds, setBounds] = useState(
     live ? liveBounds : { for_seconds: 3600, keep_seconds: Number(days(2)), max_bytes: 2 ** 30 },
   );
@@ -108,7 +110,13 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
     />
   );
   const start = async () => {
-    await call("PUT", tracePath({ vhost, name }), { ...withHeaderSplit(typed), ...bounds, bodies });
+    await call("PUT", tracePath({ vhost, name }), {
+      ...withHeaderSplit(typed),
+      any_id: true,
+      ...bounds,
+      bodies,
+      spans,
+    });
     location.hash = link(["traces", vhost, name], { live: live ? "true" : "" });
   };
   return (
@@ -130,18 +138,23 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
         <p>
           <Check label="Record bodies too" value={bodies} set={setBodies} />
         </p>
+        {!live && (
+          <p>
+            <Check label="Send the steps to OpenTelemetry" value={spans} set={setSpans} />
+          </p>
+        )}
       </Form>
     </Dialog>
   );
 }
 
-const columns: Column<Trace>[] = [
+const columnsFor = (queue: string): Column<Trace>[] => [
   {
     title: "Trace",
     long: true,
     cell: (t) => (
       <>
-        <a href={link(["traces", t.vhost, t.name])}>{t.name}</a>
+        <a href={link(["traces", t.vhost, t.name], { queue })}>{t.name}</a>
         {t.vhost !== "/" && <span class="muted"> in {t.vhost}</span>}
       </>
     ),
@@ -152,8 +165,10 @@ const columns: Column<Trace>[] = [
   { title: "User", wide: true, cell: (t) => t.user },
 ];
 
-export function Traces() {
-  const poll = usePoll<Trace[]>("message-traces");
+export function Traces({ route: { query } }: { route: Route }) {
+  const [vhost, queue] = [query.get("vhost"), query.get("queue") ?? ""];
+  const poll = usePoll<Trace[]>(vhost ? at`message-traces/${vhost}` : "message-traces");
+  const columns = columnsFor(queue);
   const { makesPolicies } = useApp().rights;
   const [begun, begin] = useState<"live" | "kept">();
   const [removal, remove] = useState<Removal>();
@@ -190,7 +205,9 @@ export function Traces() {
     <>
       <div class="bar">
         <h1>Traces</h1>
-        <span class="muted">Where did a message go? Open a trace to search it.</span>
+        <span class="muted">
+          Where did a message go? Open a trace to search it{queue && ` for the queue “${queue}”`}.
+        </span>
         {makesPolicies && (
           <div class="tools">
             <button type="button" onClick={() => begin("live")}>

@@ -17,6 +17,7 @@ interface Listed {
   address: string;
   node: string | null;
   away_seconds: number | null;
+  left_because?: string;
   expiry_seconds: number | null;
   subscriptions: number;
   has_will: boolean;
@@ -231,7 +232,7 @@ function SessionParts({ of: s }: { of: Details }) {
       <Section title="Session">
         <List
           items={[
-            ["State", stateOf(s)],
+            ["State", s.left_because ? `${stateOf(s)}, because ${s.left_because}` : stateOf(s)],
             ["Connection", connection],
             ["User", s.user],
             ["Address", s.address],
