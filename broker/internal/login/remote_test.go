@@ -118,6 +118,13 @@ func TestOnlyAllowLetsAUserIn(t *testing.T) {
 	}
 }
 
+func TestTheReasonOfADenialIsLogged(t *testing.T) {
+	c, lines := checkerWith(t, tl.NewService(t, func(string, url.Values) string { return "deny Account\nlocked" }).Settings())
+	if _, err := logIn(t, c, "shop", "hunter2"); answerOf(err) != "refused" || !strings.Contains(lines.String(), "Account locked") {
+		t.Errorf("got %v and the log %s, want a refusal with its reason", err, lines)
+	}
+}
+
 func TestAnUnreachableServiceLogsNoPassword(t *testing.T) {
 	c, lines := checkerWith(t, map[string]string{"auth_backends.1": "http", "auth_http.user_path": "http://127.0.0.1:1/user"})
 	if _, err := logIn(t, c, "shop", "hunter2"); answerOf(err) != "unavailable" || strings.Contains(lines.String(), "hunter2") {

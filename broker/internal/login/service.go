@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
@@ -92,10 +93,22 @@ func (s service) ask(ctx context.Context, at string, form url.Values) ([]string,
 	switch words := strings.Fields(strings.ToLower(strings.TrimPrefix(string(text), "\ufeff"))); {
 	case len(words) > 0 && words[0] == "allow":
 		return words[1:], nil
+	case len(words) > 1 && words[0] == "deny" && !repeats(string(text), form.Get("password")):
+		return nil, fmt.Errorf("%w: %.200q", errDenied, strings.Join(strings.Fields(string(text))[1:], " "))
 	case len(words) > 0 && words[0] == "deny":
-		return nil, errDenied // A reason may follow, but it could repeat the password.
+		return nil, errDenied
 	}
 	return nil, unavailable{fmt.Errorf("%s: the answer is neither allow nor deny", where)}
+}
+
+// repeats reports whether an answer may quote a part of the password, however it escapes the other characters.
+func repeats(answer, password string) bool {
+	parts := strings.FieldsFunc(strings.ToLower(password), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
+	if len(parts) == 0 {
+		return password != ""
+	}
+	longest := slices.MaxFunc(parts, func(a, b string) int { return len(a) - len(b) })
+	return strings.Contains(strings.ToLower(answer), longest[:min(len(longest), 8)])
 }
 
 // fetch returns the body of a successful response. Its errors omit the URL, which may hold a password.
