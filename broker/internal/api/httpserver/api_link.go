@@ -177,6 +177,10 @@ func (s *linkHandlers) checkLinks(w http.ResponseWriter, r *http.Request, args [
 	var answer object
 	if down := filter(list, (*apitypes.Link).Down); len(down) > 0 {
 		answer = failed("There are links that are down", "links", down)
+	} else if all, ok := s.gatherLinks(w, s.withViewer(r, nil), args); !ok {
+		return
+	} else if len(filter(all, (*apitypes.Link).Down)) > 0 {
+		answer = failed("There are links that are down, but this user may not see them", "links", []apitypes.Link{})
 	}
 	writeCheck(w, answer)
 }

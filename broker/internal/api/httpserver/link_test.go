@@ -52,6 +52,19 @@ func TestEachLinkShowsTheStatusFromItsOwnBroker(t *testing.T) {
 	play(t, s, "guest", []exchange{{"GET", "health/checks/links/%2f", "", 200, "ok"}})
 }
 
+func TestAHiddenLinkFailsTheHealthCheck(t *testing.T) {
+	for _, hidden := range []apitypes.Link{{Static: true}, {Vhost: "other"}} {
+		f := newFake()
+		f.addUser("monitoring", "monitoring", "/")
+		hidden.Kind, hidden.Name, hidden.State = apitypes.LinkShovel, "secret", apitypes.LinkStopped
+		f.planned = []apitypes.Link{hidden}
+		play(t, newServer(f), "monitoring", []exchange{
+			{"GET", "health/checks/links", "", 503, `"links":[]`},
+			{"GET", "health/checks/links/%2f", "", 200, "ok"},
+		})
+	}
+}
+
 func TestLinkRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
 	for _, tag := range []string{"management", "monitoring", "policymaker"} {
