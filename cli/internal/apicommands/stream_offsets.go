@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -31,11 +32,12 @@ Examples:
 	}, {
 		Name: "set-offset", Usage: "choose where a named reader continues", ArgsUsage: "STREAM NAME OFFSET",
 		Description: `The reader continues after OFFSET. With "first" it reads all messages again, and with
-"next" it skips all. Stop the reader before.
+"next" it skips all. With a time, it reads the messages from then on. Stop the reader before.
 
 Examples:
    mirrormq stream set-offset events billing 4711
-   mirrormq stream set-offset events billing first`,
+   mirrormq stream set-offset events billing first
+   mirrormq stream set-offset events billing 2026-03-01T14:00:00Z`,
 		Flags: flags(), Action: setOffset,
 	}, {
 		Name: "delete-offset", Usage: "forget a named reader's offset", ArgsUsage: "STREAM NAME",
@@ -67,7 +69,11 @@ func listOffsets(c *cli.Context, _ string) error {
 		return err
 	}
 	return printList(c, all.Offsets, "no stored offsets", []string{"NAME", "OFFSET", "LAG", "MISSED"}, func(o apitypes.StoredOffset) []string {
-		return []string{ui.PrintableName(o.Name), strconv.FormatInt(o.Offset, 10), ui.Thousands(o.Lag), ui.Thousands(o.Missed)}
+		lag := ui.Thousands(o.Lag)
+		if o.BeyondEnd {
+			lag = "beyond-end"
+		}
+		return []string{ui.PrintableName(o.Name), strconv.FormatInt(o.Offset, 10), lag, ui.Thousands(o.Missed)}
 	})
 }
 
@@ -77,8 +83,9 @@ func setOffset(c *cli.Context) error {
 		return err
 	}
 	offset, err := strconv.ParseInt(args[2], 10, 64)
-	if err != nil && args[2] != "first" && args[2] != "next" {
-		return exit.Usagef("offset %q: want a number, first or next", args[2])
+	at, notTime := time.Parse(time.RFC3339, args[2])
+	if err != nil && notTime != nil && args[2] != "first" && args[2] != "next" {
+		return exit.Usagef("offset %q: want a number, first or next, or a time such as 2026-03-01T14:00:00Z", args[2])
 	}
 	var all apitypes.StoredOffsets
 	if err := callStream(c, http.MethodGet, "/offsets", nil, &all); err != nil {
@@ -91,8 +98,21 @@ func setOffset(c *cli.Context) error {
 		offset = int64(all.Next) - 1
 	}
 	request := apitypes.OffsetRequest{Offset: &offset, StreamID: all.StreamID}
+	if notTime == nil {
+		request.Offset, request.Time = nil, at
+	}
 	if err := callStream(c, http.MethodPut, "/offsets?name="+url.QueryEscape(args[1]), request, nil); err != nil {
 		return err
+	}
+	if notTime == nil {
+		if err := callStream(c, http.MethodGet, "/offsets", nil, &all); err != nil {
+			return err
+		}
+		for _, o := range all.Offsets {
+			if o.Name == args[1] {
+				offset = o.Offset
+			}
+		}
 	}
 	stored := apitypes.NewStoredOffset(args[1], uint64(offset), all.First, all.Next)
 	return ui.Report(c, stored, "reader %q continues at offset %d, with %s to read", stored.Name, offset+1, ui.Plural(stored.Lag, "message"))

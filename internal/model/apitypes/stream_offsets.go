@@ -1,5 +1,7 @@
 package apitypes
 
+import "time"
+
 // StoredOffsets lists what a stream remembers under names, in the order of the names.
 type StoredOffsets struct {
 	StreamID  string           `json:"stream_id"` // see OffsetRequest
@@ -15,13 +17,15 @@ type StoredOffset struct {
 	Offset int64  `json:"offset"` // of the last handled message; -1 before the stream's very first one
 	Lag    uint64 `json:"lag"`    // the later messages that the stream has
 	Missed uint64 `json:"missed"` // the later messages that the stream has removed
+	// BeyondEnd is set if the stream has not reached the offset. Lag then means nothing.
+	BeyondEnd bool `json:"beyond_end,omitempty"`
 }
 
 // NewStoredOffset describes an offset in a stream whose messages have the offsets from first up to next.
 func NewStoredOffset(name string, offset, first, next uint64) StoredOffset {
 	wanted := min(offset+1, next)
 	available := max(wanted, first)
-	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted}
+	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted, BeyondEnd: offset+1 > next}
 }
 
 // StoredSequence is the highest id of a named producer of the stream protocol.
@@ -33,6 +37,8 @@ type StoredSequence struct {
 // OffsetRequest names an offset to store, or the first offset that a cut keeps.
 type OffsetRequest struct {
 	Offset *int64 `json:"offset"`
+	// Time may replace Offset for a reader, which then continues with the first message that is not older.
+	Time time.Time `json:"time,omitzero"`
 	// StreamID, if set, comes from an earlier answer. A later stream of the same name refuses the request.
 	StreamID string `json:"stream_id,omitempty"`
 }

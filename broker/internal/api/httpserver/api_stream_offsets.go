@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -33,6 +34,8 @@ type streamSource interface {
 // They return ErrNotFound, ErrForbidden, ErrInvalid, ErrRefused, or the context's error.
 type Offsets interface {
 	StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error)
+	// OffsetAt returns the offset of the first message that is not older than a time, or else the next offset.
+	OffsetAt(ctx context.Context, user *login.Identity, stream apitypes.QueueName, at time.Time) (uint64, error)
 	// ChangeOffset stores an offset, or deletes the stored one for a nil Offset. With fence, it also begins a new turn, so
 	// that the stream ignores the late offsets of an earlier reader: see queue.KnownTurn.
 	ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, to apitypes.OffsetRequest, fence bool) (existed bool, _ error)
@@ -112,11 +115,28 @@ func decodeOffset(w http.ResponseWriter, r *http.Request) (body apitypes.OffsetR
 	return body, true
 }
 
+// decodePosition is like decodeOffset, but also takes a time.
+func (s *streamHandlers) decodePosition(w http.ResponseWriter, r *http.Request, args []string) (to apitypes.OffsetRequest, ok bool) {
+	if !decode(w, r, &to) {
+		return to, false
+	}
+	if (to.Offset == nil) == to.Time.IsZero() {
+		badRequest(w, "offset: want a whole number, or else a time")
+		return to, false
+	}
+	ok = to.Offset != nil || s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
+		next, err := s.source.OffsetAt(ctx, viewerOf(r).id, stream, to.Time)
+		to.Offset = new(int64(next) - 1)
+		return err
+	})
+	return to, ok
+}
+
 // readerName is no part of the path. Browsers and proxies resolve the name "..", and a DELETE would then hit the stream.
 func readerName(r *http.Request) string { return r.URL.Query().Get("name") }
 
 func (s *streamHandlers) putOffset(w http.ResponseWriter, r *http.Request, args []string) {
-	if to, ok := decodeOffset(w, r); ok && s.changeOffset(w, r, args, to) {
+	if to, ok := s.decodePosition(w, r, args); ok && s.changeOffset(w, r, args, to) {
 		s.logChange(r, "offset set over http", "queue", args[1], "vhost", args[0], "name", readerName(r), "offset", *to.Offset)
 	}
 }

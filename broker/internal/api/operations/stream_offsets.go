@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -59,6 +61,30 @@ func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream
 		}
 	}
 	return all, streamError(err)
+}
+
+// OffsetAt implements httpserver.Offsets.
+func (s *Source) OffsetAt(ctx context.Context, user *login.Identity, stream apitypes.QueueName, at time.Time) (uint64, error) {
+	q, group, err := s.readableStream(ctx, user, stream)
+	if err != nil {
+		return 0, err
+	}
+	info, err := group.Stream(ctx, q.ID, "")
+	if err != nil {
+		return 0, streamError(err)
+	}
+	from, since, err := group.SearchStream(ctx, q.ID, max(at.UnixMilli(), 1))
+	from = max(from, info.First)
+	for reader := s.Messages.Bodies.StreamReader(q.Group, q.ID, from, since); err == nil && from < info.Next; from = max(from, reader.End()) {
+		var run []byte
+		if err = reader.Await(ctx); err == nil {
+			run, err = reader.Read(ctx, nil)
+		}
+		if len(run) > 0 {
+			return max(from, chunks.Chunk(run).First()), nil
+		}
+	}
+	return info.Next, streamError(err)
 }
 
 // streamChange is a stream that an operator is about to change.

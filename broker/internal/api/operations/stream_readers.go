@@ -122,6 +122,9 @@ func (s *Source) storedReaders(ctx context.Context, wanted func(*topology.Queue)
 				r := apitypes.StreamReader{Vhost: q.Vhost, Stream: q.Name, Name: name, State: apitypes.ReaderAbsent}
 				setLag(&r, named.Positions[i], named.Stream.First, named.Stream.Next)
 				r.StoredOffset, r.RetentionUsed = r.Offset, &named.RetentionUsed[i]
+				if named.Positions[i] > named.Stream.Next { // A lag of 0 would look healthy.
+					r.Lag, r.RetentionUsed = nil, nil
+				}
 				list = append(list, r)
 			}
 		}
