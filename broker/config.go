@@ -225,6 +225,8 @@ type Config struct {
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
+	// OTLPEndpoint is the URL of an OpenTelemetry collector, to which traces may send spans over HTTP. Default: none.
+	OTLPEndpoint string
 	// SetLogLevel changes the level of Logger, for rabbitmqctl set_log_level. Default: such requests
 	// are refused.
 	SetLogLevel func(slog.Level)

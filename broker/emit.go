@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,7 +19,15 @@ func (b *Broker) newPublisher(kind string, maxBytes int) *emit.Publisher {
 func (b *Broker) newTraces() *tracing.Service {
 	return tracing.New(tracing.Config{
 		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Tap: &b.tap, Publishing: b.publishing("traces", 0),
+		DiskRoom: func() int64 { return b.alarms.DiskRoom() }, FreeLog: b.checkpointNow, Collector: b.newCollector(),
 	})
+}
+
+func (b *Broker) newCollector() *spans.Collector {
+	if b.config.OTLPEndpoint == "" {
+		return nil
+	}
+	return spans.NewCollector(spans.Config{Endpoint: b.config.OTLPEndpoint, Logger: b.logger, OnDropped: b.droppedCounter("spans")})
 }
 
 func (b *Broker) publishing(kind string, maxBytes int) emit.Config {

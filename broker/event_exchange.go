@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/eventexchange"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -24,6 +25,9 @@ func (c Config) eventVhost() string { return cmp.Or(c.EventVhost, c.Seed.Vhost, 
 func (c Config) validateEvents(refuse func(flag, format string, args ...any)) {
 	if p := c.EventProtocol; p != "" && p != eventsAsHeaders && p != eventsAsAnnotations {
 		refuse("event-protocol", "event protocol %q: want %s or %s", p, eventsAsHeaders, eventsAsAnnotations)
+	}
+	if err := spans.CheckEndpoint(c.OTLPEndpoint); err != nil {
+		refuse("otlp-endpoint", "%v", err)
 	}
 	if problem := topology.CheckVhost(&topology.Vhost{Name: cmp.Or(c.EventVhost, "/")}); problem != "" {
 		refuse("event-vhost", "the vhost of events: %s", problem)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -162,6 +164,29 @@ func (b *Broker) checkpointNow() {
 			l.Call(func() { checkpoints.Request() })
 		}
 	}
+}
+
+// diskUses is like memoryUses, for the messages on disk.
+func (b *Broker) diskUses(ctx context.Context) (all []alarms.DiskUse) {
+	for _, g := range b.groups.All() {
+		infos, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() []queue.Info {
+			infos := g.State().Infos()
+			for i := range infos {
+				if stream, is := g.State().Stream(infos[i].ID, ""); is {
+					infos[i].Bytes = stream.Bytes
+				}
+			}
+			return infos
+		})
+		b.metadata.View(func(s *topology.State) {
+			for i := range infos {
+				if q, bytes := s.QueueByID(infos[i].ID), infos[i].Bytes+infos[i].DelayedBytes; q != nil && !q.InMemory() && bytes > 0 {
+					all = append(all, alarms.DiskUse{Queue: q, Bytes: int64(bytes)})
+				}
+			}
+		})
+	}
+	return all
 }
 
 // memoryUses returns the memory of the queues in all groups that answer before ctx ends.

@@ -135,6 +135,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger}
 	b.openEventExchange()
+	b.metadata.Audit(b.session)
 	b.servers.Put(entry.Topology, b.metadata.Server())
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }

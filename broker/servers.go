@@ -95,7 +95,7 @@ func (b *Broker) components() operations.Components {
 func (b *Broker) newMessages() *backlog.Store {
 	return backlog.New(backlog.Config{
 		Runtime: b.runtime(), AckQuorum: b.config.AckQuorum, Layout: b.layout, Groups: &b.groups, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies,
-		Alarm: b.anyAlarm, NextAlarm: b.cluster.NextChange, CheckMemory: func(ctx context.Context) { b.alarms.CheckMemory(ctx) },
+		Tap: &b.tap, Alarm: b.anyAlarm, NextAlarm: b.cluster.NextChange, CheckMemory: func(ctx context.Context) { b.alarms.CheckMemory(ctx) },
 	})
 }
 

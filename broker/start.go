@@ -78,7 +78,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.watchdog = watchdog.New(b.log, c.files(), c.logDirectory(), b.life.Spawn)
 	b.alarms = alarms.New(alarms.Config{
 		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
-		FreeSpace: b.checkpointNow, MemoryUses: b.memoryUses, Logger: b.logger,
+		FreeSpace: b.checkpointNow, MemoryUses: b.memoryUses, DiskUses: b.diskUses, Logger: b.logger,
 	})
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)

@@ -173,6 +173,9 @@ data: /var/lib/mirrormq
 #event-vhost: audit
 #event-protocol: amqp_0_9_1
 
+# The OpenTelemetry collector for traces that send spans. By default there is none.
+#otlp-endpoint: http://localhost:4318
+
 # The limit on AMQP connections. By default, as many as open files and memory allow.
 #max-connections: 10000
 

@@ -388,7 +388,7 @@ func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 	except := fx.keep(op.Ranges)
 	var purged []entry.Range
 	eachGap(except, op.UpTo, func(r entry.Range) {
-		fx.Losses.purging(q, r, false)
+		fx.Losses.purging(q, r, Loss{})
 		purged = append(purged, r)
 	})
 	m.cutMessages(q, purged)
@@ -418,7 +418,7 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 		return
 	}
 	fx.noteRemoved(q.id, figures.Purged, result.N)
-	fx.Losses.purging(q, entry.Range{Last: math.MaxUint64}, true)
+	fx.Losses.purging(q, entry.Range{Last: math.MaxUint64}, Loss{WithQueue: true})
 	m.removeQueue(q, fx)
 	fx.ops = append(fx.ops, result)
 }

@@ -80,7 +80,7 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *Effects) {
 	switch {
 	case cancel:
-		fx.Losses.purging(q, entry.Range{First: id, Last: id}, false)
+		fx.Losses.purging(q, entry.Range{First: id, Last: id}, Loss{Cancelled: true})
 		m.remove(q, uint64(id), uint64(id), fx)
 		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
 	case id >= FirstDelayed:

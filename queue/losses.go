@@ -23,6 +23,7 @@ type Loss struct {
 	Ref       entry.Ref
 	Why       figures.Removal
 	WithQueue bool // it counts as purged, because its queue is deleted
+	Cancelled bool // it counts as purged, because its delay is cancelled
 }
 
 func (l *Losses) add(loss Loss) {
@@ -76,14 +77,16 @@ func (l *Losses) addUnlessDead(q *queueState, id uint64, why figures.Removal) {
 	}
 }
 
-// purging lists the messages of a range that is about to be removed, including the delayed ones.
-func (l *Losses) purging(q *queueState, in entry.Range, withQueue bool) {
+// purging lists the messages of a range that is about to be removed, including the delayed ones. Each gets the flags of loss.
+func (l *Losses) purging(q *queueState, in entry.Range, loss Loss) {
 	if l == nil {
 		return
 	}
+	loss.Queue, loss.Why = q.id, figures.Purged
 	add := func(id uint64, r record) bool {
 		if id <= uint64(in.Last) {
-			l.add(Loss{Queue: q.id, Message: entry.MessageID(id), Ref: r.message(id).Ref, Why: figures.Purged, WithQueue: withQueue})
+			loss.Message, loss.Ref = entry.MessageID(id), r.message(id).Ref
+			l.add(loss)
 		}
 		return id < uint64(in.Last)
 	}

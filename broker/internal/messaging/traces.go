@@ -52,6 +52,7 @@ func (ch *Channel) tracer() *channelTraces {
 // report reports a step of the channel's client.
 func (t *channelTraces) report(m *traces.Traced, step traces.Step) {
 	step.User, step.Connection, step.Protocol = t.client.user, t.client.name, t.protocol
+	step.Client = t.client.clientID
 	m.Report(step)
 }
 

@@ -27,7 +27,7 @@ func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 		ch.traceChunk(to, body)
 		return
 	}
-	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body}
+	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body, Client: ch.conn.clientID}
 	if scope.HasFirehose() && !m.IsOfFirehose() {
 		ch.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
 	}
@@ -101,17 +101,32 @@ func (t *channelTraces) allDeliveries() []unackedDelivery {
 
 // traceEnd reports the end of a delivery, if it is traced. Safe from any goroutine.
 func (s *channelQueue) traceEnd(id entry.MessageID, kind traces.Kind, reason traces.Reason) {
+	s.traceStep(id, traces.Step{Kind: kind, Reason: reason})
+}
+
+func (s *channelQueue) traceStep(id entry.MessageID, step traces.Step) {
 	t := s.channel.traces.Load()
 	d, ok := t.take(unackedDelivery{s, id})
 	if !ok {
 		return
 	}
-	t.report(d.message, traces.Step{Kind: kind, Reason: reason, Queue: s.queue.Name, Number: uint64(id), Consumer: d.consumer})
+	step.Queue, step.Number, step.Consumer = s.queue.Name, uint64(id), d.consumer
+	t.report(d.message, step)
 }
 
 func (s *channelQueue) isDeleted() (deleted bool) {
 	s.channel.conn.service.metadata.View(func(state *topology.State) { deleted = state.QueueByID(s.queue.ID) == nil })
 	return deleted
+}
+
+// TraceEnd must precede Settle if the broker settles a delivery in its client's place. The step says what has happened.
+func (ch *Channel) TraceEnd(tag uint64, step *traces.Step) {
+	if !ch.hasTracedDeliveries() {
+		return
+	}
+	if d, ok := ch.unacked.peek(tag); ok {
+		d.channelQueue.traceStep(d.message, *step)
+	}
 }
 
 // traceOutcome ends a delivery that the client has settled.

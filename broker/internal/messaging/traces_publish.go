@@ -18,6 +18,7 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 		return
 	}
 	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.isLink}
+	m.Client = ch.conn.clientID
 	if m.IsOfFirehose() {
 		return
 	}
@@ -45,6 +46,8 @@ func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Retained}
 	case len(r.targets) == 0 && in.mandatory:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Returned}
+	case len(queues) == 0 && ch.conn.service.reachesHistory(r):
+		return traces.Step{Kind: traces.Unroutable, Reason: traces.InHistory}
 	case len(queues) == 0:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case ch.tx != nil:
@@ -72,6 +75,17 @@ func (s *Service) queueNames(r *route) (names, exclusive []string) {
 	slices.Sort(names)
 	slices.Sort(exclusive)
 	return names, exclusive
+}
+
+func (s *Service) reachesHistory(r *route) (reaches bool) {
+	s.metadata.View(func(state *topology.State) {
+		isHistory := func(id entry.QueueID) bool {
+			q := state.QueueByID(id)
+			return q != nil && q.IsHistory()
+		}
+		reaches = slices.ContainsFunc(r.targets, func(t target) bool { return slices.ContainsFunc(t.queues, isHistory) })
+	})
+	return reaches
 }
 
 // passedExchanges routes a publish again, so that no route has to keep its exchanges. It returns nil if that leads
@@ -126,7 +140,7 @@ func (ch *Channel) reportPublish(m *traces.Traced, tag uint64, step traces.Step)
 // traceRefusal reports a publish that fails before its body has arrived. Its properties are nil if those are
 // missing too.
 func (ch *Channel) traceRefusal(exchange, key []byte, p amqp.RawProperties, err error) {
-	if m := ch.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, IsArriving: true}); m != nil {
+	if m := ch.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, Client: ch.conn.clientID, IsArriving: true}); m != nil {
 		ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: err.Error()})
 	}
 }

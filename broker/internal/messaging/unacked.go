@@ -221,3 +221,13 @@ func (u *unacked) len() int {
 	defer u.mu.Unlock()
 	return u.mu.count
 }
+
+// peek is like take, but leaves the delivery.
+func (u *unacked) peek(tag uint64) (unackedDelivery, bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if c := u.chunk(tag); c != nil {
+		return c.entries[tag%unackedChunk], true
+	}
+	return unackedDelivery{}, false
+}

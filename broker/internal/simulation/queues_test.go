@@ -38,6 +38,7 @@ func (r *run) declareQueues() error {
 		if err := r.Declare(d.queue.Name, d.arguments); err != nil {
 			return err
 		}
+		d.queue.IsNamedAlike = true
 		r.Share(d.queue)
 	}
 	routes := []*ledger.Route{

@@ -120,7 +120,7 @@ func (r *run) observe() error {
 		r.Prepare(http.MethodPost, "bindings/%2F/e/amq.rabbitmq.event/q/observed", all),
 		r.Prepare(http.MethodPost, "bindings/%2F/e/amq.rabbitmq.trace/q/observed", all),
 		r.Prepare(http.MethodPut, "vhosts/%2F", stage.Object{"tracing": true}),
-		r.Prepare(http.MethodPut, "message-traces/%2F/all", all),
+		r.Prepare(http.MethodPut, "message-traces/%2F/all", stage.Object{"bodies": true}),
 	)
 }
 
@@ -164,7 +164,7 @@ func (r *run) end() error {
 		return err
 	}
 	r.Ledger.Judge()
-	return errors.Join(r.await("all moves to finish", r.checkMoves), r.await("the groups to grow", r.checkGrowth))
+	return errors.Join(r.judgeStories(), r.await("all moves to finish", r.checkMoves), r.await("the groups to grow", r.checkGrowth))
 }
 
 // await repeats a check until it passes, or the run fails.

@@ -33,6 +33,7 @@ func TraceCommand() *cli.Command {
 Examples:
    mirrormq trace start orders --key 'order.#' --for 30d --keep 7d`,
 		Flags: traceFilterFlags(traceBodiesFlag(), recordFor(),
+			&cli.BoolFlag{Name: "spans", Usage: "also send the steps to the brokers' OpenTelemetry collector"},
 			&cli.DurationFlag{Name: "keep", Value: 48 * time.Hour, Usage: "keep each step for this `DURATION`"},
 			&cli.StringFlag{Name: "max-bytes", Value: "1GiB", Usage: "remove the oldest steps above this `SIZE`"}),
 		Action: cmdline.WithArgument(traceArgument, startTrace),
@@ -65,7 +66,7 @@ func traceFlags(more ...cli.Flag) []cli.Flag {
 
 func traceFilterFlags(more ...cli.Flag) []cli.Flag {
 	return traceFlags(append([]cli.Flag{
-		&cli.StringFlag{Name: "id", Usage: "only messages with this message `ID`"},
+		&cli.StringFlag{Name: "id", Usage: "only messages with this `ID`: a message id, a correlation id, a W3C trace id, or MQTT's client id or topic"},
 		&cli.StringFlag{Name: "header", Usage: "only messages with this header: `NAME[=VALUE]`"},
 		&cli.StringFlag{Name: "key", Usage: "only messages whose routing key matches this `PATTERN`, with * and # as in a topic exchange"},
 	}, more...)...)
@@ -77,7 +78,7 @@ func traceBodiesFlag() cli.Flag {
 
 func traceFilter(c *cli.Context) apitypes.TraceFilter {
 	header, value, _ := strings.Cut(c.String("header"), "=")
-	return apitypes.TraceFilter{MessageID: c.String("id"), Header: header, Value: value, RoutingKey: c.String("key")}
+	return apitypes.TraceFilter{MessageID: c.String("id"), AnyID: c.String("id") != "", Header: header, Value: value, RoutingKey: c.String("key")}
 }
 
 func tracePath(c *cli.Context, name string) string {
@@ -106,7 +107,7 @@ func startTrace(c *cli.Context, name string) error {
 	if err != nil || size <= 0 {
 		return exit.Usagef("--max-bytes %q: write a size such as 100MiB", c.String("max-bytes"))
 	}
-	r := apitypes.TraceRequest{TraceFilter: traceFilter(c), Bodies: c.Bool("bodies"), MaxBytes: size}
+	r := apitypes.TraceRequest{TraceFilter: traceFilter(c), Bodies: c.Bool("bodies"), Spans: c.Bool("spans"), MaxBytes: size}
 	if r.ForSeconds, err = wholeSeconds(c, "for"); err != nil {
 		return err
 	}
@@ -124,6 +125,9 @@ func changeTrace(c *cli.Context, name, method, suffix string, body any) error {
 	var t apitypes.Trace
 	if err := callTrace(c, name, http.MethodGet, "", nil, &t); err != nil {
 		return err
+	}
+	if method == http.MethodPut && ((t.MessageID != "" && !t.AnyID) || t.Spans != c.Bool("spans")) {
+		ui.Say(c, "warning: until all brokers run release 0.6.0, --id takes only a message id, and no spans are sent")
 	}
 	return ui.Report(c, t, "trace %q %s, and keeps each step for %s", name, traceState(t), keepTime(t))
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,7 +32,7 @@ const (
 )
 
 func traceSearchFlags(more ...cli.Flag) []cli.Flag {
-	const kinds = "published, unroutable, refused, delivered, acked, requeued, rejected, dead-lettered or discarded"
+	const kinds = "published, unroutable, refused, delivered, acked, requeued, rejected, withheld, dead-lettered, moved or discarded"
 	return traceFilterFlags(append([]cli.Flag{
 		&cli.StringFlag{Name: "step", Usage: "only messages with a step of this `KIND`: " + kinds},
 		&cli.StringFlag{Name: "queue", Usage: "only messages with a step in this `QUEUE`"},
@@ -69,7 +70,7 @@ Examples:
 
 func traceQuery(c *cli.Context, f apitypes.TraceFilter) url.Values {
 	return url.Values{
-		"message_id": {f.MessageID}, "header": {f.Header}, "value": {f.Value}, "routing_key": {f.RoutingKey},
+		"message_id": {f.MessageID}, "any_id": {strconv.FormatBool(f.AnyID)}, "header": {f.Header}, "value": {f.Value}, "routing_key": {f.RoutingKey},
 		"step": {strings.ReplaceAll(cmdline.Keyword(c, "step"), "-", "_")}, "queue": {c.String("queue")},
 	}
 }
@@ -118,6 +119,10 @@ func findStories(c *cli.Context, name string) error {
 	if len(found.Stories) == 0 {
 		ui.Say(c, "no message matches, of those that you may read; the trace holds %s, and has removed %s older ones",
 			ui.Plural(found.Steps, "step"), ui.Thousands(found.Removed))
+	}
+	if len(found.Stories) > 0 && len(found.Gaps) > 0 { // Each story shows its own.
+		defer ui.Say(c, "the trace has %s, so it may lack other messages; --json lists them", ui.Plural(len(found.Gaps), "gap"))
+		found.Gaps = nil
 	}
 	return printStories(c, found, 0)
 }
@@ -215,17 +220,21 @@ func printStories(c *cli.Context, found apitypes.Stories, from uint64) error {
 		}
 	}
 	for _, gap := range found.Gaps {
-		switch {
-		case c.Bool("json"):
+		if c.Bool("json") {
 			_ = lines.Encode(map[string]any{"gap": gap})
-		case gap.Time.IsZero():
-			fmt.Fprintf(&out, "Gap: %s\n", ui.VisibleCell(gap.Text))
-		default:
-			fmt.Fprintf(&out, "Gap before %s: %s\n", gap.Time.Local().Format(time.DateTime), ui.VisibleCell(gap.Text))
+		} else {
+			fmt.Fprintln(&out, ui.VisibleCell(gapLine(gap)))
 		}
 	}
 	_, err := io.WriteString(c.App.Writer, out.String())
 	return err
+}
+
+func gapLine(gap apitypes.TraceGap) string {
+	if gap.Time.IsZero() {
+		return "Gap: " + gap.Text
+	}
+	return fmt.Sprintf("Gap before %s: %s", gap.Time.Local().Format(time.DateTime), gap.Text)
 }
 
 func writeStory(out *strings.Builder, story apitypes.Story, from uint64) {
@@ -240,6 +249,9 @@ func writeStory(out *strings.Builder, story apitypes.Story, from uint64) {
 		story.Headers, story.Payload = nil, ""
 	}
 	line("%s, key %q, %s", title, story.RoutingKey, ui.Plural(story.Size, "byte"))
+	if known == 0 && story.CorrelationID != "" {
+		line("  correlation id: %s", story.CorrelationID)
+	}
 	for name, value := range base.InKeyOrder(story.Headers) {
 		line("  header %s: %s", name, value)
 	}
@@ -248,6 +260,9 @@ func writeStory(out *strings.Builder, story apitypes.Story, from uint64) {
 	}
 	for _, step := range story.Steps[known:] {
 		line("  %s  %s  %s", step.Time.Local().Format("Jan _2 15:04:05.000"), step.Broker, step.Text)
+	}
+	for _, gap := range story.Gaps {
+		line("  %s", gapLine(gap))
 	}
 	for _, note := range story.Notes {
 		line("  %s", note)

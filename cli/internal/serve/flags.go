@@ -117,6 +117,7 @@ func eventFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "event-exchange", EnvVars: envName("event-exchange"), Usage: "publish events to the exchange amq.rabbitmq.event"},
 		&cli.StringFlag{Name: "event-vhost", EnvVars: envName("event-vhost"), Usage: "put that exchange into `VHOST` instead of the default vhost"},
 		&cli.StringFlag{Name: "event-protocol", EnvVars: envName("event-protocol"), Value: "amqp_0_9_1", Usage: "the `FORM` of events: amqp_0_9_1 for headers, or amqp_1_0 for message annotations"},
+		&cli.StringFlag{Name: "otlp-endpoint", EnvVars: envName("otlp-endpoint"), Usage: "let traces send spans to the OpenTelemetry collector at this `URL`"},
 	}
 }
 
@@ -243,6 +244,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
 		EventExchange: c.Bool("event-exchange"), EventVhost: c.String("event-vhost"), EventProtocol: c.String("event-protocol"),
+		OTLPEndpoint:   c.String("otlp-endpoint"),
 		HTTPPathPrefix: c.String("http-path-prefix"), HTTPSessionTime: c.Duration("http-session-time"), HSTS: c.String("hsts"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),

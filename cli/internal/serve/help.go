@@ -28,7 +28,7 @@ var Help = help.Layout{
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
 		{Title: "Web page", Flags: []string{"http-path-prefix", "http-session-time", "hsts"}},
 		{Title: "Shovels and federation", Flags: []string{"shovels", "link-tls"}},
-		{Title: "Events", Flags: []string{"event-exchange", "event-vhost", "event-protocol"}},
+		{Title: "Events and traces", Flags: []string{"event-exchange", "event-vhost", "event-protocol", "otlp-endpoint"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",

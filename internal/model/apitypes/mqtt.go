@@ -8,6 +8,8 @@ type MQTTSession struct {
 	Node *string `json:"node"`
 	// AwaySeconds is the time since the last connection ended. It is null while the client is connected.
 	AwaySeconds *int64 `json:"away_seconds"`
+	// LeftBecause is absent while the client is connected, and after a failure of its broker.
+	LeftBecause string `json:"left_because,omitempty"`
 	// ExpirySeconds is how long the session outlasts its connection: 0 for a clean session, and null for ever.
 	ExpirySeconds *uint32 `json:"expiry_seconds"`
 	// User and Address belong to the latest connection. They are empty if they are unknown.

@@ -5,6 +5,8 @@ import "time"
 // TraceFilter selects the messages that meet all its conditions. An empty field is no condition.
 type TraceFilter struct {
 	MessageID string `json:"message_id,omitempty"`
+	// AnyID lets MessageID also be a correlation id, a W3C trace id, or MQTT's client id or topic.
+	AnyID bool `json:"any_id,omitempty"`
 	// Header names a header that the message must have, and Value is that header as text.
 	Header string `json:"header,omitempty"`
 	Value  string `json:"value,omitempty"`
@@ -16,9 +18,10 @@ type TraceFilter struct {
 type TraceRequest struct {
 	TraceFilter
 	Bodies      bool  `json:"bodies"`
-	ForSeconds  int64 `json:"for_seconds"`  // how long the trace records
-	KeepSeconds int64 `json:"keep_seconds"` // how long it keeps each step
-	MaxBytes    int64 `json:"max_bytes"`    // of its steps, on each broker that has a replica
+	Spans       bool  `json:"spans,omitempty"` // the steps also go to the OpenTelemetry collector
+	ForSeconds  int64 `json:"for_seconds"`     // how long the trace records
+	KeepSeconds int64 `json:"keep_seconds"`    // how long it keeps each step
+	MaxBytes    int64 `json:"max_bytes"`       // of its steps, on each broker that has a replica
 }
 
 // Trace records the steps of messages.
@@ -44,7 +47,7 @@ type Stories struct {
 	Steps   uint64     `json:"steps"`
 	Bytes   uint64     `json:"bytes"`
 	Removed uint64     `json:"removed"`
-	Gaps    []TraceGap `json:"gaps"`
+	Gaps    []TraceGap `json:"gaps"` // all of them, oldest first
 }
 
 // TraceGap says that steps of one broker are missing.
@@ -58,15 +61,19 @@ type TraceGap struct {
 
 // Story is the way of one message.
 type Story struct {
-	MessageID  string            `json:"message_id"`
-	Exchange   string            `json:"exchange"`
-	RoutingKey string            `json:"routing_key"`
-	Size       int               `json:"size"`
-	Headers    map[string]string `json:"headers,omitempty"`
+	MessageID     string            `json:"message_id"`
+	CorrelationID string            `json:"correlation_id,omitempty"`
+	TraceID       string            `json:"trace_id,omitempty"`
+	Exchange      string            `json:"exchange"`
+	RoutingKey    string            `json:"routing_key"`
+	Size          int               `json:"size"`
+	Headers       map[string]string `json:"headers,omitempty"`
 	// Payload is the start of the body, if the trace keeps bodies and the viewer may see this one.
 	Payload  string      `json:"payload,omitempty"`
 	Encoding string      `json:"payload_encoding,omitempty"`
 	Steps    []StoryStep `json:"steps"` // each one follows its cause
+	// Gaps holds the first few gaps in which steps of this story may be missing.
+	Gaps []TraceGap `json:"gaps,omitempty"`
 	// Notes say where the message was last seen, and what the story lacks.
 	Notes []string `json:"notes,omitempty"`
 }

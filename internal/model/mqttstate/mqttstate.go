@@ -44,6 +44,8 @@ type Session struct {
 	Subscriptions []byte
 	Flights       []byte // the unfinished exchanges of QoS 2
 	Login
+	// Departure says why the latest connection has ended, if that is known. No limit counts it, so none refuses it.
+	Departure string
 }
 
 // Login describes a session's latest connection, for operators. It is zero if that began below
@@ -63,7 +65,8 @@ const (
 	SubscriptionsPart
 	FlightsPart
 	LoginPart
-	AllParts = 1<<iota - 1
+	DeparturePart // from format level 6 on
+	AllParts      = 1<<iota - 1
 )
 
 // Change sets some parts of a session.
@@ -93,6 +96,9 @@ func (c *Change) Append(dst []byte) []byte {
 	if c.Parts&LoginPart != 0 {
 		dst = varint.AppendBytes(varint.AppendBytes(dst, c.User), c.Address)
 	}
+	if c.Parts&DeparturePart != 0 {
+		dst = varint.AppendBytes(dst, c.Departure)
+	}
 	return dst
 }
 
@@ -115,6 +121,9 @@ func ParseChange(r *varint.Reader) (c Change) {
 	}
 	if c.Parts&LoginPart != 0 {
 		c.User, c.Address = r.Text(), r.Text()
+	}
+	if c.Parts&DeparturePart != 0 {
+		c.Departure = r.Text()
 	}
 	return c
 }
@@ -219,6 +228,11 @@ func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
 	}
 	if c.Parts&LoginPart != 0 {
 		next.Login = c.Login
+	}
+	if c.Parts&DeparturePart != 0 {
+		next.Departure = c.Departure
+	} else if next.Left == 0 {
+		next.Departure = ""
 	}
 	if c.Parts == 0 || next.ID == 0 {
 		return nil, true

@@ -82,7 +82,7 @@ func TestTreeBehavesAsItsModel(t *testing.T) {
 
 func TestOnlyTheHolderChangesASession(t *testing.T) {
 	var s State
-	whole := Session{"c", Holder{1, "b1", true, 2, 3}, []byte("will"), 4, []byte("filters"), []byte("flights"), Login{}}
+	whole := Session{"c", Holder{1, "b1", true, 2, 3}, []byte("will"), 4, []byte("filters"), []byte("flights"), Login{}, ""}
 	other := Session{Client: "c", Holder: Holder{ID: 5}, Flights: []byte("more")}
 	for i, step := range []struct {
 		change  Change

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -99,6 +100,11 @@ type Result struct {
 
 // Effects collects the results of State.Apply. It may be reused: Effects.Reset keeps the slices' capacity.
 type Effects struct {
+	// Journaled gets the journal's new entries from the session Audited, which the caller sets.
+	Audited    entry.SessionID
+	Journaled  []journal.Entry
+	isAuditing bool
+
 	// Results holds one result per submission of the batch, in order.
 	Results []Result
 	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was
@@ -145,6 +151,7 @@ func (fx *Effects) Reset() {
 	clear(fx.ExchangesDeleted)
 	*fx = Effects{
 		Watched:          fx.Watched,
+		Audited:          fx.Audited,
 		Results:          fx.Results[:0],
 		QueuesAdded:      fx.QueuesAdded[:0],
 		QueuesDeleted:    fx.QueuesDeleted[:0],

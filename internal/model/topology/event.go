@@ -60,9 +60,16 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	for _, x := range fx.ExchangesDeleted[exchanges:] {
 		deleted = append(deleted, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
+	recordsEach := sub.hasAuthor()
+	if gone, is := o.(deleteVhost); is && recordsEach && s.formatLevel >= ObservationLevel {
+		contents := vhostContents{exchanges: len(fx.ExchangesDeleted) - exchanges}
+		contents.queues = len(deleted) - contents.exchanges
+		r.Journaled = s.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, fx)
+		recordsEach = false
+	}
 	for _, e := range append(deleted, events...) {
 		e.By = sub.author
-		if sub.hasAuthor() && s.record(&e) {
+		if recordsEach && s.record(&e, fx) {
 			r.Journaled = true
 		}
 		if fx.isWatching && e.Kind != bindingDeleted { // Effects.unbound has seen that.

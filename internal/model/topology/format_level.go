@@ -96,6 +96,7 @@ import (
 //	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue (AdmissionLevel)
 //	    thin entries, in the log and in a transfer (ThinLevel)
 //	    the call gateway.MsgChanges (ChangesLevel)
+//	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left (ObservationLevel)
 const FormatLevel = 6
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.
@@ -115,6 +116,9 @@ const TermHistoryLevel = 6
 
 // ThinLevel is the format level from which an entry in the log may keep only its waiting messages: see entry.Thin.
 const ThinLevel = 6
+
+// ObservationLevel is the format level of the additions to traces, the journal and sessions that FormatLevel lists.
+const ObservationLevel = 6
 
 // ChangesLevel is the format level from which a leader lists the queues whose counts have changed.
 const ChangesLevel = 6

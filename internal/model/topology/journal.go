@@ -24,10 +24,21 @@ func AppendJournalEntry(dst []byte, e journal.Entry) []byte {
 
 type addToJournal struct{ entry journal.Entry }
 
-func (o addToJournal) apply(s *State, _ *Effects) OpResult {
-	s.journal.Add(o.entry, s.now)
+func (o addToJournal) apply(s *State, fx *Effects) OpResult {
+	s.addEntry(o.entry, fx)
 	return OpResult{}
 }
+
+func (s *State) addEntry(e journal.Entry, fx *Effects) {
+	s.journal.Add(e, s.now)
+	if fx.isAuditing {
+		e.ID = s.journal.Last()
+		fx.Journaled = append(fx.Journaled, e)
+	}
+}
+
+// vhostContents counts what was deleted with a vhost. An entry for each would push all others out of the journal.
+type vhostContents struct{ queues, exchanges int }
 
 func (s *State) checkpointJournal(w *checkpointWriter) {
 	for encoded := range s.journal.Encoded {
@@ -83,10 +94,10 @@ func (s *State) shelfOf(e *Event) (journal.Shelf, bool) {
 }
 
 // record enters an event into the journal. See OpResult.Journaled for the result.
-func (s *State) record(e *Event) (tellsRequest bool) {
+func (s *State) record(e *Event, fx *Effects) (tellsRequest bool) {
 	shelf, kept := s.shelfOf(e)
 	if kept {
-		s.journal.Add(journal.Entry{Shelf: shelf, Kind: e.Kind, Vhost: e.Vhost, Name: e.Name, Details: detailsOf(e.Object), By: e.By}, s.now)
+		s.addEntry(journal.Entry{Shelf: shelf, Kind: e.Kind, Vhost: e.Vhost, Name: e.Name, Details: detailsOf(e.Object), By: e.By}, fx)
 	}
 	return kept && (shelf == journal.SettingsShelf || shelf == journal.RemovalsShelf)
 }
@@ -100,6 +111,8 @@ func detailsOf(object any) string {
 		return "type=" + o.Kind + pairsOf(o.Arguments)
 	case Binding:
 		return fmt.Sprintf("source=%q key=%q%s", o.Source, o.RoutingKey, pairsOf(o.Arguments))
+	case vhostContents:
+		return fmt.Sprintf("queues=%d exchanges=%d", o.queues, o.exchanges)
 	case Tags:
 		return fmt.Sprintf("tags=%q", strings.Join(o, ","))
 	case Vhost:

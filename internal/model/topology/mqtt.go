@@ -132,6 +132,9 @@ func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {
 		if s.Login == (mqttstate.Login{}) { // Release 0.4.0 can't read that part.
 			c.Parts &^= mqttstate.LoginPart
 		}
+		if s.Departure == "" { // Nor can release 0.5.0 read this one.
+			c.Parts &^= mqttstate.DeparturePart
+		}
 		w.record(AppendChangeSession(w.op, d.vhost, &c))
 	}
 	for m := range d.retained {

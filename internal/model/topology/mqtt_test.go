@@ -56,7 +56,7 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 
 func TestACheckpointKeepsTheOldFormatOfASessionWithoutALogin(t *testing.T) {
 	d := newDriver(t)
-	old := AppendChangeSession(nil, "/", &mqttstate.Change{Parts: mqttstate.AllParts &^ mqttstate.LoginPart, Session: sampleSession})
+	old := AppendChangeSession(nil, "/", &mqttstate.Change{Parts: mqttstate.AllParts &^ (mqttstate.LoginPart | mqttstate.DeparturePart), Session: sampleSession})
 	d.apply(old)
 	var saved bytes.Buffer
 	testsupport.Must(t, d.state.Checkpoint(&saved))

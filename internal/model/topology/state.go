@@ -155,6 +155,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	}
 	s.sessions[sub.session] = sub.sequence
 	fx.isWatching = fx.Watched != 0 && fx.Watched == sub.session
+	fx.isAuditing = fx.Audited != 0 && fx.Audited == sub.session
 	earlier := len(fx.Events)
 	result.Ops = s.carryOutAll(sub, fx)
 	s.followPolicies(fx)

@@ -12,6 +12,8 @@ import (
 type Filter struct {
 	Vhost     string `json:"vhost"`
 	MessageID string `json:"message_id,omitempty"`
+	// AnyID lets MessageID match each of a message's IDs.
+	AnyID bool `json:"any_id,omitempty"`
 	// Header names a header that the message must have. Value is its text, or its number or boolean as text.
 	Header string `json:"header,omitempty"`
 	Value  string `json:"value,omitempty"`
@@ -22,10 +24,8 @@ type Filter struct {
 }
 
 func (f *Filter) matches(m *Message) bool {
-	if f.MessageID != "" {
-		if id, _ := m.Properties.MessageID(); string(id) != f.MessageID {
-			return false
-		}
+	if f.MessageID != "" && !f.matchesID(m) {
+		return false
 	}
 	if f.Header != "" {
 		field, found := m.headers().Lookup(f.Header)
@@ -38,6 +38,14 @@ func (f *Filter) matches(m *Message) bool {
 	}
 	first := m.firstKey()
 	return !bytes.Equal(first, m.RoutingKey) && MatchesKey(f.RoutingKey, first)
+}
+
+func (f *Filter) matchesID(m *Message) bool {
+	if f.AnyID {
+		return m.ids().Include(f.MessageID)
+	}
+	id, _ := m.Properties.MessageID()
+	return string(id) == f.MessageID
 }
 
 // readsAs reports whether a value has the given text. It allocates nothing for texts and integers.

@@ -13,6 +13,7 @@ type Message struct {
 	Exchange, RoutingKey []byte
 	Properties           amqp.RawProperties
 	Body                 []byte
+	Client               string // see IDs
 	// IsArriving says that the headers come straight from a publisher that is no link, so they don't mark a Copy.
 	IsArriving bool
 }

@@ -22,6 +22,8 @@ const (
 	Rejected     Kind = "rejected"      // Queue, Number, client, Consumer; DeadLettered or Discarded follows
 	DeadLettered Kind = "dead_lettered" // Queue, Number, Reason, Exchanges, Queues
 	Discarded    Kind = "discarded"     // Queue, Number, Reason; Detail says why no dead letter was stored
+	Withheld     Kind = "withheld"      // undoes Delivered: Queue, Number, client, Detail; the Reason WasRejected if it dies
+	WasMoved     Kind = "moved"         // Queue, Number, Queues, User; it is stored as Discarded, with the Reason Moved
 )
 
 // Reason says why a step happened. Its values are stored, so never change them.
@@ -30,9 +32,10 @@ type Reason string
 // The reasons, by kind.
 const (
 	// Unroutable
-	Returned Reason = "returned"
-	Dropped  Reason = "dropped"
-	Retained Reason = "retained"
+	Returned  Reason = "returned"
+	Dropped   Reason = "dropped"
+	Retained  Reason = "retained"
+	InHistory Reason = "in_history"
 
 	// Refused
 	QueueFull  Reason = "queue_full"
@@ -57,6 +60,7 @@ const (
 	// Discarded
 	Duplicate    Reason = "duplicate"
 	Purged       Reason = "purged"
+	Cancelled    Reason = "cancelled" // an operator has cancelled its delay
 	QueueDeleted Reason = "queue_deleted"
 	Moved        Reason = "moved" // an operator has put it into another queue
 )
@@ -76,8 +80,10 @@ type Step struct {
 	// Fingerprint is the same in all steps of a message, on all brokers, also after dead-lettering. It is a
 	// hash of the body's start, the first routing key, the ids, the timestamp and the publisher's headers. So equal
 	// messages share it, and it lets its reader test a guess of the body.
-	Fingerprint uint64 `json:"fingerprint,string"`
-	MessageID   string `json:"message_id,omitempty"`
+	Fingerprint   uint64 `json:"fingerprint,string"`
+	MessageID     string `json:"message_id,omitempty"`
+	CorrelationID string `json:"correlation_id,omitempty"`
+	Parent        string `json:"traceparent,omitempty"`
 	// Exchange and RoutingKey are those that a consumer would see. For DeadLettered, they are the dead letter's.
 	Exchange   string `json:"exchange"`
 	RoutingKey string `json:"routing_key"`
@@ -101,7 +107,8 @@ type Step struct {
 	User       string `json:"user,omitempty"`
 	Connection string `json:"connection,omitempty"` // its name in the HTTP API
 	Protocol   string `json:"protocol,omitempty"`
-	Consumer   string `json:"consumer,omitempty"` // its tag; "" for a get
+	Client     string `json:"client_id,omitempty"` // only in MQTT
+	Consumer   string `json:"consumer,omitempty"`  // its tag; "" for a get
 
 	// Properties is an amqp.RawProperties. The start of the body is set only with Filter.Bodies. The steps
 	// that settle a delivery never have them.

@@ -12,19 +12,21 @@ type Traced struct {
 	// Exchange and RoutingKey go into each step.
 	Exchange, RoutingKey string
 
-	tap              *Tap
-	watches          []*Watch
-	fingerprint      uint64
-	id, firstKey     string
-	size             int
-	properties, body []byte
+	tap                 *Tap
+	watches             []*Watch
+	fingerprint         uint64
+	id, firstKey        string
+	correlation, parent string
+	size                int
+	properties, body    []byte
 }
 
 func newTraced(tap *Tap, watches []*Watch, m *Message) *Traced {
-	id, _ := m.Properties.MessageID()
+	ids := m.ids()
 	t := &Traced{
 		Exchange: string(m.Exchange), RoutingKey: string(m.RoutingKey),
-		tap: tap, watches: watches, fingerprint: m.fingerprint(), id: string(id), size: len(m.Body),
+		tap: tap, watches: watches, fingerprint: m.fingerprint(), size: len(m.Body),
+		id: recorded(ids.Message), correlation: recorded(ids.Correlation), parent: recorded(ids.Parent),
 		firstKey: string(m.firstKey()), properties: slices.Clone(m.Properties),
 	}
 	if slices.ContainsFunc(watches, func(w *Watch) bool { return w.Filter.Bodies }) {
@@ -41,6 +43,7 @@ func (t *Traced) Report(s Step) {
 	s.Broker = t.tap.Broker
 	s.Fingerprint, s.MessageID, s.Size = t.fingerprint, t.id, t.size
 	s.Exchange, s.RoutingKey = t.Exchange, t.RoutingKey
+	s.CorrelationID, s.Parent = t.correlation, t.parent
 	s.Properties = t.properties
 	if t.firstKey != t.RoutingKey {
 		s.FirstKey = t.firstKey

@@ -63,9 +63,15 @@ func (p *preview) add(name string, version uint64) {
 	p.bytes += len(name)
 }
 
+// deletedTargets is the result of a deletion.
+type deletedTargets struct {
+	names    []string
+	messages uint64
+}
+
 // deleteTargets passes a request's targets to remove, whose result holds even after an error. It logs what was done.
 func (s *mqttHandlers) deleteTargets(w http.ResponseWriter, r *http.Request, mqtt MQTTSessions, did, vhost string,
-	remove func(context.Context, []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error),
+	remove func(context.Context, []apitypes.MQTTTarget) (deletedTargets, error),
 ) {
 	var body apitypes.MQTTDeletion
 	if !decodeUpTo(w, r, maxPublication, &body) {
@@ -77,20 +83,20 @@ func (s *mqttHandlers) deleteTargets(w http.ResponseWriter, r *http.Request, mqt
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), deletionTime)
 	defer cancel()
-	var done apitypes.MQTTDeleted
+	var done deletedTargets
 	err := mqtt.CatchUpOnMQTT(ctx) // The preview may be another broker's.
 	if err == nil {
 		done, err = remove(ctx, body.Targets)
 	}
-	if done.Deleted > 0 {
-		s.logChange(r, did, "vhost", vhost, "first", body.Targets[0].Name, "deleted", done.Deleted, "messages", done.Messages)
+	if len(done.names) > 0 {
+		s.logChange(r, did, "vhost", vhost, "first", done.names[0], "deleted", len(done.names), "messages", done.messages,
+			"others", strings.Join(done.names[1:], ", "))
 	}
 	if err != nil {
 		s.answerFailure(ctx, w, err)
 		return
 	}
-	done.Changed = len(body.Targets) - done.Deleted
-	writeJSON(w, done)
+	writeJSON(w, apitypes.MQTTDeleted{Deleted: len(done.names), Changed: len(body.Targets) - len(done.names), Messages: done.messages})
 }
 
 func (s *mqttHandlers) previewSessions(w http.ResponseWriter, r *http.Request, args []string, _ MQTTSessions) {
@@ -146,7 +152,7 @@ func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*mqttstate.Sess
 
 func (s *mqttHandlers) deleteSessions(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
-	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (apitypes.MQTTDeleted, error) {
+	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (deletedTargets, error) {
 		var unchanged []*mqttstate.Session
 		for _, target := range targets {
 			if session := s.findSession(vhost, target.Name); session != nil && session.ID == target.Version {
@@ -159,10 +165,13 @@ func (s *mqttHandlers) deleteSessions(w http.ResponseWriter, r *http.Request, ar
 			ids[name] = s.idOfQueue(vhost, name)
 		}
 		ended, err := mqtt.EndMQTTSessions(ctx, vhost, unchanged)
-		done := apitypes.MQTTDeleted{Deleted: len(ended)}
+		var done deletedTargets
+		for _, session := range ended {
+			done.names = append(done.names, session.Client)
+		}
 		for name, messages := range lengths {
 			if s.idOfQueue(vhost, name) != ids[name] {
-				done.Messages += messages
+				done.messages += messages
 			}
 		}
 		return done, err
@@ -212,7 +221,7 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 
 func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	vhost := args[0]
-	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done apitypes.MQTTDeleted, err error) {
+	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done deletedTargets, err error) {
 		// The result tells whether a version was right, so a user who can't read could guess values.
 		readable := s.topicRights(r, mqtt, vhost, topology.Read, "#")
 		writable := s.topicRights(r, mqtt, vhost, topology.Write, "#")
@@ -224,12 +233,13 @@ func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, ar
 		for len(targets) > 0 && err == nil {
 			var ops []byte
 			var results []topology.OpResult
+			asked := targets
 			s.topology.View(func(state *topology.State) { ops, targets = retainedDeletions(state, vhost, targets) })
 			results, err = s.topology.Change(ctx, ops)
-			for _, result := range results {
+			for i, result := range results {
 				if result.Code == topology.OK {
-					done.Deleted++
-					done.Messages++
+					done.names = append(done.names, asked[i].Name)
+					done.messages++
 				}
 			}
 		}

@@ -35,7 +35,7 @@ type listedSession struct {
 func (v *listedSession) view() apitypes.MQTTSession {
 	view := apitypes.MQTTSession{
 		Vhost: v.vhost, ClientID: v.Client, User: v.User, Address: v.Address, HasWill: len(v.Will) > 0,
-		Subscriptions: v.CountSubscriptions(), Messages: v.messages, Incomplete: v.incomplete,
+		Subscriptions: v.CountSubscriptions(), Messages: v.messages, Incomplete: v.incomplete, LeftBecause: v.Departure,
 	}
 	if v.connected != nil {
 		view.Subscriptions = v.connected.Subscriptions

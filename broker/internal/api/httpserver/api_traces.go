@@ -154,6 +154,7 @@ func parseTraceQuery(v url.Values) (q tracing.Query, problem string) {
 		From: number("from", 64), Before: number("before", 64), Recent: v.Get("recent") == "true",
 		Count: cmp.Or(int(number("count", 31)), defaultStories),
 	}
+	q.AnyID = v.Get("any_id") == "true"
 	if until := number("until", 63); until > 0 {
 		q.Until = time.UnixMilli(int64(until))
 	}

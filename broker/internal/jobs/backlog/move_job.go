@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -43,8 +44,9 @@ type result struct {
 
 // arrival is the result of enqueuing one message.
 type arrival struct {
-	id   entry.MessageID
-	code queue.Code
+	id     entry.MessageID
+	code   queue.Code
+	traced *traces.Traced // nil unless a trace follows the message
 }
 
 // errStops is returned when the broker stops while messages are in flight. After that, the broker
@@ -106,15 +108,28 @@ func (j *moveJob) arrived(to *topology.Queue, arrivals []arrival) (removable []e
 			j.homeless++
 		case a.code == queue.OK:
 			removable = append(removable, a.id)
+			j.trace(a, to)
 		case diesAgain(to):
 			j.refused++
 			j.died++
 			removable = append(removable, a.id)
+			j.trace(a, to)
 		default:
 			j.refused++
 		}
 	}
 	return removable, nil
+}
+
+func (j *moveJob) trace(a arrival, to *topology.Queue) {
+	if a.traced == nil {
+		return
+	}
+	step := traces.Step{Kind: traces.Discarded, Reason: traces.Moved, Queue: j.from.Name, Number: uint64(a.id), Queues: []string{to.Name}}
+	if j.user != nil {
+		step.User = j.user.Name
+	}
+	a.traced.Report(step)
 }
 
 // exists reports whether a queue still exists in its group once all earlier submissions are applied.
@@ -167,8 +182,11 @@ func (j *moveJob) addLetters(p *republish.Publisher) error {
 			return err
 		}
 		to := l.to
+		traced := j.Tap.Of(j.from.Vhost).Match(&traces.Message{
+			Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body,
+		})
 		p.Add([]*topology.Queue{to}, func(ops []byte, _ []entry.QueueID) []byte { return l.append(ops, j.from) },
-			func(code queue.Code) { j.arrivals[to] = append(j.arrivals[to], arrival{m.ID, code}) })
+			func(code queue.Code) { j.arrivals[to] = append(j.arrivals[to], arrival{m.ID, code, traced}) })
 	}
 	return nil
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -57,6 +58,7 @@ type Config struct {
 	Gateways  *base.Table[entry.GroupID, *gateway.Client]
 	Metadata  *metadata.Store
 	Bodies    *bodies.Source
+	Tap       *traces.Tap // may be nil
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they aren't.
 	Alarm func() string
 	// NextAlarm returns a channel that is closed when an alarm may have begun or ended.

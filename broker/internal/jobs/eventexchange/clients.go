@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -26,6 +27,9 @@ func (x *Exchange) OnConnection(c apitypes.Connection, begins bool) {
 		if text, given := c.ClientProperties[property].(string); given {
 			headers[header] = text
 		}
+	}
+	if id, given := headers["client_id"]; given && strings.Contains(c.Protocol, "MQTT") && !x.AsAnnotations {
+		headers["client_properties"] = []any{"{client_id," + typeAndValue(id) + "}"} // In RabbitMQ, this key is an atom.
 	}
 	if c.ContainerID != "" {
 		headers["container_id"] = c.ContainerID

@@ -8,6 +8,9 @@
 //	rights.go       decides which of them a viewer may see
 //	weave.go        puts them into causal order
 //	words.go        turns them into sentences
+//	gaps.go         says where a story may lack steps
+//	space.go        pauses and cuts traces before a disk alarm
+//	export.go       reads the steps for package spans
 //
 // A live trace is an ordinary one with a short life, which its follower extends. Only the leader's clock ends a
 // trace, so all brokers record for the same time. Each trace has a stream with a new name, so a late step or a late

@@ -26,9 +26,9 @@ type Query struct {
 }
 
 func (q *Query) check() error {
-	settling := []traces.Kind{traces.Acked, traces.Requeued, traces.Rejected}
+	settling := []traces.Kind{traces.Acked, traces.Requeued, traces.Rejected, traces.Withheld}
 	kinds := append([]traces.Kind{
-		traces.Published, traces.Unroutable, traces.Refused, traces.Delivered, traces.DeadLettered, traces.Discarded,
+		traces.Published, traces.Unroutable, traces.Refused, traces.Delivered, traces.DeadLettered, traces.Discarded, traces.WasMoved,
 	}, settling...)
 	switch {
 	case q.Count < 1 || q.Count > maxStories:
@@ -43,7 +43,8 @@ func (q *Query) check() error {
 
 // needles returns texts that each matching record contains. Looking for them is far cheaper than parsing.
 func (q *Query) needles() (all [][]byte) {
-	for _, text := range []string{q.MessageID, q.Value, string(q.Kind), q.Queue, q.Header} {
+	all = traces.PartsOfID(q.MessageID)
+	for _, text := range []string{q.Value, string(q.Kind), q.Queue, q.Header} {
 		if text != "" {
 			all = append(all, []byte(text))
 		}
@@ -55,7 +56,7 @@ func (q *Query) needles() (all [][]byte) {
 func (q *Query) matches(r *record) bool {
 	switch {
 	case r.isMark(),
-		q.MessageID != "" && r.MessageID != q.MessageID,
+		q.MessageID != "" && !q.matchesID(r),
 		q.Kind != "" && r.Kind != q.Kind,
 		q.Queue != "" && r.Queue != q.Queue && !slices.Contains(r.Queues, q.Queue),
 		r.Time.Before(q.Since),
@@ -63,6 +64,10 @@ func (q *Query) matches(r *record) bool {
 		return false
 	}
 	return q.matchesKey(r) && q.matchesHeader(r)
+}
+
+func (q *Query) matchesID(r *record) bool {
+	return r.MessageID == q.MessageID || (q.AnyID && r.IDs().Include(q.MessageID))
 }
 
 func (q *Query) matchesKey(r *record) bool {

@@ -2,7 +2,9 @@ package tracing
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"time"
@@ -21,6 +23,7 @@ import (
 //	three lists    exchanges, queues and exclusive queues: a count, and texts
 //	headers        one text, which holds a text for each name and each value
 //	body           one text
+//	further texts  correlation id, traceparent and client id; release 0.5.0 neither writes nor reads them
 //
 // A later release may append fields.
 
@@ -69,24 +72,39 @@ func appendRecord(dst []byte, s *traces.Step) []byte {
 	headers, _ := amqp.RawProperties(s.Properties).Headers()
 	var scratch [256]byte
 	dst = varint.AppendBytes(dst, appendHeaders(scratch[:0], headers))
-	return varint.AppendBytes(dst, s.Body)
+	return varint.AppendTexts(varint.AppendBytes(dst, s.Body), s.CorrelationID, s.Parent, s.Client)
 }
 
-// appendHeaders appends the headers as text. A long value, a table and a list are left empty.
+// appendHeaders appends the headers as text, and says what it leaves out.
 func appendHeaders(dst []byte, headers amqp.RawTable) []byte {
-	for len(dst) < maxHeaders {
-		name, field, rest, ok := headers.Cut()
-		if !ok {
-			break
+	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
+		if len(dst) >= maxHeaders {
+			return varint.AppendTexts(dst, "…", "(further headers were not recorded)")
 		}
-		value, _ := field.AsText()
-		if len(value) > maxText {
-			value = nil
-		}
-		dst = varint.AppendBytes(varint.AppendBytes(dst, name), value)
+		dst = varint.AppendBytes(varint.AppendBytes(dst, name), headerText(field, headers[:len(headers)-len(rest)]))
 		headers = rest
 	}
 	return dst
+}
+
+// headerText writes a table or a list as JSON. The argument alone is a table with only this field.
+func headerText(field amqp.RawField, alone amqp.RawTable) []byte {
+	if len(field.Bytes) > maxText {
+		return fmt.Appendf(nil, "(%d bytes, not recorded)", len(field.Bytes))
+	}
+	if text, ok := field.Text(); ok {
+		return text
+	}
+	if text, ok := field.AsText(); ok {
+		return text
+	}
+	table, _ := alone.Parse()
+	for _, value := range table {
+		if text, err := json.Marshal(value); err == nil {
+			return text
+		}
+	}
+	return []byte("(not recorded)")
 }
 
 // fingerprintOf reads only the fingerprint of a record.
@@ -116,6 +134,12 @@ func (r *record) parse(position uint64, encoded []byte) error {
 	r.headers = in.Bytes()
 	r.bytes = in.Offset()
 	r.Body = in.Bytes()
+	if in.Len() > 0 {
+		r.CorrelationID, r.Parent, r.Client = in.Text(), in.Text(), in.Text()
+	}
+	if r.Reason == traces.Moved {
+		r.Kind = traces.WasMoved
+	}
 	return in.Err(errMalformed)
 }
 

@@ -17,6 +17,7 @@ type recorder struct {
 	broker    string
 	to        emit.Destination
 	publisher *emit.Publisher
+	paused    atomic.Bool // see shortage
 	dropped   atomic.Bool // since the last call of reportGap
 }
 
@@ -35,7 +36,7 @@ func newRecorder(broker string, d *definition, c emit.Config) *recorder {
 // Take implements traces.Sink.
 func (r *recorder) Take(step traces.Step) {
 	var scratch [512]byte
-	if r.publisher.HasRoom(len(scratch) + len(step.Body)) {
+	if !r.paused.Load() && r.publisher.HasRoom(len(scratch)+len(step.Body)) {
 		r.publisher.Publish(emit.Message{To: r.to, Body: bytes.Clone(appendRecord(scratch[:0], &step))})
 	} else {
 		r.Missed(1)
@@ -56,6 +57,15 @@ func (r *recorder) reportGap() {
 }
 
 func (r *recorder) mark(kind traces.Kind) {
-	step := traces.Step{Time: time.Now(), Broker: r.broker, Kind: kind}
+	r.markWith(traces.Step{Kind: kind})
+}
+
+// markAbsent keeps the gap of a broker that may never come back to report it.
+func (r *recorder) markAbsent(broker string) {
+	r.markWith(traces.Step{Kind: leadLost, Detail: unreachable, User: broker})
+}
+
+func (r *recorder) markWith(step traces.Step) {
+	step.Time, step.Broker = time.Now(), r.broker
 	r.publisher.Publish(emit.Message{To: r.to, Body: appendRecord(nil, &step), Urgent: true})
 }

@@ -27,7 +27,10 @@ type search struct {
 	scan   scanner
 	exists func(queue string) bool
 	groups map[uint64]*group // by fingerprint
-	gaps   []apitypes.TraceGap
+	gaps   gaps
+	// known holds the gaps that the stream lacks. selectedID is the trace's own condition, if that is any id.
+	known      []apitypes.TraceGap
+	selectedID string
 }
 
 // group holds the steps around the newest match of one fingerprint. They belong to one message, or to equal ones.
@@ -47,7 +50,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	}
 	s.From = min(max(s.From, first), end)
 	s.Before = min(cmp.Or(s.Before, end), end)
-	s.groups, s.gaps = map[uint64]*group{}, []apitypes.TraceGap{}
+	s.groups, s.gaps = map[uint64]*group{}, gaps{}
 	searched, err := s.findMatches()
 	if err != nil {
 		return found, err
@@ -59,6 +62,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	if err := s.scan(from, end, nil, s.collect); err != nil {
 		return found, err
 	}
+	s.gaps.finish(s.known)
 	ways := s.matchingWays(searched)
 	if len(ways) > s.Count {
 		ways = ways[:s.Count]
@@ -68,10 +72,34 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 		found.Before = &searched
 	}
 	for _, w := range ways {
-		found.Stories = append(found.Stories, tell(w, &s.rights, s.exists))
+		found.Stories = append(found.Stories, s.storyOf(w))
 	}
-	found.Gaps = s.gaps
+	found.Gaps = s.gaps.list()
 	return found, s.rights.err
+}
+
+func (s *search) storyOf(w *way) apitypes.Story {
+	story := tell(w, &s.rights, s.exists)
+	story.Gaps = s.gaps.touching(w)
+	if more := len(story.Gaps) - maxStoryGaps; more > 0 {
+		story.Gaps = story.Gaps[:maxStoryGaps]
+		story.Notes = append(story.Notes, fmt.Sprintf("Its steps may also be missing in %d of the later gaps.", more))
+	}
+	ids := w.steps[0].IDs()
+	ids.Client = nil
+	if s.selectedID != "" && !ids.Include(s.selectedID) {
+		story.Notes = append(story.Notes, "This trace follows a client, so it lacks the steps of queues and of other clients.")
+	}
+	return story
+}
+
+// parse hides another user's client id, so that no search can match it.
+func (s *search) parse(r *record, position uint64, encoded []byte) error {
+	err := r.parse(position, encoded)
+	if r.Client != "" && !s.rights.Owns(r.User) {
+		r.Client = ""
+	}
+	return err
 }
 
 // findMatches creates the groups. It returns the position from which all matches have one.
@@ -80,7 +108,7 @@ func (s *search) findMatches() (uint64, error) {
 	var matches []match
 	var r record
 	visit := func(position uint64, encoded []byte, _ uint64) error {
-		err := r.parse(position, encoded)
+		err := s.parse(&r, position, encoded)
 		if err == nil && s.matches(&r) && s.rights.maySee(&r) {
 			matches = append(matches, match{position, r.Fingerprint})
 		}
@@ -114,11 +142,11 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 		return nil
 	}
 	r := new(record)
-	if err := r.parse(position, encoded); err != nil {
+	if err := s.parse(r, position, encoded); err != nil {
 		return err
 	}
 	if position >= s.From && (dropped > 0 || r.isInterruption()) {
-		s.noteGap(r, dropped)
+		s.gaps.note(r, dropped)
 	}
 	if g == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses)) {
 		return s.rights.err
@@ -144,22 +172,6 @@ func (g *group) add(r *record) {
 	}
 	g.steps = append(g.steps, r)
 	g.bytes += r.bytes
-}
-
-// noteGap keeps two gaps for each broker: one for its dropped steps, and one for its latest interruption.
-func (s *search) noteGap(r *record, dropped uint64) {
-	i := slices.IndexFunc(s.gaps, func(g apitypes.TraceGap) bool { return g.Broker == r.Broker && (g.Steps > 0) == (dropped > 0) })
-	if i < 0 {
-		i = len(s.gaps)
-		s.gaps = append(s.gaps, apitypes.TraceGap{Broker: r.Broker})
-	}
-	gap := &s.gaps[i]
-	gap.Time = r.Time
-	gap.Steps += dropped
-	gap.Text = fmt.Sprintf("Broker %s has started, or has lost the lead of queues, so steps from just before may be missing.", r.Broker)
-	if dropped > 0 {
-		gap.Text = fmt.Sprintf("Broker %s has dropped up to %d of its steps. The messages were not affected.", r.Broker, gap.Steps)
-	}
 }
 
 // matchingWays returns the ways whose newest match lies in the searched part, newest first. So the next page

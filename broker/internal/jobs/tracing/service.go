@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -16,8 +17,8 @@ import (
 )
 
 const (
-	// tickTime is how late a trace may end, and how late a gap may be reported.
-	tickTime = time.Second
+	// tickTime is how late a trace may end, and how late a gap or a full disk may be noticed.
+	tickTime = 250 * time.Millisecond
 	tidyTime = 5 * time.Second
 )
 
@@ -30,6 +31,11 @@ type Config struct {
 	Tap      *traces.Tap
 	// Publishing configures the publisher of each trace.
 	Publishing emit.Config
+	// DiskRoom returns the bytes until this broker's disk alarm. FreeLog makes the log drop what it no longer needs.
+	DiskRoom func() int64
+	FreeLog  func()
+	// Collector is nil unless the broker may send spans.
+	Collector *spans.Collector
 }
 
 // Service is one broker's part in all traces. It has a goroutine only while traces or their streams exist.
@@ -41,6 +47,8 @@ type Service struct {
 		streams   []*topology.Queue
 		recorders map[string]*recorder // by stream; those of ended traces may still have a gap to report
 		watches   []traces.Watch
+		absent    []string        // the brokers whose absence is marked
+		exports   map[string]bool // by stream: see export.go
 		ticking   bool
 	}
 }
@@ -75,9 +83,10 @@ func (s *Service) follow() {
 			continue
 		}
 		recorders[d.Stream] = r
+		r.paused.Store(d.Shortage.lasts())
 		if d.Running {
 			watches = append(watches, traces.Watch{Sink: r, Filter: traces.Filter{
-				Vhost: d.Vhost, MessageID: d.MessageID, Header: d.Header, Value: d.Value, RoutingKey: d.RoutingKey, Bodies: d.Bodies,
+				Vhost: d.Vhost, MessageID: d.MessageID, AnyID: d.AnyID, Header: d.Header, Value: d.Value, RoutingKey: d.RoutingKey, Bodies: d.Bodies,
 			}})
 		}
 	}
@@ -95,17 +104,20 @@ func (d *definition) owns(q *topology.Queue) bool { return q.Name == d.Stream &&
 
 func (s *Service) run() {
 	failing := false
+	disk := diskWatch{room: s.DiskRoom()}
 	for base.Sleep(s.Context, tickTime) == nil {
 		all, streams := s.tick()
 		if len(all)+len(streams) == 0 {
 			return
 		}
-		if s.Metadata.LeadingTerm() == 0 {
-			continue
+		err := s.guardDisk(&disk, all)
+		if s.Metadata.LeadingTerm() != 0 {
+			s.markAbsent(s.absent())
+			s.beginExports(all)
+			err = errors.Join(err, s.tidy(all, streams))
 		}
-		err := s.tidy(all, streams)
 		if err != nil && !failing && s.Context.Err() == nil {
-			s.Logger.Warn("can't start, end or delete a trace yet", "err", err)
+			s.Logger.Warn("can't start, shrink, end or delete a trace yet", "err", err)
 		}
 		failing = err != nil
 	}
@@ -120,6 +132,19 @@ func (s *Service) tick() ([]definition, []*topology.Queue) {
 	}
 	s.mu.ticking = len(s.mu.traces)+len(s.mu.streams) > 0
 	return s.mu.traces, s.mu.streams
+}
+
+func (s *Service) markAbsent(absent []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, broker := range absent {
+		for _, d := range s.mu.traces {
+			if r := s.mu.recorders[d.Stream]; r != nil && d.Running && !slices.Contains(s.mu.absent, broker) {
+				r.markAbsent(broker)
+			}
+		}
+	}
+	s.mu.absent = absent
 }
 
 // tidy does the work that is due. A former leader may do it too: definitions change by compare-and-set, and a

@@ -40,19 +40,30 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 	}
 	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
 	job.exists = func(queue string) bool { return s.Metadata.Queue(vhost, queue) != nil }
+	job.known = s.knownGaps(d)
+	if d.AnyID {
+		job.selectedID = d.MessageID
+	}
 	found, err := job.run(info.First, info.Next)
 	if err != nil {
 		return apitypes.Stories{}, fmt.Errorf("can't finish the search: %w", err)
 	}
 	found.Running, found.Bytes = d.Running, info.Bytes
+	return found, nil
+}
+
+func (s *Service) knownGaps(d definition) (known []apitypes.TraceGap) {
 	if d.Running {
 		d.Absent = s.absent()
 	}
 	for _, broker := range d.Absent {
-		text := fmt.Sprintf("Broker %s became unreachable, so its last steps may be missing.", broker)
-		found.Gaps = append(found.Gaps, apitypes.TraceGap{Broker: broker, Text: text})
+		known = append(known, absenceOf(broker))
 	}
-	return found, nil
+	if short := d.Shortage; short.Broker != "" {
+		text := fmt.Sprintf("Broker %s came close to its disk alarm, so the trace has paused, and has given up its older steps.", short.Broker)
+		known = append(known, apitypes.TraceGap{Broker: short.Broker, Time: short.Ended, Text: text})
+	}
+	return known
 }
 
 func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner {

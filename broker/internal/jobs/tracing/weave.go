@@ -17,6 +17,7 @@ type way struct {
 	group    *group
 	steps    []*record
 	open     []string // the queues that the message has entered, but not left
+	doubtful []string // the queues that may have stored it, although its publish has failed
 	hasEqual bool     // the group has further messages
 	match    uint64   // the position of its newest step that the query matches
 }
@@ -49,7 +50,7 @@ func weave(g *group) (ways []*way) {
 		isRefused := len(w.steps) > 1
 		v.enter(w, w.steps[0].Queues)
 		if isRefused {
-			w.open = nil
+			w.doubtRoute()
 		}
 	}
 	for len(v.stays) > 0 { // The trace lacks the publishes of these messages.
@@ -61,6 +62,17 @@ func weave(g *group) (ways []*way) {
 		w.hasEqual = len(ways) > 1
 	}
 	return ways
+}
+
+// doubtRoute follows a failed publish. It may still have reached those of its queues that have reported nothing.
+func (w *way) doubtRoute() {
+	w.open = slices.DeleteFunc(w.open, func(queue string) bool {
+		hasStep := slices.ContainsFunc(w.steps[1:], func(r *record) bool { return r.Queue == queue || slices.Contains(r.Queues, queue) })
+		if !hasStep && w.steps[1].Reason != traces.RolledBack {
+			w.doubtful = append(w.doubtful, queue)
+		}
+		return !hasStep
+	})
 }
 
 // refuses reports whether the step can be the failure of a publish. A viewer who sees that publish sees this step too.
@@ -92,7 +104,12 @@ func (r *record) wasStored() bool { return r.Number != 0 || !r.isRemoval() }
 
 // isRemoval reports whether the queue has ended the stay with this step.
 func (r *record) isRemoval() bool {
-	return r.Kind == traces.DeadLettered || r.Kind == traces.Discarded || r.Kind == traces.Refused
+	return r.Kind == traces.DeadLettered || r.Kind == traces.Discarded || r.Kind == traces.Refused || r.Kind == traces.WasMoved
+}
+
+// isDone reports whether the step ends the stay, with no further step of the queue.
+func (r *record) isDone() bool {
+	return r.Kind == traces.Acked || (r.Kind == traces.Withheld && r.Reason == "")
 }
 
 // firstQueue returns a queue to which no remaining stay leads. In a cycle, it returns that of the oldest stay.
@@ -138,7 +155,7 @@ func (v *weaver) enter(w *way, queues []string) {
 			v.enter(w, last.Queues)
 		case last.Reason == traces.Moved && len(v.stays) > 0:
 			v.enter(w, []string{v.firstQueue()})
-		case last.Kind != traces.Acked && !last.isRemoval():
+		case !last.isDone() && !last.isRemoval():
 			w.open = append(w.open, s.queue)
 		}
 	}
@@ -156,7 +173,7 @@ func (t attempt) rank() int {
 		return 4
 	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // Even if it was acked, because a failure can lose an ack.
 		return 0
-	case last.Kind == traces.Acked || last.Kind == traces.Rejected:
+	case last.Kind == traces.Acked || last.Kind == traces.Rejected || last.Kind == traces.Withheld:
 		return 3
 	case t.isOpen():
 		return 2
@@ -188,5 +205,10 @@ func (s *stay) inOrder() []*record {
 		}
 	}
 	base.Sort(attempts, byRank)
+	for i, t := range attempts {
+		if t[len(t)-1].Kind == traces.Withheld { // The delivery has not left the broker.
+			attempts[i] = t[len(t)-1:]
+		}
+	}
 	return slices.Concat(attempts...)
 }

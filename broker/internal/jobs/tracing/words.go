@@ -3,6 +3,7 @@ package tracing
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -10,18 +11,25 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
+// wasWithheld replaces the reason of a queue, which can't tell the broker's rejection from a client's.
+const wasWithheld traces.Reason = "withheld"
+
 // tell turns a way into its story. All names in sentences are quoted, so they hold no control characters.
 func tell(w *way, viewer *rights, exists func(queue string) bool) apitypes.Story {
 	first := w.steps[0]
 	story := apitypes.Story{
 		MessageID: first.MessageID, Exchange: first.Exchange, RoutingKey: first.RoutingKey, Size: first.Size,
+		CorrelationID: first.CorrelationID, TraceID: string(traces.TraceID([]byte(first.Parent))),
 		Headers: map[string]string{}, Payload: w.group.body, Notes: notesOf(w, viewer, exists),
 	}
 	for name, value := range first.allHeaders() {
 		story.Headers[string(name)] = string(value)
 	}
-	for _, r := range w.steps {
+	for i, r := range w.steps {
 		step := r.Step
+		if i > 0 && w.steps[i-1].Kind == traces.Withheld && r.isRemoval() && r.Reason == traces.WasRejected {
+			step.Reason = wasWithheld
+		}
 		if !viewer.Owns(step.User) {
 			step.Connection = ""
 		}
@@ -48,6 +56,12 @@ func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []st
 	}
 	if len(waiting) > 0 {
 		notes = append(notes, fmt.Sprintf("It was last seen in %s.", named("queue", waiting, 0)))
+	}
+	if len(w.doubtful) > 0 {
+		notes = append(notes, fmt.Sprintf("The publish has failed, but %s may hold the message.", named("queue", w.doubtful, 0)))
+	}
+	if slices.ContainsFunc(w.steps, func(r *record) bool { return r.MoreQueues > 0 }) {
+		notes = append(notes, fmt.Sprintf("This story follows only %d queues of a route. The others may still hold the message.", traces.MaxNames))
 	}
 	if len(gone) > 0 {
 		notes = append(notes, fmt.Sprintf("It was last seen in the deleted %s.", named("queue", gone, 0)))
@@ -91,13 +105,25 @@ func sentence(s *traces.Step) string {
 		return fmt.Sprintf("User %q rejected it in queue %q.", s.User, s.Queue)
 	case traces.DeadLettered:
 		return fmt.Sprintf("Queue %q dead-lettered it%s. It went through %s to %s.", s.Queue, because(s), route(s), named("queue", s.Queues, s.MoreQueues))
+	case traces.Withheld:
+		return fmt.Sprintf("The broker took it from queue %q, and withheld it from %s, because %s.", s.Queue, client("user", s), s.Detail)
+	case traces.WasMoved:
+		return move(s)
 	case traces.Discarded:
-		if s.Reason == traces.Moved {
-			return fmt.Sprintf("An operator moved it out of queue %q.", s.Queue)
-		}
 		return fmt.Sprintf("Queue %q discarded it%s.", s.Queue, because(s))
 	}
 	return fmt.Sprintf("It was %s%s.", s.Kind, because(s)) // A later release may know more kinds.
+}
+
+func move(s *traces.Step) string {
+	who := "An operator"
+	if s.User != "" {
+		who = fmt.Sprintf("User %q", s.User)
+	}
+	if len(s.Queues) == 0 { // Release 0.5.0 has recorded the step.
+		return fmt.Sprintf("%s moved it out of queue %q.", who, s.Queue)
+	}
+	return fmt.Sprintf("%s moved it from queue %q to queue %q.", who, s.Queue, s.Queues[0])
 }
 
 func delivery(s *traces.Step) string {
@@ -119,6 +145,9 @@ func noRoute(s *traces.Step) string {
 	if s.Reason == traces.Retained {
 		return cause + ", so it only changed its topic's retained value"
 	}
+	if s.Reason == traces.InHistory {
+		return cause + ", so only the exchange's recent history keeps it, for queues that are bound later"
+	}
 	if s.Reason == traces.Returned {
 		return cause + ", so it was returned to the publisher"
 	}
@@ -126,11 +155,14 @@ func noRoute(s *traces.Step) string {
 }
 
 func client(noun string, s *traces.Step) string {
-	from, _, _ := strings.Cut(s.Connection, " -> ")
-	if from == "" {
-		return fmt.Sprintf("%s %q (%s)", noun, s.User, s.Protocol)
+	details := s.Protocol
+	if s.Client != "" {
+		details += fmt.Sprintf(", client %q", s.Client)
 	}
-	return fmt.Sprintf("%s %q (%s, from %s)", noun, s.User, s.Protocol, from)
+	if from, _, _ := strings.Cut(s.Connection, " -> "); from != "" {
+		details += ", from " + from
+	}
+	return fmt.Sprintf("%s %q (%s)", noun, s.User, details)
 }
 
 func route(s *traces.Step) string {
@@ -178,6 +210,8 @@ func because(s *traces.Step) (text string) {
 		traces.OverLengthLimit:   "the queue was over its length limit",
 		traces.OverDeliveryLimit: "it had reached the delivery limit",
 		traces.Duplicate:         "it was a duplicate",
+		wasWithheld:              "it was withheld",
+		traces.Cancelled:         "an operator cancelled its delay",
 		traces.Purged:            "the queue was purged",
 		traces.QueueDeleted:      "the queue was deleted",
 	}

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -54,4 +56,26 @@ func (h *holder) add(use *queue.MemoryUse) {
 			h.largest = use
 		}
 	}
+}
+
+// DiskUse is the size of the messages in a queue or a stream.
+type DiskUse struct {
+	Queue *topology.Queue
+	Bytes int64
+}
+
+// describeDisk names the largest queues and streams.
+func describeDisk(uses []DiskUse, logBytes int64) string {
+	base.Sort(uses, func(a, b DiskUse) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	var parts []string
+	for _, use := range uses[:min(len(uses), 3)] {
+		what := fmt.Sprintf("queue '%s'", use.Queue.Name)
+		if traces.IsStream(use.Queue.Name) {
+			what = "a trace"
+		} else if use.Queue.IsStream() {
+			what = fmt.Sprintf("stream '%s'", use.Queue.Name)
+		}
+		parts = append(parts, fmt.Sprintf("%s in vhost '%s': %s", what, use.Queue.Vhost, bytesize.Format(use.Bytes)))
+	}
+	return strings.Join(append(parts, "the log, with all queues: "+bytesize.Format(logBytes)), "; ")
 }

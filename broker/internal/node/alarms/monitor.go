@@ -5,6 +5,7 @@ package alarms
 import (
 	"context"
 	"log/slog"
+	"math"
 	"runtime"
 	"runtime/metrics"
 	"sync/atomic"
@@ -33,7 +34,7 @@ const (
 
 const freeSpaceInterval = 5 * time.Second
 
-// holdersTimeout bounds how long the log line of a memory alarm, and so the next check, waits for the groups.
+// holdersTimeout bounds how long the log line of an alarm, and so the next check, waits for the groups.
 const holdersTimeout = time.Second
 
 // Config holds a Monitor's limits and dependencies.
@@ -50,7 +51,9 @@ type Config struct {
 	// MemoryUses returns the memory of the queues on this broker. It leaves out the groups that don't
 	// answer before the context ends.
 	MemoryUses func(context.Context) []queue.MemoryUse
-	Logger     *slog.Logger
+	// DiskUses is like MemoryUses, for the messages on this broker's disk.
+	DiskUses func(context.Context) []DiskUse
+	Logger   *slog.Logger
 }
 
 // Monitor measures memory and free disk space.
@@ -111,6 +114,15 @@ func (m *Monitor) CheckMemory(ctx context.Context) {
 func (m *Monitor) IsNearWatermark() bool {
 	limit := m.memoryLimit.Load()
 	return limit > 0 && m.usedMemory.Load() > limit/4*3
+}
+
+// DiskRoom measures the bytes that are left until the disk alarm.
+func (m *Monitor) DiskRoom() int64 {
+	free, err := m.Files.FreeSpace(m.Data)
+	if err != nil {
+		return math.MaxInt32 // No alarm begins then.
+	}
+	return free - m.diskFreeLimit.Load()
 }
 
 // Resources describes a broker's memory and disk usage.
@@ -222,9 +234,12 @@ func (m *Monitor) logChange(ctx context.Context) {
 	}
 	used := m.usedMemory.Load()
 	details := []any{"reason", string(alarm), "memory", used, "disk free", m.freeDisk.Load()}
+	ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
+	defer cancel()
+	if m.disk.Load() {
+		details = append(details, "disk held by", describeDisk(m.DiskUses(ctx), m.Log.Stats().DiskBytes))
+	}
 	if m.memory.Load() {
-		ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
-		defer cancel()
 		details = append(details, "held by", describeHolders(m.MemoryUses(ctx), used))
 	}
 	m.Logger.Warn("alarm: publishers are blocked", details...)

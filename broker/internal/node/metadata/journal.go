@@ -3,6 +3,7 @@ package metadata
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -20,6 +21,27 @@ const maxRecording = 1024
 func (m *Store) WatchEvents(session entry.SessionID, f func([]topology.Event)) {
 	m.replica.effects.Watched = session
 	m.replica.onEvents = f
+}
+
+// Audit is like WatchEvents, but logs the journal's entries.
+func (m *Store) Audit(session entry.SessionID) { m.replica.effects.Audited = session }
+
+// audit runs on the topology's loop, which must not wait for the lines of a large import.
+func (m *Store) audit(entries []journal.Entry) {
+	if len(entries) < 100 || !m.Spawn(func() { m.logEntries(entries) }) {
+		m.logEntries(entries)
+	}
+}
+
+func (m *Store) logEntries(entries []journal.Entry) {
+	for _, e := range entries {
+		level := slog.LevelInfo
+		if e.Shelf == journal.TemporaryShelf {
+			level = slog.LevelDebug
+		}
+		m.Logger.Log(context.Background(), level, "audit", "id", e.ID, "kind", e.Kind, "vhost", e.Vhost, "name", e.Name,
+			"details", e.Details, "user", e.By.User, "address", e.By.Address, "via", e.By.Via)
+	}
 }
 
 // because returns a context for changes that the broker makes by itself.

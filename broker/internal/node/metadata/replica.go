@@ -211,6 +211,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
 		r.store.tracesChanged()
 	}
+	r.store.audit(fx.Journaled)
 	if len(fx.Events) > 0 {
 		r.onEvents(fx.Events)
 		fx.Events = nil

@@ -22,19 +22,20 @@ type connection struct {
 	transport.Conn
 
 	// These fields are constant from CONNACK on.
-	server        *Server
-	vhost, client string
-	queues        [2]string // the names of the session's queues: for QoS 0, and for the others
-	holder        uint64    // see mqttstate.Holder
-	origin        uint64    // see message.origin
-	mechanism     string
-	willUser      string // "" unless the topology has the user's rights
-	form          mqttstate.KeyForm
-	hasOldKeys    bool // see mayQueueOtherForms
-	isBridge      bool // see subscription.isNoLocal
-	version       mqtt.Version
-	persistent    bool   // the session has queues, and saves its state
-	maxSize       uint32 // of a packet that the client takes
+	server          *Server
+	vhost, client   string
+	queues          [2]string // the names of the session's queues: for QoS 0, and for the others
+	holder          uint64    // see mqttstate.Holder
+	origin          uint64    // see message.origin
+	mechanism       string
+	willUser        string // "" unless the topology has the user's rights
+	form            mqttstate.KeyForm
+	hasOldKeys      bool // see mayQueueOtherForms
+	hasDisconnected bool // the client has sent DISCONNECT
+	isBridge        bool // see subscription.isNoLocal
+	version         mqtt.Version
+	persistent      bool   // the session has queues, and saves its state
+	maxSize         uint32 // of a packet that the client takes
 
 	// The reader owns these fields.
 	expiry        uint32
@@ -202,6 +203,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 		return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT can't set a session expiry after a CONNECT without one")
 	}
 	c.expiry = min(expiry, c.server.MaxExpiry)
+	c.hasDisconnected = true
 	if s := c.server.Sessions.Session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
 		c.batch.parts |= mqttstate.WillPart
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
@@ -63,12 +64,16 @@ type chores struct {
 
 type settlement struct {
 	source
-	to messaging.Outcome
+	to  messaging.Outcome
+	why *traces.Step // nil if the client has answered
 }
 
 func (c *chores) settle() {
 	for _, s := range c.settlements {
 		s.ch.Await() // The consumer timeout may be taking the messages back.
+		if s.why != nil {
+			s.ch.TraceEnd(s.tag, s.why)
+		}
 		if s.ch.IsOpen() {
 			_ = s.ch.Settle(s.tag, false, s.to) // After a pause of this broker, the message may be back in its queue.
 		}
@@ -96,12 +101,16 @@ func (f *flights) end(done *flight) {
 }
 
 // settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the methods up to noteReceived.
-func (s *sender) settleSoon(from source, to messaging.Outcome) {
+func (s *sender) settleSoon(from source, why *traces.Step) {
 	if from.ch == nil {
 		return
 	}
+	to := messaging.Acked
+	if why.Reason == traces.WasRejected {
+		to = messaging.Rejected
+	}
 	c := &s.mu.chores
-	c.settlements = append(c.settlements, settlement{from, to})
+	c.settlements = append(c.settlements, settlement{from, to, why})
 	if len(c.settlements) == 1 { // The reader takes all of them at once.
 		s.conn.Socket.Interrupt()
 	}
@@ -140,7 +149,7 @@ func (s *sender) dropCopies(uid uint64) {
 		isCopy := o.message != nil && o.uid == uid && o.isOnce()
 		if isCopy {
 			s.uncount(&o)
-			s.settleSoon(o.from, messaging.Acked)
+			s.settleSoon(o.from, withheldCopy)
 		}
 		return isCopy
 	})
@@ -162,7 +171,7 @@ func (s *sender) earlierFlightOf(o *outgoing) *flight {
 func (s *sender) rejoin(o *outgoing, f *flight) {
 	switch {
 	case f.step != awaitsRec: // The client has the message. The flight stays an orphan, in case this ack is lost too.
-		s.settleSoon(o.from, messaging.Acked)
+		s.settleSoon(o.from, withheldCopy)
 		o.message = nil
 	case f.isOrphan: // An earlier connection may have sent it, so this one repeats it with the same id.
 		f.sources = []source{o.from}
@@ -253,7 +262,7 @@ func (s *sender) settleAndEnd(f *flight, refused bool) {
 		to = messaging.Rejected
 	}
 	for _, from := range f.sources {
-		s.mu.chores.settlements = append(s.mu.chores.settlements, settlement{from, to})
+		s.mu.chores.settlements = append(s.mu.chores.settlements, settlement{source: from, to: to})
 	}
 	s.mu.end(f)
 }
@@ -302,7 +311,7 @@ func (s *sender) finish(ctx context.Context, c chores) error {
 	}
 	for _, f := range c.received {
 		for _, from := range f.sources {
-			acks.settlements = append(acks.settlements, settlement{from, messaging.Acked})
+			acks.settlements = append(acks.settlements, settlement{source: from, to: messaging.Acked})
 			acked = append(acked, f)
 		}
 		f.sources = nil

@@ -38,7 +38,7 @@ func TestAReceivedMessageOfQoS2IsNotSentAgainAfterReconnects(t *testing.T) {
 			if again.message != nil {
 				t.Fatalf("after %s, the client gets the message a second time, want it only once", name)
 			}
-			if got := c.sender.takeSettlements().settlements; len(got) != 1 || got[0] != (settlement{again.from, messaging.Acked}) {
+			if got := c.sender.takeSettlements().settlements; len(got) != 1 || got[0] != (settlement{again.from, messaging.Acked, withheldCopy}) {
 				t.Errorf("after %s, the queue gets %+v, want an ack of the copy", name, got)
 			}
 		}

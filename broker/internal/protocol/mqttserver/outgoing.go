@@ -126,7 +126,7 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	if o.flight != nil {
 		o.flight.isWritten = true
 	} else if o.kept == nil {
-		s.settleSoon(o.from, messaging.Acked)
+		s.settleSoon(o.from, sentAtMostOnce)
 	}
 	return p.Append(dst, s.conn.version)
 }
@@ -154,6 +154,6 @@ func (s *sender) settler(from source) func() {
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.settleSoon(from, messaging.Acked)
+		s.settleSoon(from, sentAtMostOnce)
 	}
 }

@@ -77,7 +77,7 @@ func (s *sender) admit(o *outgoing) {
 	}
 	if reason, drops := s.dropReason(o); drops {
 		s.conn.server.dropped[reason].Add(1)
-		s.settleSoon(o.from, messaging.Rejected) // A dead-letter exchange gets it.
+		s.settleSoon(o.from, withheldFor[reason])
 		o.message = nil
 		return
 	}

@@ -110,7 +110,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 		s.endOrphans(d.Handout)
 	}
 	if !wanted {
-		s.settleSoon(o.from, messaging.Acked)
+		s.settleSoon(o.from, matched[0].refusal(m))
 		return
 	}
 	s.push(o)

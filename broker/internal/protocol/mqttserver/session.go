@@ -2,6 +2,7 @@ package mqttserver
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -143,6 +144,7 @@ func (c *connection) leaveSession(ctx context.Context) {
 	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
 		change.Parts = mqttstate.HolderPart
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
+		c.addDeparture(change)
 	}
 	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
 	// the flights may be ahead of the changes that belong to them.
@@ -152,6 +154,23 @@ func (c *connection) leaveSession(ctx context.Context) {
 	}
 	err := c.server.Sessions.Change(ctx, c.vhost, change)
 	c.server.forgetHolder(c.holder, err)
+}
+
+// addDeparture says why the connection has ended.
+func (c *connection) addDeparture(change *mqttstate.Change) {
+	c.server.Store.View(func(s *topology.State) {
+		if s.FormatLevel() >= topology.ObservationLevel {
+			change.Parts |= mqttstate.DeparturePart
+		}
+	})
+	switch fatal := c.fatal.Load(); {
+	case fatal != nil:
+		change.Departure = fmt.Sprintf("the broker closed the connection: %.100s", fatal.Error())
+	case c.hasDisconnected:
+		change.Departure = "the client sent DISCONNECT"
+	default:
+		change.Departure = "the connection ended without a DISCONNECT"
+	}
 }
 
 // claimError is not nil if the connection's claim may still be applied.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -66,11 +67,18 @@ func sharedQueues(list []*subscription) (names []string) {
 	return names
 }
 
-// refuses reports whether MQTT keeps a message from a subscription whose pattern matches its key.
-func (s *subscription) refuses(m *message) bool {
-	isSystem := len(m.topic) > 0 && m.topic[0] == '$'
-	return (isSystem && (s.topics[0] == '#' || s.topics[0] == '+')) || (m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal())
+// refusal says why MQTT keeps a message from a subscription whose pattern matches its key, or returns nil.
+func (s *subscription) refusal(m *message) *traces.Step {
+	switch {
+	case len(m.topic) > 0 && m.topic[0] == '$' && (s.topics[0] == '#' || s.topics[0] == '+'):
+		return withheldSystem
+	case m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal():
+		return withheldOwn
+	}
+	return nil
 }
+
+func (s *subscription) refuses(m *message) bool { return s.refusal(m) != nil }
 
 // isNoLocal and keepsRetain hold for all of a bridge's own subscriptions. The session doesn't store that: release 0.4.0
 // would take every message for the bridge's own.

@@ -57,6 +57,8 @@ type finding struct{ subject, complaint string }
 type Queue struct {
 	Name   string
 	Stream bool
+	// IsNamedAlike says that the brokers know the queue by this name too.
+	IsNamedAlike bool
 	// Dead gets the messages that consumers reject. Without it, a rejection counts as an ack.
 	Dead *Queue
 	// Link is set by Ledger.Link.

@@ -74,7 +74,7 @@ func (g *Group) traceLosses(fx *queue.Effects) {
 	var step *sharedStep
 	var last queue.Loss
 	for _, l := range losses.List {
-		if l.Queue != last.Queue || l.Why != last.Why || l.WithQueue != last.WithQueue {
+		if l.Queue != last.Queue || l.Why != last.Why || l.WithQueue != last.WithQueue || l.Cancelled != last.Cancelled {
 			step, last = g.stepOf(l), l
 		}
 		if step != nil {
@@ -94,10 +94,15 @@ func (g *Group) stepOf(l queue.Loss) *sharedStep {
 		return nil
 	}
 	switch l.Why {
+	case figures.Moved:
+		return nil // The mover reports that, with the target.
 	case figures.Refused:
 		step.kind = traces.Refused
 	case figures.Rejected, figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit:
 		step.detail = figures.NoDeadLetterExchange.Explanation()
+	}
+	if l.Cancelled {
+		step.reason = traces.Cancelled
 	}
 	if l.WithQueue {
 		step.reason = traces.QueueDeleted

@@ -1,0 +1,128 @@
+package spans
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// maxStays bounds each of a Maker's two generations of stays.
+const maxStays = 50_000
+
+// Maker gives each step a span, which begins at the message's previous step in the same queue. If it doesn't know that
+// step, the span has no length. Not safe for concurrent use.
+type Maker struct {
+	stream  string
+	waiting []step
+	// settled is the latest time among the steps before the last Take. Earlier steps of other brokers have come since.
+	settled       time.Time
+	recent, older map[stay]time.Time
+}
+
+type step struct {
+	traces.Step
+	position uint64
+	parent   trace.SpanContext
+}
+
+// stay is a message in a queue.
+type stay struct {
+	fingerprint uint64
+	queue       string
+}
+
+// NewMaker derives the spans' ids from a stream's name and their positions. So a span that is sent again keeps its id.
+func NewMaker(stream string) *Maker { return &Maker{stream: stream} }
+
+// Add ignores a step whose message has no sampled traceparent.
+func (m *Maker) Add(position uint64, s traces.Step) {
+	carrier := propagation.MapCarrier{"traceparent": s.Parent}
+	parent := trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), carrier))
+	if parent.IsValid() && parent.IsSampled() {
+		m.waiting = append(m.waiting, step{s, position, parent})
+	}
+}
+
+// Take returns the spans of all steps from before its last call, and of some later ones.
+func (m *Maker) Take() (spans []*tracepb.Span) {
+	base.SortStable(m.waiting, func(a, b step) int { return a.Time.Compare(b.Time) })
+	for len(m.waiting) > 0 && !m.waiting[0].Time.After(m.settled) {
+		spans = append(spans, m.spanOf(&m.waiting[0]))
+		m.waiting = m.waiting[1:]
+	}
+	if len(m.waiting) > 0 {
+		m.settled = m.waiting[len(m.waiting)-1].Time
+	}
+	return spans
+}
+
+// advance returns the time of the previous step, and remembers this one.
+func (m *Maker) advance(s *step) time.Time {
+	here := stay{s.Fingerprint, s.Queue}
+	began := cmp.Or(m.recent[here], m.older[here], s.Time)
+	if len(m.recent) >= maxStays {
+		m.recent, m.older = nil, m.recent
+	}
+	if s.Kind == traces.Delivered || s.Kind == traces.Requeued || s.Kind == traces.Rejected {
+		base.Put(&m.recent, here, s.Time)
+	} else if s.Number != 0 {
+		delete(m.recent, here)
+		delete(m.older, here)
+	}
+	for _, queue := range s.Queues {
+		base.Put(&m.recent, stay{s.Fingerprint, queue}, s.Time)
+	}
+	return began
+}
+
+var operations = map[traces.Kind]string{
+	traces.Published: "route", traces.Unroutable: "route", traces.Refused: "refuse", traces.Delivered: "wait",
+	traces.Acked: "ack", traces.Requeued: "requeue", traces.Rejected: "reject", traces.Withheld: "withhold",
+	traces.DeadLettered: "dead-letter", traces.Discarded: "discard", traces.WasMoved: "move",
+}
+
+func (m *Maker) spanOf(s *step) *tracepb.Span {
+	operation, destination := cmp.Or(operations[s.Kind], string(s.Kind)), cmp.Or(s.Queue, s.Exchange, "amq.default")
+	described := map[string]string{
+		"messaging.system": "rabbitmq", "messaging.operation.name": operation, "messaging.destination.name": destination,
+		"messaging.message.id": s.MessageID, "messaging.message.conversation_id": s.CorrelationID,
+		"messaging.rabbitmq.destination.routing_key": s.RoutingKey, "messaging.client.id": s.Client,
+		"mirrormq.vhost": s.Vhost, "mirrormq.broker": s.Broker, "mirrormq.reason": string(s.Reason),
+		"mirrormq.queues": strings.Join(s.Queues, ", "),
+	}
+	traceID, parentID, id := s.parent.TraceID(), s.parent.SpanID(), sha256.Sum256(fmt.Append(nil, m.stream, s.position))
+	end := uint64(s.Time.UnixNano())
+	span := &tracepb.Span{
+		TraceId: traceID[:], ParentSpanId: parentID[:], SpanId: id[:len(parentID)], Kind: tracepb.Span_SPAN_KIND_INTERNAL,
+		Name: operation, StartTimeUnixNano: min(uint64(m.advance(s).UnixNano()), end), EndTimeUnixNano: end,
+	}
+	if !strings.HasPrefix(destination, "amq.gen") && !strings.HasPrefix(destination, "mqtt-") { // Spans must have few names.
+		span.Name += " " + valid(destination)
+	}
+	switch {
+	case s.Kind == traces.Acked || s.Kind == traces.Requeued || s.Kind == traces.Rejected:
+		described["messaging.operation.type"] = "settle"
+	case s.hasFailed():
+		described["error.type"] = string(s.Reason)
+		span.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
+	}
+	size := &commonpb.AnyValue{Value: &commonpb.AnyValue_IntValue{IntValue: int64(s.Size)}}
+	span.Attributes = append(attributes(described), &commonpb.KeyValue{Key: "messaging.message.body.size", Value: size})
+	return span
+}
+
+func (s *step) hasFailed() bool {
+	isLost := s.Reason == traces.Dropped || s.Reason == traces.Returned || (s.Kind == traces.Discarded && s.Reason != traces.Duplicate)
+	return isLost || s.Kind == traces.Refused || s.Kind == traces.DeadLettered
+}

@@ -1,0 +1,93 @@
+package tracing
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// The topology's leader sends the spans of a trace. It reads the steps from the stream, so no message waits for the
+// collector, and it can pair the steps of different brokers. The next leader continues at a stored offset.
+
+const (
+	exportReader = "otlp"
+	exportTime   = time.Second
+	// exportSteps bounds one request to the collector.
+	exportSteps = 2000
+)
+
+func (s *Service) beginExports(all []definition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, d := range all {
+		if !d.Spans || s.Collector == nil || s.mu.exports[d.Stream] {
+			continue
+		}
+		base.Put(&s.mu.exports, d.Stream, s.Spawn(func() {
+			s.export(d)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			delete(s.mu.exports, d.Stream)
+		}))
+	}
+}
+
+// export returns once the trace is deleted, or this broker no longer leads.
+func (s *Service) export(d definition) {
+	e := exporter{Service: s, maker: spans.NewMaker(d.Stream)}
+	for isBehind := false; isBehind || base.Sleep(s.Context, exportTime) == nil; {
+		stream := s.Metadata.Queue(d.Vhost, d.Stream)
+		if stream == nil || s.Metadata.LeadingTerm() == 0 {
+			return
+		}
+		var err error
+		if isBehind, err = e.round(stream); err != nil {
+			s.Logger.Debug("can't read a trace for its spans yet", "trace", d.Name, "err", err)
+		}
+	}
+}
+
+type exporter struct {
+	*Service
+	maker *spans.Maker
+	next  uint64 // the first position that the maker lacks
+}
+
+func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
+	ctx, cancel := context.WithTimeout(e.Context, time.Minute)
+	defer cancel()
+	group := e.Metadata.Gateways.Get(stream.Group)
+	info, err := group.Stream(ctx, stream.ID, exportReader)
+	if err != nil {
+		return false, err
+	}
+	var stored uint64
+	if info.HasOffset {
+		stored = info.Offset + 1
+	}
+	e.next = max(e.next, stored)
+	if e.next < info.First {
+		e.Collector.OnDropped(info.First - e.next)
+		e.next = info.First
+	}
+	begun := e.next
+	err = e.scannerOf(ctx, stream)(begun, min(info.Next, begun+exportSteps), nil, func(position uint64, encoded []byte, _ uint64) error {
+		var r record
+		if r.parse(position, encoded) == nil && !r.isMark() {
+			r.Vhost, r.Body = stream.Vhost, nil
+			e.maker.Add(position, r.Step)
+		}
+		e.next = position + 1
+		return nil
+	})
+	e.Collector.Send(ctx, e.maker.Take())
+	if err == nil && begun > stored { // The maker has kept only steps of this round.
+		_, err = group.SubmitAndWait(ctx, queue.AppendStoreOffset(raftgroup.TakeOps(), stream.ID, exportReader, begun-1))
+	}
+	return err == nil && e.next < info.Next, err
+}

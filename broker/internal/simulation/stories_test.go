@@ -1,0 +1,40 @@
+package simulation
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// Without faults there is no gap, so each story must be complete.
+func TestStoriesAgreeWithTheLedger(t *testing.T) {
+	play(t, 1, plan{
+		founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond,
+		gap: time.Second, storm: 3 * time.Second, troupes: troupes, observed: true,
+	})
+}
+
+func (r *run) judgeStories() error {
+	if !r.plan.observed {
+		return nil
+	}
+	r.wait(time.Second) // The last steps reach the stream.
+	var stories []apitypes.Story
+	page := apitypes.Stories{Before: new(uint64)}
+	for page.Before != nil {
+		path := "message-traces/%2F/all/stories?count=100&before=" + fmt.Sprint(*page.Before)
+		err := r.await("the stories", func() error {
+			page = apitypes.Stories{}
+			return r.APIAt(r.servingHost().Broker, http.MethodGet, path, nil, &page)
+		})
+		if err != nil {
+			return err
+		}
+		stories = append(stories, page.Stories...)
+	}
+	r.Ledger.JudgeStories(stories, len(page.Gaps) > 0)
+	return nil
+}
