@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
@@ -10,7 +11,7 @@ import (
 type Losses struct {
 	// Leader knows why a message is settled: see removed.go.
 	Leader *Dispatcher
-	// Room bounds List. Unlisted counts the further messages.
+	// Room bounds List. Unlisted counts the further messages, or a few more.
 	Room     int
 	List     []Loss
 	Unlisted map[entry.QueueID]uint64
@@ -31,10 +32,7 @@ func (l *Losses) add(loss Loss) {
 		l.List = append(l.List, loss)
 		return
 	}
-	if l.Unlisted == nil {
-		l.Unlisted = make(map[entry.QueueID]uint64)
-	}
-	l.Unlisted[loss.Queue]++
+	base.Put(&l.Unlisted, loss.Queue, l.Unlisted[loss.Queue]+1)
 }
 
 // turnedAway lists a publish that a queue does not store.
@@ -83,15 +81,23 @@ func (l *Losses) purging(q *queueState, in entry.Range, loss Loss) {
 		return
 	}
 	loss.Queue, loss.Why = q.id, figures.Purged
+	left := uint64(q.messages.live) // in the table that is being read
 	add := func(id uint64, r record) bool {
-		if id <= uint64(in.Last) {
-			loss.Message, loss.Ref = entry.MessageID(id), r.message(id).Ref
-			l.add(loss)
+		if id > uint64(in.Last) {
+			return false
 		}
-		return id < uint64(in.Last)
+		if len(l.List) >= l.Room { // An exact count would hold the loop for as long as the queue is.
+			base.Put(&l.Unlisted, q.id, l.Unlisted[q.id]+min(uint64(in.Last)-id+1, left))
+			return false
+		}
+		loss.Message, loss.Ref = entry.MessageID(id), r.message(id).Ref
+		l.add(loss)
+		left--
+		return true
 	}
 	q.messages.each(uint64(in.First), add)
 	if q.delayed != nil {
+		left = uint64(q.delayed.messages.live)
 		q.delayed.messages.each(uint64(in.First), func(id uint64, r delayedRecord) bool { return add(id, r.record) })
 	}
 }
