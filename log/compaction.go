@@ -108,7 +108,7 @@ func (m *compactor) run() {
 			return
 		}
 		m.saveIndexes()
-		for !m.stopping() && m.checkDue() {
+		for !m.stopping() && (m.checkDue() || m.isDueAtRest()) {
 			if err := m.compactOldest(); err != nil {
 				if !m.stopping() {
 					m.log.fail(fmt.Errorf("log: compaction: %w", err))
@@ -179,7 +179,7 @@ func (m *compactor) checkDueLocked() bool {
 		default:
 		}
 	}
-	return due || (m.rest.isResting() && c.dueAtRest(slack))
+	return due
 }
 
 // compactOldest copies the live entries of the oldest segment to the end of the log. It then drops

@@ -48,3 +48,14 @@ func (c *catalog) dueAtRest(slack int64) bool {
 	dead := c.disk - c.live - (c.tail().size - c.tail().live)
 	return c.segments[0].live == 0 || dead > c.live*2/5+slack/16
 }
+
+func (m *compactor) isDueAtRest() bool {
+	l := m.log
+	if !m.rest.isResting() {
+		return false
+	}
+	l.mu.RLock()
+	due, copies := l.mu.dueAtRest(l.options.SlackBytes), l.mu.segments[0].live > 0
+	l.mu.RUnlock()
+	return due && (!copies || l.hasRoomFor(0))
+}

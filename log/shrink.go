@@ -9,6 +9,16 @@ import (
 // Below its group's floor, an entry serves only as a store of bodies. So the state machine may replace its payload by a
 // smaller one. The new payload is appended as compaction's copies are, and the old record is then dead.
 
+// ErrNoRoom is returned by Shrink if the disk is nearly full. The log goes on, and the call may be repeated.
+var ErrNoRoom = errors.New("log: the disk has no room for copies")
+
+// hasRoomFor reports whether the log may write bytes that it could do without. A failed write would stop it. Four
+// segments stay free, for the compaction that follows, for new files, and for acks.
+func (l *Log) hasRoomFor(bytes int64) bool {
+	free, err := l.files.FreeSpace(l.dir)
+	return err != nil || free >= bytes+4*int64(l.options.SegmentBytes)
+}
+
 // ShrinkableSize returns the size of an entry's payload, or 0 if the entry is gone or above the floor.
 func (l *Log) ShrinkableSize(id entry.GroupID, index uint64) int {
 	at, ok := l.locateBelowFloor(id, index)
@@ -36,6 +46,7 @@ func (l *Log) Shrink(id entry.GroupID, indexes []uint64, isShortOfSpace bool, sm
 	defer m.compacting.Unlock()
 	defer m.trigger()
 	var piece []liveRecord
+	var bytes int64
 	for i, index := range indexes {
 		at, ok := l.locateBelowFloor(id, index)
 		if !ok {
@@ -49,11 +60,15 @@ func (l *Log) Shrink(id entry.GroupID, indexes []uint64, isShortOfSpace bool, sm
 			return err
 		}
 		piece = append(piece, r)
-		m.borrowed += int64(len(r.payload))
+		bytes += int64(len(r.payload))
 	}
 	if len(piece) == 0 {
 		return nil
 	}
+	if !l.hasRoomFor(bytes) {
+		return ErrNoRoom
+	}
+	m.borrowed += bytes
 	if err := l.writer.do(&task{rewritten: piece}); err != nil || !isShortOfSpace {
 		m.borrowed = 0
 		return err
@@ -65,7 +80,7 @@ func (l *Log) Shrink(id entry.GroupID, indexes []uint64, isShortOfSpace bool, sm
 func (m *compactor) repay() error {
 	for range m.log.Stats().Segments {
 		before := m.log.Stats()
-		if m.borrowed < int64(m.log.options.SegmentBytes) || before.Segments == 1 || m.stopping() {
+		if m.borrowed < int64(m.log.options.SegmentBytes) || before.Segments == 1 || m.stopping() || !m.log.hasRoomFor(0) {
 			return nil
 		}
 		if err := errors.Join(m.compactOldestLocked(), m.log.spares.trim(m.log.files, 0)); err != nil {

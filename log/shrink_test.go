@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -49,4 +50,22 @@ func TestShrunkEntriesKeepTheirMessagesAndFreeTheDisk(t *testing.T) {
 		expectMessages()
 		mustClose(t, l)
 	})
+}
+
+// nearlyFull has room for less than two small segments.
+type nearlyFull struct{ files.System }
+
+func (nearlyFull) FreeSpace(string) (int64, error) { return 400 << 10, nil }
+
+// Regression: after a purge on a full disk, the copies took the last space, and the broker stopped.
+func TestShrinkLeavesTheLastSpaceToAcks(t *testing.T) {
+	l, err := open(t.TempDir(), Options{SegmentBytes: 256 << 10}, nearlyFull{files.OS})
+	testsupport.Must(t, err)
+	defer mustClose(t, l)
+	fill(t, l, 1, 1, 1, 1, 1000)
+	mustCheckpoint(t, l, 1, 1, 1, "state")
+	err = l.Shrink(1, []uint64{1}, true, func(_ int, payload []byte) ([]byte, error) { return payload[:10], nil })
+	testsupport.ExpectError(t, "Shrink", err, ErrNoRoom)
+	wantEntry(t, l, 1, 1, 1, 1000)
+	fill(t, l, 1, 1, 2, 1, 1000)
 }

@@ -9,9 +9,12 @@ package thinning
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -26,6 +29,8 @@ const (
 	// One call of Store.Shrink writes about pieceBytes, or reads about readBytes.
 	pieceBytes = 256 << 10
 	readBytes  = 8 << 20
+	// retryTime is the pause after a pass that has found the disk full.
+	retryTime = 10 * time.Second
 )
 
 // Config holds a Thinner's dependencies.
@@ -44,8 +49,9 @@ type Config struct {
 type Thinner struct {
 	config  Config
 	running atomic.Bool
-	// examined belongs to the pass while one runs.
+	// These two belong to the pass while one runs.
 	examined queue.Examined
+	retryAt  time.Time
 	// These fields describe the beginning of the last pass.
 	floor   uint64
 	removed uint64
@@ -64,13 +70,20 @@ func (t *Thinner) Grow(size int) { t.grown += int64(size) }
 
 // IsDue reports whether a pass may find enough in the entries up to the floor. O(1).
 func (t *Thinner) IsDue(state *queue.Machine, floor uint64) bool {
+	if t.running.Load() {
+		return false
+	}
+	if !t.retryAt.IsZero() {
+		return time.Now().After(t.retryAt)
+	}
 	changed := max(t.grown, int64(state.RemovedBytes()-t.removed))
-	return (floor != t.floor || changed >= t.config.PassBytes+2*state.Weight()) && !t.running.Load()
+	return floor != t.floor || changed >= t.config.PassBytes+2*state.Weight()
 }
 
 // Begin starts a pass. REQUIRES: IsDue, and nobody has to read a message that has left the state.
 func (t *Thinner) Begin(state *queue.Machine, floor uint64) {
 	t.floor, t.removed, t.grown = floor, state.RemovedBytes(), 0
+	t.retryAt = time.Time{}
 	if !state.NeedsEntryUpTo(floor) {
 		t.examined = queue.Examined{}
 		return
@@ -79,7 +92,9 @@ func (t *Thinner) Begin(state *queue.Machine, floor uint64) {
 	t.running.Store(true)
 	t.config.Spawn(func() {
 		defer t.running.Store(false)
-		if err := t.pass(references, floor); err != nil && t.config.Context.Err() == nil {
+		if err := t.pass(references, floor); errors.Is(err, log.ErrNoRoom) {
+			t.retryAt = time.Now().Add(retryTime)
+		} else if err != nil && t.config.Context.Err() == nil {
 			t.config.OnError(err)
 		}
 	})
