@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -24,6 +25,8 @@ type appliedIndexes struct {
 	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
 	// before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
+	// overdue holds the index for which a change has waited in vain, by broker.
+	overdue map[string]uint64
 }
 
 func newAppliedIndexes() *appliedIndexes {
@@ -92,9 +95,24 @@ func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
 }
 
 // AwaitApplied waits until all living brokers have applied the topology's entry with the given
-// index. It waits for at most applyTimeout.
+// index. It waits for at most applyTimeout, and not for a broker that still lacks an entry after such a wait.
 func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
-	c.applied.await(ctx, c.applied.byName, index, c.Living)
+	c.applied.awaitPunctual(ctx, index, c.Living)
+}
+
+func (a *appliedIndexes) awaitPunctual(ctx context.Context, index uint64, living func() []string) {
+	punctual := func() []string {
+		return slices.DeleteFunc(slices.Clone(living()), func(name string) bool { return a.byName[name] < a.overdue[name] })
+	}
+	if a.await(ctx, a.byName, index, punctual) || ctx.Err() != nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, name := range punctual() {
+		base.Put(&a.overdue, name, index)
+	}
+	a.changed.Broadcast()
 }
 
 // AwaitFlushed waits until all brokers have completed the publishes that they routed before the
