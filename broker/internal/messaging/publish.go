@@ -406,7 +406,7 @@ func (ch *Channel) endContent() {
 func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	ch.countUnroutable(r, mandatory)
-	if mandatory {
+	if mandatory && (tag == 0 || !ch.incoming.unrefreshed) { // A nack must not come with the claim that no queue is bound.
 		returned := ch.appendReturn(nil, r, properties, body) // The body may be large, so encode it without the lock.
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}

@@ -113,7 +113,7 @@ func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
 	c := s.ch.conn
 	c.receipts.Take(tag, false, func(r receipt) {
-		const detail = "A queue is full, or has had no leader in time. The message may be lost: send it again"
+		const detail = "A queue is full, or has had no leader in time, or the route has changed. The message may be lost: send it again"
 		dst = c.appendError(dst, &refusal{message: "Not stored", detail: detail, receipt: r})
 	})
 	return dst
