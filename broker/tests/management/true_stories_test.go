@@ -58,6 +58,15 @@ func TestAStoryNamesTheTrueActAndTheQueueThatHoldsItsMessage(t *testing.T) {
 	client.PublishAll("recent", "", tracedOrder("kept"))
 	awaitTold(t, b, "kept", "recent history keeps it")
 
+	client.Declare("dying", amqp091.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	client.Declare("dead", nil)
+	client.PublishConfirmed("dying", amqp091.Publishing{MessageId: "retried", Headers: amqp091.Table{"x-death": []any{}}})
+	client.Bind("dead", "", "recent")
+	client.Subscribe("dead")
+	for _, id := range []string{"kept", "retried"} {
+		awaitTold(t, b, id+"&count=1", "published it", `Queue "dead" delivered it`)
+	}
+
 	bt.Must(t, client.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp091.Table{"x-delayed-type": "fanout"}))
 	client.Bind("from", "", "later")
 	client.PublishAll("later", "", amqp091.Publishing{MessageId: "delayed", Headers: amqp091.Table{"x-delay": int32(3_600_000)}})

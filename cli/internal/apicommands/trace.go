@@ -143,6 +143,12 @@ func deleteTrace(c *cli.Context, name string) error {
 }
 
 func traceState(t apitypes.Trace) string {
+	if t.Paused {
+		return "pauses until the disks have room"
+	}
+	if t.Running && t.Spans {
+		return "sends spans until " + t.Ends.Local().Format(time.DateTime)
+	}
 	if t.Running {
 		return "records until " + t.Ends.Local().Format(time.DateTime)
 	}

@@ -31,6 +31,7 @@ type Trace struct {
 	User  string `json:"user"`
 	TraceRequest
 	Running bool      `json:"running"`
+	Paused  bool      `json:"paused,omitempty"` // a broker is close to its disk alarm
 	Started time.Time `json:"started"`
 	Ends    time.Time `json:"ends"` // when it will stop, or has stopped
 }

@@ -54,13 +54,15 @@ func (m *Message) firstKey() []byte {
 		return m.RoutingKey
 	}
 	queue, reason := bytesOf(headers, "x-first-death-queue"), bytesOf(headers, "x-first-death-reason")
+	first := m.RoutingKey
 	for death, rest, ok := amqp.CutField(deaths); ok; death, rest, ok = amqp.CutField(rest) {
-		if bytes.Equal(bytesOf(death.Bytes, "queue"), queue) && bytes.Equal(bytesOf(death.Bytes, "reason"), reason) {
+		// A message that came with an empty x-death never gets those two headers. Its oldest death is listed last.
+		if queue == nil || (bytes.Equal(bytesOf(death.Bytes, "queue"), queue) && bytes.Equal(bytesOf(death.Bytes, "reason"), reason)) {
 			key, _, _ := amqp.CutField(bytesOf(death.Bytes, "routing-keys"))
-			return key.Bytes
+			first = key.Bytes
 		}
 	}
-	return m.RoutingKey
+	return first
 }
 
 // fingerprint returns Step.Fingerprint. It is a sum, because dead-lettering changes the order of the headers. It

@@ -36,10 +36,11 @@ type step struct {
 	parent   trace.SpanContext
 }
 
-// stay is a message in a queue.
+// stay is a message in a queue. Its number is 0 until its first step there, and then tells it from a retry's copy.
 type stay struct {
 	fingerprint uint64
 	queue       string
+	number      uint64
 }
 
 // NewMaker derives the spans' ids from a stream's name and their positions. So a span that is sent again keeps its id.
@@ -69,21 +70,31 @@ func (m *Maker) Take() (spans []*tracepb.Span) {
 
 // advance returns the time of the previous step, and remembers this one.
 func (m *Maker) advance(s *step) time.Time {
-	here := stay{s.Fingerprint, s.Queue}
-	began := cmp.Or(m.recent[here], m.older[here], s.Time)
+	if s.Reason == traces.Duplicate { // The original still waits.
+		return s.Time
+	}
+	here := stay{s.Fingerprint, s.Queue, s.Number}
+	began := m.take(here)
+	if began.IsZero() {
+		began = m.take(stay{s.Fingerprint, s.Queue, 0})
+	}
 	if len(m.recent) >= maxStays {
 		m.recent, m.older = nil, m.recent
 	}
 	if s.Kind == traces.Delivered || s.Kind == traces.Requeued || s.Kind == traces.Rejected {
 		base.Put(&m.recent, here, s.Time)
-	} else if s.Number != 0 {
-		delete(m.recent, here)
-		delete(m.older, here)
 	}
 	for _, queue := range s.Queues {
-		base.Put(&m.recent, stay{s.Fingerprint, queue}, s.Time)
+		base.Put(&m.recent, stay{s.Fingerprint, queue, 0}, s.Time)
 	}
-	return began
+	return cmp.Or(began, s.Time)
+}
+
+func (m *Maker) take(s stay) time.Time {
+	since := cmp.Or(m.recent[s], m.older[s])
+	delete(m.recent, s)
+	delete(m.older, s)
+	return since
 }
 
 var operations = map[traces.Kind]string{

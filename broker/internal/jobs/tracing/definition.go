@@ -48,7 +48,7 @@ func definitions(state *topology.State) (list []definition) {
 		if json.Unmarshal([]byte(p.Value), &d) != nil {
 			continue // Older releases let users store any component.
 		}
-		d.Vhost, d.Name = p.Vhost, p.Name
+		d.Vhost, d.Name, d.Paused = p.Vhost, p.Name, d.Running && d.Shortage.lasts()
 		if strings.HasPrefix(d.Stream, traces.StreamPrefix) && check(d.Name, d.TraceRequest) == nil {
 			list = append(list, d)
 		}

@@ -1,13 +1,16 @@
 package tracing
 
 import (
+	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"math"
 	"time"
+	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -93,6 +96,9 @@ func headerText(field amqp.RawField, alone amqp.RawTable) []byte {
 		return fmt.Appendf(nil, "(%d bytes, not recorded)", len(field.Bytes))
 	}
 	if text, ok := field.Text(); ok {
+		if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+			return hex.AppendEncode(nil, text)
+		}
 		return text
 	}
 	if text, ok := field.AsText(); ok {

@@ -60,7 +60,7 @@ func (s *Service) knownGaps(d definition) (known []apitypes.TraceGap) {
 		known = append(known, absenceOf(broker))
 	}
 	if short := d.Shortage; short.Broker != "" {
-		text := fmt.Sprintf("Broker %s came close to its disk alarm, so the trace has paused, and has given up its older steps.", short.Broker)
+		text := fmt.Sprintf("Broker %s came close to its disk alarm, so the trace has paused. It may have given up older steps, with the counts of their gaps.", short.Broker)
 		known = append(known, apitypes.TraceGap{Broker: short.Broker, Time: short.Ended, Text: text})
 	}
 	return known

@@ -54,6 +54,10 @@ func weave(g *group) (ways []*way) {
 		}
 	}
 	for len(v.stays) > 0 { // The trace lacks the publishes of these messages.
+		if i := slices.IndexFunc(ways, (*way).isInHistory); i >= 0 {
+			v.enter(ways[i], []string{v.firstQueue()})
+			continue
+		}
 		w := &way{group: g}
 		v.enter(w, []string{v.firstQueue()})
 		ways = append(ways, w)
@@ -63,6 +67,9 @@ func weave(g *group) (ways []*way) {
 	}
 	return ways
 }
+
+// isInHistory reports whether queues that are bound later get the message too.
+func (w *way) isInHistory() bool { return w.steps[0].Reason == traces.InHistory }
 
 // doubtRoute follows a failed publish. It may still have reached those of its queues that have reported nothing.
 func (w *way) doubtRoute() {

@@ -73,7 +73,7 @@ func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []st
 		notes = append(notes, "Its publish is not among the steps that were found.")
 	}
 	if w.hasEqual {
-		notes = append(notes, "Other messages are equal to this one, so their steps may be mixed up. Unique message ids prevent that.")
+		notes = append(notes, "Other messages are equal to this one, so their steps may be mixed up. They are copies from retries, or lack unique message ids.")
 	}
 	if w.group.omitted > 0 {
 		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", w.group.omitted))

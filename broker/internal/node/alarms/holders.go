@@ -3,6 +3,7 @@ package alarms
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -66,6 +67,7 @@ type DiskUse struct {
 
 // describeDisk names the largest queues and streams.
 func describeDisk(uses []DiskUse, logBytes int64) string {
+	uses = slices.DeleteFunc(uses, func(u DiskUse) bool { return u.Bytes <= logBytes/100 })
 	base.Sort(uses, func(a, b DiskUse) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	var parts []string
 	for _, use := range uses[:min(len(uses), 3)] {
@@ -77,5 +79,6 @@ func describeDisk(uses []DiskUse, logBytes int64) string {
 		}
 		parts = append(parts, fmt.Sprintf("%s in vhost '%s': %s", what, use.Queue.Vhost, bytesize.Format(use.Bytes)))
 	}
-	return strings.Join(append(parts, "the log, with all queues: "+bytesize.Format(logBytes)), "; ")
+	parts = append(parts, "the log, with all queues: "+bytesize.Format(logBytes), "if that is little, look for other programs' files")
+	return strings.Join(parts, "; ")
 }

@@ -58,7 +58,7 @@ const columns: Column<Reader>[] = [
     medium: true,
     cell: (r) => (r.channel_details ? <ConnectionLink of={r.channel_details} /> : none),
   },
-  { title: "Protocol", wide: true, cell: (r) => (r.protocol ? <Badge>{r.protocol}</Badge> : none) },
+  { title: "Protocol", wide: true, cell: (r) => (r.protocol ? <span class="unbroken">{r.protocol}</span> : none) },
   { title: "Offset", number: true, medium: true, cell: (r) => r.offset?.toString() ?? none },
   { title: "Stored", number: true, wide: true, cell: (r) => r.stored_offset?.toString() ?? none },
   { title: "Messages behind", number: true, cell: lagOf },

@@ -24,6 +24,7 @@ export interface Trace {
   keep_seconds: number;
   max_bytes: number;
   running: boolean;
+  paused?: boolean;
   started: string;
   ends: string;
 }
@@ -44,7 +45,7 @@ export function recorded(t: Trace): string {
 export const TraceState = ({ trace: t }: { trace: Trace }) => (
   <span>
     <Badge tone={t.running ? "good" : "plain"}>{t.running ? "recording" : "ended"}</Badge> from {moment(t.started)}{" "}
-    until {moment(t.ends)}
+    until {moment(t.ends)} {t.paused && <Badge tone="warn">paused for disk space</Badge>}
   </span>
 );
 
@@ -72,7 +73,7 @@ export function FilterFields({ typed, set }: { typed: Typed; set: (typed: Typed)
   );
   return (
     <>
-      {field("message_id", "Any id", "message, trace, client, topic")}
+      {field("message_id", "Any id", "message, correlation or trace id; MQTT client id or topic")}
       {field("header", "Header", "name=value")}
       {field("routing_key", "Routing key", "order.#")}
     </>
