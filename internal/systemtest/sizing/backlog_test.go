@@ -6,6 +6,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -78,4 +79,24 @@ func TestMeasureAPurge(t *testing.T) {
 	testsupport.Must(t, err)
 	t.Logf("another queue's longest confirm: %v before the purge, and %v during it", before, longestConfirm())
 	t.Logf("after the purge: %v", awaitUse(t, cluster, use{restingDisk, restingMemory}))
+}
+
+// To compare two builds, name each in the variable MIRRORMQ.
+func TestMeasureWritesBesideABacklog(t *testing.T) {
+	onlyToMeasure(t)
+	cluster := startOurs(t, 1)
+	channel := fillBacklog(t, cluster, 500_000)
+	declare(t, channel, true, "busy")
+	written := func() int64 {
+		usage, err := procstat.Of(cluster.PIDs()...)
+		testsupport.Must(t, err)
+		return usage.Written
+	}
+	const count, size = 60_000, 16 << 10
+	before := written()
+	consumed := make(chan error, 1)
+	go func() { consumed <- consume(channel, "busy", count) }()
+	publish(t, cluster.URLs()[0], count, size, func(int) string { return "busy" })
+	testsupport.Must(t, <-consumed)
+	t.Logf("the broker has written %.2f bytes for each byte of the busy queue", float64(written()-before)/(count*size))
 }
