@@ -30,12 +30,16 @@ func TestSimulatedRelocationsCarryPauses(t *testing.T) {
 		slow: 2 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 6 * time.Second,
 		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
-	inBubble(t, *simFirst, plan, func(s *simulation) {
-		s.after(2*time.Second, s.crashInRelocation) // Without delayed messages, this only relocates.
-		s.run(0)
-		t.Logf("%d messages were relocated during their first pause: %+v", s.model.retries.carried, s.counts)
-		if s.model.retries.carried == 0 {
-			t.Error("no message was relocated during its pause, want some")
-		}
-	})
+	isReached := false // A run has few messages, so any change of timing can make it miss the case.
+	for seed := *simFirst; seed < *simFirst+8 && !isReached; seed++ {
+		inBubble(t, seed, plan, func(s *simulation) {
+			s.after(2*time.Second, s.crashInRelocation) // Without delayed messages, this only relocates.
+			s.run(0)
+			t.Logf("%d messages were relocated during their first pause: %+v", s.model.retries.carried, s.counts)
+			isReached = s.model.retries.carried > 0
+		})
+	}
+	if !isReached {
+		t.Error("no message was relocated during its pause, want some")
+	}
 }

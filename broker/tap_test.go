@@ -164,7 +164,7 @@ func TestTheTapSaysWhyAQueueGivesUpAMessage(t *testing.T) {
 	log.expect("published q", "published q", "discarded q duplicate")
 	c.Declare("next", nil)
 	bt.MoveAll(t, b, "q", "next")
-	log.expect("discarded q moved")
+	log.expect("discarded q moved next")
 	bt.ValueOf[int](t)(c.QueuePurge("next", false))
 	log.expect("discarded next purged")
 	c.PublishAll("", "q", amqp091.Publishing{Headers: amqp091.Table{"x-delay": 600_000}})
