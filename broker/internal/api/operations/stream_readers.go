@@ -40,7 +40,7 @@ func (s *Source) StreamReaders(of apitypes.QueueName) []apitypes.StreamReader {
 	}
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
-	list := s.storedReaders(ctx, wanted)
+	list := s.storedReaders(ctx, of, wanted)
 	live := s.messaging.StreamReaders(wanted)
 	var asking sync.WaitGroup
 	for id, streams := range byGroupAndStream(live) {
@@ -113,9 +113,9 @@ func setLag(r *apitypes.StreamReader, position, first, next uint64) {
 }
 
 // storedReaders returns an absent reader for each stored offset of the wanted streams that this broker leads.
-func (s *Source) storedReaders(ctx context.Context, wanted func(*topology.Queue) bool) (list []apitypes.StreamReader) {
+func (s *Source) storedReaders(ctx context.Context, of apitypes.QueueName, wanted func(*topology.Queue) bool) (list []apitypes.StreamReader) {
 	for id, g := range s.QueueGroups.All() {
-		for _, q := range s.ledStreams(id, g, wanted) {
+		for _, q := range s.ledStreams(id, g, of, wanted) {
 			// Each stream gets its own request, so that publishes pass in between.
 			named, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() queuegroup.NamedReaders { return g.NamedReaders(q.ID) })
 			for i, name := range named.Names {
@@ -133,11 +133,15 @@ func (s *Source) storedReaders(ctx context.Context, wanted func(*topology.Queue)
 }
 
 // ledStreams returns a group's wanted streams, if this broker leads it. Other queues cost nothing.
-func (s *Source) ledStreams(id entry.GroupID, g *queuegroup.Group, wanted func(*topology.Queue) bool) (streams []*topology.Queue) {
+func (s *Source) ledStreams(id entry.GroupID, g *queuegroup.Group, of apitypes.QueueName, wanted func(*topology.Queue) bool) (streams []*topology.Queue) {
 	if leader, _ := s.Home(id); leader != s.Name || g.Streams() == nil {
 		return nil
 	}
-	for _, stream := range g.Streams().IDs() {
+	ids := g.Streams().IDs()
+	if q := s.Metadata.Queue(of.Vhost, of.Name); q != nil && q.Group == id { // An empty stream has no files, but may have offsets.
+		ids = []entry.QueueID{q.ID}
+	}
+	for _, stream := range ids {
 		q := read(s, func(state *topology.State) *topology.Queue { return state.QueueByID(stream) })
 		if q != nil && wanted(q) {
 			streams = append(streams, q)

@@ -17,7 +17,7 @@ test("deleting the reader .. leaves its stream alone", options, async (t) => {
   await signIn(page);
   await page.getByLabel("Delete the offset of ..").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await page.getByText("No reader has stored an offset.").waitFor();
+  await page.getByText("Nobody reads this stream.").waitFor();
   assert.equal(await count("dots"), 1);
 });
 
