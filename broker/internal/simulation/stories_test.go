@@ -3,17 +3,22 @@ package simulation
 import (
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // Without faults there is no gap, so each story must be complete.
 func TestStoriesAgreeWithTheLedger(t *testing.T) {
+	// The compressed batches of stream clients count as gaps.
+	others := slices.DeleteFunc(slices.Clone(troupes), func(troupe stage.Troupe) bool { return strings.Contains(troupeName(troupe), "stream") })
 	play(t, 1, plan{
 		founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond,
-		gap: time.Second, storm: 3 * time.Second, troupes: troupes, observed: true,
+		gap: time.Second, storm: 3 * time.Second, troupes: others, observed: true,
 	})
 }
 
