@@ -109,7 +109,11 @@ func (m *compactor) run() {
 		}
 		m.saveIndexes()
 		for !m.stopping() && (m.checkDue() || m.isDueAtRest()) {
-			if err := m.compactOldest(); err != nil {
+			if err := m.compactOldest(); errors.Is(err, ErrDamaged) && !m.checkDue() {
+				// The log can do without this space, and an operator can still purge the damaged message.
+				m.log.options.Logger.Error("a damaged segment stays as it is", "err", err)
+				m.rest.damaged, _ = m.oldest()
+			} else if err != nil {
 				if !m.stopping() {
 					m.log.fail(fmt.Errorf("log: compaction: %w", err))
 				}

@@ -18,6 +18,7 @@ type restDetector struct {
 	isWatching atomic.Bool      // due is not nil
 	appended   atomic.Int64     // bytes since the last watch began
 	wasQuiet   atomic.Bool      // in the last period
+	damaged    *segment         // one that compaction could not read, or nil
 }
 
 func (r *restDetector) watch() {
@@ -56,6 +57,7 @@ func (m *compactor) isDueAtRest() bool {
 	}
 	l.mu.RLock()
 	due, copies := l.mu.dueAtRest(l.options.SlackBytes), l.mu.segments[0].live > 0
+	isDamaged := l.mu.segments[0] == m.rest.damaged
 	l.mu.RUnlock()
-	return due && (!copies || l.hasRoomFor(0))
+	return due && (!copies || (!isDamaged && l.hasRoomFor(0)))
 }

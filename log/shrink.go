@@ -35,7 +35,7 @@ func (l *Log) locateBelowFloor(id entry.GroupID, index uint64) (located, bool) {
 	return at, err == nil && index <= l.mu.groups[id].floor.Index
 }
 
-// Shrink replaces the payloads of entries, with one fsync. It skips those that are gone or above the floor. The callback
+// Shrink replaces the payloads of entries, with one fsync. It skips those that are gone, damaged or above the floor. The callback
 // gets the position of an entry in the list, and its present payload. Appends wait for the new payloads, and compaction
 // also for the old ones, so pass few at a time. After a crash, each entry has one of its two payloads.
 //
@@ -53,6 +53,10 @@ func (l *Log) Shrink(id entry.GroupID, indexes []uint64, isShortOfSpace bool, sm
 			continue
 		}
 		r, err := m.read(at.file, record{group: id, index: index, offset: int64(at.offset), size: int64(at.size)}, at.place)
+		if errors.Is(err, ErrDamaged) {
+			l.options.Logger.Error("a damaged entry stays as it is", "err", err)
+			continue
+		}
 		if err == nil {
 			r.payload, err = smaller(i, r.payload)
 		}

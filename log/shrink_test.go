@@ -69,3 +69,29 @@ func TestShrinkLeavesTheLastSpaceToAcks(t *testing.T) {
 	wantEntry(t, l, 1, 1, 1, 1000)
 	fill(t, l, 1, 1, 2, 1, 1000)
 }
+
+func TestDamageStopsNoLogThatOnlyTidiesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 256 << 10, SlackBytes: 16 << 20})
+		defer mustClose(t, l)
+		fill(t, l, 1, 1, 1, 40, 100<<10)
+		mustCheckpoint(t, l, 1, 1, 40, "state")
+		at, _ := l.locate(1, 1)
+		content := mustRead(t, at.file.path)
+		content[at.offset+1000]++
+		mustWrite(t, at.file.path, content)
+
+		testsupport.Must(t, l.Shrink(1, []uint64{1}, false, func(_ int, payload []byte) ([]byte, error) { return payload[:10], nil }))
+		l.ReleaseExcept(1, func(index uint64) bool { return index == 1 })
+		<-time.After(3 * restTime)
+		testsupport.Must(t, l.Err())
+		_, err := l.Read(1, 1, nil)
+		testsupport.ExpectError(t, "the damaged entry", err, ErrDamaged)
+
+		l.Release(1, 1)
+		<-time.After(3 * restTime)
+		if n := l.Stats().Segments; n > 1 {
+			t.Errorf("%d segments are left after the damaged entry has gone, want 1", n)
+		}
+	})
+}
