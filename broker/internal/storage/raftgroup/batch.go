@@ -54,7 +54,7 @@ func (l *Loop) lingerEndWith(s *Submission) (end time.Time) {
 		end = l.proposedAt.Add(l.config.CommitDelay)
 	case s.MayWait && l.config.AckLinger > 0:
 		end = l.proposedAt.Add(l.pace.linger())
-	case s.Session != 0 && l.config.AckLinger > 0 && l.pace.submissions >= crowdedBy:
+	case s.Session != 0 && l.config.AckLinger > 0 && l.config.Clustered && l.pace.isCrowdedFor(s):
 		end = l.proposedAt.Add(l.pace.queueing())
 	}
 	if joins && l.lingerEnd.Before(end) {

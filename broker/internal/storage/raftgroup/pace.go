@@ -26,8 +26,10 @@ const (
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
-	// From an average of crowdedBy submissions per entry on, all publishes linger: see entryPace.queueing.
-	crowdedBy = 4
+	// From an average of crowdedBy submissions per entry on, all up to smallSubmission bytes linger: see
+	// entryPace.queueing. A larger one is a batch already, and its publisher would lose rate.
+	crowdedBy       = 4
+	smallSubmission = 4 << 10
 	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
 	// A publisher's recorded peak of unconfirmed publishes shrinks by the factor peakDecay with each
@@ -83,6 +85,10 @@ func (p *entryPace) linger() time.Duration {
 		return publishLinger
 	}
 	return min(max(lingerEntries*p.took, publishLinger), maxPublishLinger)
+}
+
+func (p *entryPace) isCrowdedFor(s *Submission) bool {
+	return p.submissions >= crowdedBy && len(s.Ops) <= smallSubmission
 }
 
 // queueing returns how long entries wait for busy processors or disks. Publishers that wait for their confirms lose
