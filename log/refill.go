@@ -2,6 +2,8 @@ package log
 
 import (
 	"errors"
+	"maps"
+	"math"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -155,4 +157,20 @@ func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement
 			g.refilled.remove(i)
 		}
 	}
+}
+
+// LastRefilled returns the highest index among the refilled entries that wait for a checkpoint, or 0.
+func (l *Log) LastRefilled(id entry.GroupID) uint64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	g := l.mu.groups[id]
+	if g == nil {
+		return 0
+	}
+	for _, n := range slices.Backward(slices.Sorted(maps.Keys(g.refilled.chunks))) {
+		if held := g.refilled.within(nil, n, 0, math.MaxUint64); len(held) > 0 {
+			return held[len(held)-1]
+		}
+	}
+	return 0
 }

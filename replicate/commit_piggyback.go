@@ -19,6 +19,7 @@ import (
 // outgoing append with the delayed append for the same mirror. A probe is never delayed, because
 // raft sends nothing else to the probed mirror until that mirror responds.
 func (n *Node) delayAppends() {
+	n.holdForDistant()
 	if !n.config.PiggybackCommits || n.role != Leader {
 		return
 	}

@@ -74,6 +74,10 @@ type Config struct {
 	LazyAppends bool
 	// IsLandmark selects entries for Node.LastLandmark. It is nil if nobody calls that.
 	IsLandmark func(payload []byte) bool
+	// CommitLimit returns the highest commit index that this learner takes from its leader: see commit_limit.go. It may be nil.
+	CommitLimit func() uint64
+	// HasRoom reports whether the line to a distant member takes more entries now: see distant.go.
+	HasRoom func(id uint64) bool
 	// Feeder reads entries for mirrors that are far behind. If it is nil, the Node reads their entries
 	// from the Log on the owner's loop, as for any other mirror.
 	Feeder Feeder

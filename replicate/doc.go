@@ -51,7 +51,8 @@
 //	lazy_append.go        mirrors that the quorum does not need get several small entries at once
 //	dedup_acks.go         an answer that repeats the previous answer is not sent
 //
-// Across a network, a mirror can commit an entry one round trip sooner: see shared_sync.go.
+// Across a network, a mirror can commit an entry one round trip sooner: see shared_sync.go. A standby at another
+// site gets its entries in larger pieces (distant.go), and applies them later (commit_limit.go).
 //
 // # A mirror that is behind
 //

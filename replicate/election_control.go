@@ -192,6 +192,7 @@ func (n *Node) Tick() {
 	n.storage.tick(n.ticks)
 	n.releaseDue = true
 	n.chooseLazyMirrors()
+	n.sendToDistant()
 	if (n.noElectionTimeout || n.LacksPromised()) && n.role != Leader {
 		return
 	}

@@ -80,7 +80,11 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 		return true, nil
 	}
 	defer n.recoverRaft(&err)
-	n.snapshot(at, n.storage.members)
+	if n.config.CommitLimit == nil {
+		n.snapshot(at, n.storage.members)
+	} else {
+		n.appendNothing(at, 0) // The snapshot would commit its position.
+	}
 	return false, nil
 }
 

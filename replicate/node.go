@@ -110,6 +110,7 @@ type Node struct {
 	transferred bool
 	landmark    atomic.Uint64 // see LastLandmark
 	sharing     []sharedSync  // see shared_sync.go
+	distant     []*distantMember
 	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
 	// n.collect.
 	mirrors []Mirror
@@ -238,6 +239,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.fenced(message) {
 		return nil
 	}
+	n.limitCommit(message)
 	n.noteContact(message)
 	n.noteAckWanted(message)
 	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == unsolicitedContext {

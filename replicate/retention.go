@@ -13,7 +13,8 @@ import (
 //
 //   - A leader returns the slowest member's match index. But it retains at most RetainReachable bytes
 //     for a reachable member, and at most RetainUnreachable bytes for any other member. While a
-//     snapshot is being sent, the leader retains the entries after that snapshot.
+//     snapshot is being sent, the leader retains the entries after that snapshot. A distant member always
+//     counts as unreachable.
 //   - A follower retains the last RetainFollower bytes of the log, because it may lead next and does
 //     not know the other members' positions.
 func (n *Node) RetainFrom() uint64 {
@@ -25,12 +26,12 @@ func (n *Node) RetainFrom() uint64 {
 		if id == n.config.ID || p.Match >= keep {
 			return
 		}
-		if at, sending := n.snapshots[id]; sending {
+		if at, sending := n.snapshots[id]; sending && !n.IsDistant(id) {
 			keep = min(keep, max(p.Match, at))
 			return
 		}
 		bound := n.config.RetainUnreachable
-		if n.isReachable(id) {
+		if n.isReachable(id) && !n.IsDistant(id) {
 			bound = n.config.RetainReachable
 		}
 		keep = min(keep, max(p.Match, n.sizes.back(bound)))

@@ -1,0 +1,54 @@
+package replicate
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A standby is a learner that stores its group's log, but applies it only as far as its owner allows. Its raft never
+// learns of a higher commit index, so a restart replays no further, and no checkpoint passes that limit either.
+
+// limitCommit lowers the commit index in a leader's message to Config.CommitLimit.
+func (n *Node) limitCommit(m *raftpb.Message) {
+	if n.config.CommitLimit != nil && m.GetCommit() > 0 {
+		commit := min(m.GetCommit(), n.config.CommitLimit())
+		m.Commit = &commit
+	}
+}
+
+// Stores reports whether this member's disk has the log up to a position that the group has committed.
+func (n *Node) Stores(committed entry.Position) bool {
+	if n.err != nil || n.installing != 0 || committed.Index > n.durable() {
+		return false
+	}
+	return committed.Index <= n.hardState.Commit || n.storage.terms.at(committed.Index) == committed.Term
+}
+
+// CommitTo tells a follower that the group has committed a position, which its leader may never repeat. It does
+// nothing unless the log has that position.
+func (n *Node) CommitTo(committed entry.Position) {
+	if n.role == Leader || committed.Index <= n.hardState.Commit || !n.Stores(committed) {
+		return
+	}
+	defer n.recoverRaft(&n.err)
+	n.appendNothing(committed, committed.Index)
+}
+
+// appendNothing passes raft an empty append after a committed position, as if the current leader had sent it.
+func (n *Node) appendNothing(after entry.Position, commit uint64) {
+	status := n.raft.BasicStatus()
+	box := &messageBox{
+		kind: raftpb.MsgApp, to: n.config.ID, from: status.Lead, term: status.HardState.GetTerm(),
+		logTerm: after.Term, index: after.Index, commit: commit,
+	}
+	n.dirty = true
+	_ = n.raft.Step(box.message()) // raft refuses only responses and local messages.
+}
+
+// StoreCommit hands the commit index to the log now, instead of with the next entries.
+func (n *Node) StoreCommit() {
+	if state := n.stateToLog(); n.err == nil && state != n.loggedState {
+		n.append(logWrite{number: n.writes.push(nil, nil), state: n.noteLogged(state)})
+	}
+}

@@ -1,0 +1,113 @@
+package replicate
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// A distant member is a learner behind a thin, long line. Nothing waits for it, so its leader saves work and bytes:
+//
+//   - Its messages go out once a tick, with the entries in large pieces.
+//   - Entries wait while the line is full. A refused message would make raft send all unacknowledged entries again.
+//   - A probe has no entries, because raft repeats it many times within one round trip.
+//   - The log is retained for it as for an unreachable member.
+
+// distantPiece bounds the size of one message to a distant member. A larger entry is sent alone.
+const distantPiece = 256 << 10
+
+// distantMember holds the messages that wait for one distant member. raft's limits for messages in flight bound them.
+type distantMember struct {
+	id        uint64
+	heartbeat *raftpb.Message
+	append    *messageBox // its position precedes the entries; nil if no append waits
+	entries   []*raftpb.Entry
+}
+
+// SetDistant names the distant members. REQUIRES: Config.HasRoom is set, unless there are none.
+func (n *Node) SetDistant(ids []uint64) {
+	n.distant = slices.DeleteFunc(n.distant, func(d *distantMember) bool { return !slices.Contains(ids, d.id) })
+	for _, id := range ids {
+		if !n.IsDistant(id) {
+			n.distant = append(n.distant, &distantMember{id: id})
+		}
+	}
+}
+
+// IsDistant reports whether SetDistant has named a member.
+func (n *Node) IsDistant(id uint64) bool { return n.distantMember(id) != nil }
+
+func (n *Node) distantMember(id uint64) *distantMember {
+	for _, d := range n.distant {
+		if d.id == id {
+			return d
+		}
+	}
+	return nil
+}
+
+// holdForDistant takes the appends and heartbeats for distant members out of the outbox.
+func (n *Node) holdForDistant() {
+	if len(n.distant) == 0 {
+		return
+	}
+	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool {
+		d := n.distantMember(m.GetTo())
+		return d != nil && d.take(m)
+	})
+}
+
+func (d *distantMember) take(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		d.heartbeat = m
+	case raftpb.MsgApp:
+		if !d.isFollowedBy(m) {
+			d.append = &messageBox{kind: raftpb.MsgApp, to: d.id, from: m.GetFrom(), term: m.GetTerm(), logTerm: m.GetLogTerm(), index: m.GetIndex()}
+			d.entries = nil
+		}
+		d.append.commit = m.GetCommit()
+		d.entries = append(d.entries, m.GetEntries()...)
+	default:
+		return false
+	}
+	return true
+}
+
+func (d *distantMember) isFollowedBy(m *raftpb.Message) bool {
+	return d.append != nil && d.append.term == m.GetTerm() && d.append.index+uint64(len(d.entries)) == m.GetIndex()
+}
+
+// sendToDistant is called at each tick.
+func (n *Node) sendToDistant() {
+	for _, d := range n.distant {
+		if n.role != Leader {
+			*d = distantMember{id: d.id}
+			continue
+		}
+		if !n.isReplicating(d.id) {
+			d.entries = nil
+		}
+		for d.append != nil && (len(d.entries) == 0 || n.config.HasRoom(d.id)) {
+			n.config.Transport.Send([]*raftpb.Message{d.nextPiece()})
+		}
+		if d.heartbeat != nil {
+			n.config.Transport.Send([]*raftpb.Message{d.heartbeat})
+			d.heartbeat = nil
+		}
+	}
+}
+
+// nextPiece removes and returns the first part of the waiting append.
+func (d *distantMember) nextPiece() *raftpb.Message {
+	a := d.append
+	m := a.message()
+	m.Entries, _ = take(func(i uint64) *raftpb.Entry { return d.entries[i] }, 0, uint64(len(d.entries)), distantPiece)
+	d.entries = slices.Delete(d.entries, 0, len(m.Entries))
+	d.append = nil
+	if len(d.entries) > 0 {
+		last := m.Entries[len(m.Entries)-1]
+		d.append = &messageBox{kind: a.kind, to: a.to, from: a.from, term: a.term, logTerm: last.GetTerm(), index: last.GetIndex(), commit: a.commit}
+	}
+	return m
+}
