@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 )
@@ -14,6 +16,8 @@ import (
 // Backbone connects one broker to all others. Its methods may be called by any
 // goroutine.
 type Backbone struct {
+	limiters [maxBrokers]rate.Limiter // see Line.Rate
+
 	config Config
 	self   uint8  // this broker's number
 	epoch  uint64 // random, identifies this process

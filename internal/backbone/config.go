@@ -89,6 +89,10 @@ type Config struct {
 	// small enough that these bytes pass through the route within the route's write deadline (Silence),
 	// even on a slow network or a busy machine. Default 4 MiB.
 	Transit int
+	// Line describes the way to a peer. It is called periodically, and must not block. Default: no peer is distant.
+	Line func(peer string) Line
+	// Compresses makes the embedded server compress its routes to other sites, in both directions.
+	Compresses bool
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
 	// A broker that runs version 0.1.0 ignores hellos (the periodic frames that show that a broker is

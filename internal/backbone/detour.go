@@ -210,7 +210,7 @@ func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	}
 	var candidates []uint8
 	for _, v := range m.b.roster().others {
-		if v != n && m.b.epochs[v].Load() != 0 && !m.b.detours.has(v) {
+		if v != n && m.b.epochs[v].Load() != 0 && !m.b.detours.has(v) && !m.b.line(v).IsDistant {
 			candidates = append(candidates, v)
 		}
 	}

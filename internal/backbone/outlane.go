@@ -30,6 +30,7 @@ type outLane struct {
 	cost       int64  // total cost of the accepted messages; a message costs its length plus messageCost
 	consumed   int64  // cost of the messages that the receiver has consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
+	pace       pace
 
 	writableDue bool      // a sender got ErrFull, so Handler.LaneWritable must be called later
 	progress    time.Time // when an ack last reported progress, or when the sender began to wait for an ack
@@ -75,9 +76,7 @@ func (o *outgoing) admit(n uint8, cost int64) error {
 // mayWrite reports whether a frame may be written at once. A lane's frames are written
 // in the order of their numbers. REQUIRES: mu held.
 func (o *outgoing) mayWrite(l *outLane, f *frame) bool {
-	transit := l.sent - l.received
-	return l.state == laneOpen && l.queue.len() == 0 &&
-		(transit == 0 || transit+uint64(f.payload) <= uint64(o.b.config.Transit))
+	return l.state == laneOpen && l.queue.len() == 0 && o.takeRoom(l, f)
 }
 
 // send gives one message to several lanes; see Backbone.SendLane. Copying the payload costs O(bytes),
@@ -187,8 +186,7 @@ func (o *outgoing) countWritten(l *outLane, f *frame) {
 func (o *outgoing) writeQueued(n uint8, l *outLane) {
 	for l.state == laneOpen && l.queue.len() > 0 {
 		f := l.queue.head()
-		transit := l.sent - l.received
-		if transit != 0 && transit+uint64(f.payload) > uint64(o.b.config.Transit) {
+		if !o.takeRoom(l, f) {
 			return
 		}
 		l.queue.pop()
@@ -239,6 +237,7 @@ func (o *outgoing) newGeneration(n uint8, state laneState, epoch uint64) (tell b
 		state:  state, epoch: epoch, generation: o.mu.generation,
 		awaitsReopen: l.awaitsReopen || (tell && o.holdBroken), writableDue: l.writableDue,
 	}
+	o.setPace(n, l, time.Now())
 	if state == laneOpening {
 		o.sendOpen(n, l)
 	}
@@ -357,6 +356,8 @@ func (o *outgoing) tick(now time.Time, late, patience time.Duration) (awaited aw
 		if late > 0 {
 			l.progress, l.heard, l.closed = l.progress.Add(late), l.heard.Add(late), l.closed.Add(late)
 		}
+		o.setPace(n, l, now)
+		o.writeQueued(n, l)
 		unacked := l.sent > l.received
 		awaited.unacked = withBit(awaited.unacked, n, unacked)
 		awaited.overdue = withBit(awaited.overdue, n, unacked && now.Sub(l.progress) > patience)

@@ -114,6 +114,7 @@ func serverOptions(c Config) (*server.Options, error) {
 			PingInterval: pingEvery, MaxPingsOut: unanswered,
 			AuthTimeout:   grace.Seconds(),
 			WriteDeadline: c.Silence, WriteTimeout: server.WriteTimeoutPolicyClose,
+			Compression: c.compression(),
 		},
 	}
 	for class := range Class(classes) {
