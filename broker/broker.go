@@ -21,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
@@ -93,6 +94,7 @@ type Broker struct {
 	migrations    *migration.Service
 	endpoint      *membership.Endpoint
 	layout        *cluster.Layout
+	site          *standby.Site
 	cluster       *cluster.Cluster
 	bodies        *bodies.Source
 	metadata      *metadata.Store
@@ -106,10 +108,11 @@ type Broker struct {
 	messaging     *messaging.Service
 	server        *transport.Server
 
-	running    bool // the groups' loops have been started
-	refuseOnce sync.Once
-	stopOnce   sync.Once
-	stopError  error
+	running        bool // the groups' loops have been started
+	beganAsStandby bool
+	refuseOnce     sync.Once
+	stopOnce       sync.Once
+	stopError      error
 }
 
 // tuning holds the parts that this package's tests replace. Zero values select the real ones.

@@ -59,7 +59,7 @@ func (c Config) hosts() (own string, all []string) {
 // joinedHosts returns the backbone hosts of the cluster's current members.
 func (b *Broker) joinedHosts() (hosts []string) {
 	if c := b.life.Cluster(); c != nil {
-		for _, name := range c.Layout.Names() {
+		for _, name := range c.Layout.BothSites() {
 			if host, _, err := net.SplitHostPort(c.Address(name)); err == nil {
 				hosts = append(hosts, host)
 			}

@@ -182,6 +182,9 @@ type Config struct {
 	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
 	// that cluster, and reconnects to it on later starts. Cluster must be empty if Join is set.
 	Join []string
+	// Standby makes an empty broker join as a standby at another site. It keeps a replica of every group without a vote,
+	// and serves no clients. From then on the data directory has the role, which a promotion or a switch changes.
+	Standby bool
 	// Backbone is the address on which this broker listens for the other brokers. Default: this
 	// broker's address in Cluster, or 0.0.0.0:6222 if Join is set.
 	Backbone string

@@ -31,7 +31,7 @@ func (b events) catchUp() {
 		}
 	}
 	for _, m := range b.layout.Members().Brokers {
-		if m.State == topology.Removed { // The cluster may have stopped before it had deleted that broker's queues.
+		if !m.Serves() { // The cluster may have stopped before it had deleted that broker's queues.
 			b.life.Spawn(func() { b.member.DeleteMemoryQueues(m.Name, cluster.VolatileGroup(m.Number)) })
 		}
 	}
@@ -47,6 +47,9 @@ func (b events) OnRebalanced(g entry.GroupID, at []uint64)  { b.metadata.Rebalan
 func (b events) OnPeerUp()                                  { b.metadata.Announce() }
 
 func (b events) OnPeerDown(name string) {
+	if b.layout.StandsBy() {
+		return
+	}
 	group := b.layout.VolatileGroup(name)
 	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name, group) })
 	if b.life.Ready() {

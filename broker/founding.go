@@ -113,9 +113,13 @@ func (b *Broker) refuseClients() {
 		} else {
 			b.logger.Warn("clients are refused while this broker waits", "err", b.life.Readiness())
 		}
-		b.listeners.Refuse()
-		if b.config.OnCutOff != nil {
-			b.config.OnCutOff(b)
-		}
+		b.closePorts()
 	})
+}
+
+func (b *Broker) closePorts() {
+	b.listeners.Refuse()
+	if b.config.OnCutOff != nil {
+		b.config.OnCutOff(b)
+	}
 }

@@ -61,6 +61,10 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	if g == entry.Topology {
 		c.IsLandmark = topology.ChangesAdmissions
 	}
+	c.HasRoom = b.cluster.HasRoom
+	if b.beganAsStandby {
+		c.CommitLimit = func() uint64 { return b.site.CommitLimit(g) }
+	}
 	var node *replicate.Node
 	c.OnRecent = func() { raftgroup.ExpireRecent(l, node) }
 	node, err := replicate.New(c)
@@ -85,22 +89,29 @@ func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
 	c := b.config.backboneConfig(source)
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
 	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
-	return membership.NewEndpoint(b.config.dataDirectory(), c)
+	endpoint := membership.NewEndpoint(b.config.dataDirectory(), c)
+	endpoint.AsStandby = b.config.Standby
+	return endpoint
 }
 
 func (b *Broker) clusterConfig(layout *cluster.Layout, endpoint *membership.Endpoint, pauses *pause.Detector, configured map[string]string) cluster.Config {
 	c := b.config
-	return cluster.Config{
+	config := cluster.Config{
 		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
 		BackboneSettings: endpoint.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
-		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b},
+		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b}, AnswerSite: b.site.Answer,
 	}
+	if b.beganAsStandby {
+		config.Standby = b.site
+	}
+	return config
 }
 
 func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, keep func(*topology.Members) error) *membership.Member {
 	return membership.New(membership.Config{
 		Life: b.life, Endpoint: b.endpoint, Layout: b.layout, Cluster: b.cluster, Metadata: store, Replicas: replicas, KeepMembers: keep,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger, MemoryQueueGrace: b.config.MemoryQueueGrace,
+		OnTakeover: b.site.OnTakeover,
 	})
 }
 
@@ -183,6 +194,10 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
 		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.MostReplicas(), 1)) }
+	}
+	c.Inherited = b.layout.Members().Inherited(id)
+	if b.beganAsStandby {
+		c.KeepsFormerState = func() bool { return b.site.HasSaved(id) }
 	}
 	g := queuegroup.New(c)
 	b.groups.Put(id, g)

@@ -28,7 +28,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	defer cancel(nil)
 	stop := b.life.OnFailure(cancel)
 	defer stop()
-	if err := b.awaitFounders(ctx); err != nil {
+	if err := b.awaitRole(ctx); err != nil {
 		return err
 	}
 	if err := b.awaitTopology(ctx); err != nil {

@@ -88,7 +88,7 @@ func (b *Broker) components() operations.Components {
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, NextAlarm: b.cluster.NextChange, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
-		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets,
+		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site,
 	}
 }
 

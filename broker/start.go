@@ -21,7 +21,7 @@ import (
 )
 
 // Start opens the data directory, applies its log, and starts the listeners. It returns when
-// clients can connect.
+// clients can connect, so for a standby only after a planned switch of sites.
 // On failure it leaves nothing running, and the error says what is wrong and where.
 func Start(ctx context.Context, c Config) (*Broker, error) {
 	return startTuned(ctx, c, tuning{})
@@ -46,6 +46,9 @@ func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 func (b *Broker) start(ctx context.Context) (err error) {
 	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
 	b.registry = registry
+	if err := b.takeRole(); err != nil {
+		return err
+	}
 	configuredCluster := c.Cluster
 	if c.Cluster, err = c.peers(b.logger); err != nil { // The members in the data directory may differ from those in the config.
 		return err
@@ -83,16 +86,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)
 
-	b.endpoint = b.newEndpoint(b.certificates.cluster)
-	if b.layout, err = b.openLayout(ctx, b.endpoint, b.log); err != nil {
-		return err
-	}
-	b.pause = pause.New(time.Now)
-	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, configuredCluster)); err != nil {
-		return err
-	}
-	b.bodies = b.cluster.Bodies()
-	if err := b.openGroups(b.layout, b.log); err != nil {
+	if err := b.openCluster(ctx, configuredCluster); err != nil {
 		return err
 	}
 	if err := b.run(ctx, b.member); err != nil {
@@ -102,6 +96,27 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		return err
 	}
 	b.logger.Info("broker is ready", "name", c.Name, "data", c.Data, b.listeners.Attr(), "took", time.Since(started).Round(time.Millisecond))
+	return nil
+}
+
+// openCluster reads or joins the cluster, and opens its groups. It takes the addresses that the operator has listed.
+func (b *Broker) openCluster(ctx context.Context, configured map[string]string) (err error) {
+	b.endpoint = b.newEndpoint(b.certificates.cluster)
+	if b.layout, err = b.openLayout(ctx, b.endpoint, b.log); err != nil {
+		return err
+	}
+	if err := b.openSite(); err != nil {
+		return err
+	}
+	b.pause = pause.New(time.Now)
+	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, configured)); err != nil {
+		return err
+	}
+	b.bodies = b.cluster.Bodies()
+	if err := b.openGroups(b.layout, b.log); err != nil {
+		return err
+	}
+	b.site.Connect(b.cluster, b.metadata)
 	return nil
 }
 

@@ -83,7 +83,7 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	}
 	logged := store.Groups()
 	for id := range layout.QueueGroups() {
-		if layout.HasReplica(b.config.Name, id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
+		if layout.WantsReplica(id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
 			if err := replicas.Open(id); err != nil {
 				return err
 			}

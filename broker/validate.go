@@ -73,6 +73,7 @@ func (c Config) validate() error {
 		refuse("backbone", "a backbone address or NATS URL is given, but no cluster")
 	}
 	c.validateJoin(refuse)
+	c.validateStandby(refuse)
 	if c.Founders != "" && c.Founders != foundersAll && c.Founders != foundersMajority {
 		refuse("founders", "founders %q: want all or majority", c.Founders)
 	}

@@ -237,6 +237,9 @@ data: /var/lib/mirrormq
 # This broker's failure domain. Each queue's replicas are spread over the zones.
 #zone: eu-west-1a
 
+# With join: become a standby at another site, which has a replica of everything and serves no clients.
+#standby: false
+
 # With true, this broker sends its clients away while it can't reach a majority. Set that in production.
 #pause-minority: false
 

@@ -33,7 +33,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		m, l := r.message(id), dq.levelOf(id)
 		return fn(Browsed{
 			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.readySince(dq.state, m),
-			Redelivered: l.redelivered(id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
+			Redelivered: d.redelivered(l, id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
 		})
 	})
 }

@@ -111,11 +111,11 @@ func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, i
 	}
 	l.delivered = max(l.delivered, id)
 	d.checkReserve(dq, l, id)
-	return describe(dq, l, c, id, r)
+	return d.describe(dq, l, c, id, r)
 }
 
 // describe builds the Delivery of a message to c. It copies NoAck from c.
-func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record) Delivery {
+func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record) Delivery {
 	acquired := dq.state.acquired(id)
 	return Delivery{
 		Consumer:    c.ID,
@@ -125,7 +125,7 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 		Ref:         entry.Ref{Index: r.index(), Offset: r.offset, Size: r.size},
 		Deliveries:  r.deliveries(),
 		Acquired:    acquired,
-		Redelivered: acquired > 0 || l.redelivered(id, r),
+		Redelivered: acquired > 0 || d.redelivered(l, id, r),
 		NoAck:       c.NoAck,
 		Annotations: dq.state.annotationsOf(id),
 	}
@@ -149,7 +149,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	d.expireHeads(dq, math.MaxInt)
 	if c := d.channel(ch).getters[dq]; c != nil && !noAck {
 		if id, r, ok := c.nextLostAnswer(); ok {
-			return describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
+			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
 	if dq.state.departed {
@@ -198,7 +198,11 @@ func (d *Dispatcher) removeUnacked(c *consumer) {
 	}
 }
 
-// redelivered reports whether a client may already have seen the given message of this priority level.
-func (l *dispatchLevel) redelivered(id uint64, r record) bool {
-	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo)
+// redelivered reports whether a client may already have seen a message of the given priority level.
+func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
+	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || r.index() <= d.lostUpTo
 }
+
+// Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. It is for a log whose
+// later entries were lost, and with them the record of the deliveries.
+func (d *Dispatcher) Inherit(index uint64) { d.lostUpTo = index }

@@ -52,6 +52,7 @@ type Dispatcher struct {
 	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
 
 	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark (the highest deliverable id)
+	lostUpTo     uint64     // see Inherit
 	needsReserve bool       // a ready message lies above the high-water mark, and no op to raise the mark is proposed yet
 
 	// For queues with a single active consumer: see single.go.

@@ -128,7 +128,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 		default:
 			c.unwritten++
 			r, _ := dq.state.messages.get(id)
-			resend(describe(dq, dq.levelOf(id), c, id, r))
+			resend(d.describe(dq, dq.levelOf(id), c, id, r))
 		}
 		return true
 	})
@@ -150,7 +150,7 @@ func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery De
 		return Delivery{}, false
 	}
 	c.unwritten++
-	return describe(c.queue, c.queue.levelOf(uint64(message)), c, uint64(message), r), true
+	return d.describe(c.queue, c.queue.levelOf(uint64(message)), c, uint64(message), r), true
 }
 
 // nextLostAnswer pops the channel's next lost Get response.

@@ -126,6 +126,7 @@ func commands() []*cli.Command {
 		category("Change or repair a cluster",
 			apicommands.DrainCommand(), apicommands.RemoveCommand(), apicommands.ReplaceCommand(), apicommands.SetCommand(), apicommands.MoveCommand(), apicommands.TransferCommand(),
 			serve.RecoverCommand()),
+		category("Disaster recovery", apicommands.StandbyCommand(), apicommands.PromoteCommand(), serve.SalvageCommand()),
 		category("Move from RabbitMQ", apicommands.MigrateCommand(), serve.TranslateCommand()),
 		category("Tools", versionCommand(), completionCommand(), benchCommand(), serve.LogCommand()),
 		[]*cli.Command{hidden(amqpcommands.DeclareCommand()), hidden(amqpcommands.DeleteCommand())}, // These are older names of commands.

@@ -179,7 +179,7 @@ func TestAnInterruptedCatchUpHidesNoLostSegment(t *testing.T) {
 		if len(report.Damaged) != 1 || report.Absent != 1 {
 			t.Errorf("Verify reports %+v, want one absent segment and one damaged", report)
 		}
-		if got := slices.Collect(maps.Values(Dropped(b.data, 1, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+		if got := slices.Collect(maps.Values(Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
 			t.Errorf("Dropped returns %v, want only the segment that retention has ended", got)
 		}
 		b.open(own)
@@ -199,11 +199,11 @@ func TestTheLastCopyKeepsItsTargetUntilItIsDropped(t *testing.T) {
 	alone, err := OpenAlone(b.config, own.lists(), own.index)
 	testsupport.Must(t, err)
 	defer alone.Close()
-	if got := slices.Collect(maps.Values(Dropped(b.data, 1, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+	if got := slices.Collect(maps.Values(Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
 		t.Errorf("after OpenAlone, Dropped returns %v, want one segment", got)
 	}
 	testsupport.Must(t, alone.DropTarget())
-	if got := Dropped(b.data, 1, own.lists(), own.index); got != nil {
+	if got := Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index); got != nil {
 		t.Errorf("after DropTarget, Dropped returns %v, want nothing", got)
 	}
 }

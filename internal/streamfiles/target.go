@@ -104,12 +104,20 @@ func (c *Copy) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 
 // Dropped returns how many of each stream's oldest segments an interrupted catch-up has removed from a stopped
 // broker. It takes the lists and the index of the group's own checkpoint.
-func Dropped(data string, group entry.GroupID, streams Streams, index uint64) map[entry.QueueID]int {
-	c := ofStoppedBroker(data, group)
-	t := c.readTarget()
-	if t.index <= index {
-		return nil
+func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int {
+	c := &Copy{config: config}
+	if t := c.readTarget(); t.index > index {
+		return c.droppedOfAll(t, streams)
 	}
+	return nil
+}
+
+// Absent is like Dropped, for lists that any number of finished catch-ups have outdated.
+func Absent(config Config, streams Streams) map[entry.QueueID]int {
+	return (&Copy{config: config}).droppedOfAll(target{}, streams)
+}
+
+func (c *Copy) droppedOfAll(t target, streams Streams) map[entry.QueueID]int {
 	dropped := make(map[entry.QueueID]int)
 	for q, s := range streams {
 		dropped[q] = c.dropped(t, q, s)

@@ -58,6 +58,13 @@ tls:
 # Spreads the pods evenly over the nodes' zones, and tells each broker its zone.
 zones: false
 
+# Runs the brokers as the standby site of another cluster: see "Disaster recovery" in the manual.
+standby:
+  # The other site's backbone addresses, as HOST:6222 with commas between them.
+  join: ""
+  # The end of the pods' names as the other site resolves them, after the namespace.
+  domain: svc
+
 # A PodMonitor for Prometheus's operator.
 monitor:
   enabled: false

@@ -14,6 +14,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.broker }} belongs to another cluster: keep one cluster, and empty the other's data directories"
+      - alert: MirrorMQStandbyLags
+        expr: min by (standby) (mirrormq_standby_lag_seconds) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.standby }} is behind: a promotion would lose more than a minute of messages"
       - alert: MirrorMQNoLeader
         expr: max by (group) (mirrormq_group_leader_known) == 0
         for: 30s

@@ -40,6 +40,7 @@ type host struct {
 	slowness   atomic.Int64 // added to each sync
 	leaves     atomic.Bool  // an operator has asked to remove the broker
 	removed    atomic.Bool
+	standsBy   atomic.Bool  // the broker is a standby, or joins as one
 	hasBadDisk atomic.Bool  // see blow.claimBadDisk
 	isDamaged  atomic.Bool  // a file of the present disk was damaged
 	needsDisk  atomic.Bool  // the next start is on an empty disk
@@ -174,6 +175,8 @@ func (h *host) judgeExit(err error) {
 	case errors.Is(err, broker.ErrRemoved) && h.leaves.Load():
 		h.removed.Store(true)
 		h.r.Reach(brokerRemoved)
+	case errors.As(err, new(broker.Superseded)):
+		h.removed.Store(true)
 	case h.isDamaged.Load() && errors.Is(err, log.ErrDamaged):
 		h.r.Fault("%s has noticed its damage", h.Name)
 		h.r.Reach(damageNoticed)
@@ -238,7 +241,7 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		c.Join = append(c.Join, founder.Address(backbonePort))
 	}
 	if h.joins {
-		c.Backbone = h.Address(backbonePort)
+		c.Backbone, c.Standby = h.Address(backbonePort), h.standsBy.Load()
 	} else {
 		c.Cluster, c.Join = founders, nil
 	}

@@ -125,14 +125,22 @@ func (r *run) observe() error {
 }
 
 func (r *run) storm() error {
+	if err := errors.Join(r.cast(), r.playScript()); err != nil {
+		return err
+	}
+	return r.clear()
+}
+
+func (r *run) cast() error {
 	r.Pace = r.pace()
 	r.Begin(stage.Stormy)
 	for _, troupe := range r.plan.troupes {
 		troupe.Cast(r.NewActor(troupe.Name))
 	}
-	if err := r.playScript(); err != nil {
-		return err
-	}
+	return nil
+}
+
+func (r *run) clear() error {
 	var over atomic.Bool
 	r.background.Go(func() {
 		r.faulting.Wait()
@@ -188,9 +196,9 @@ func (r *run) checkActors() error {
 	return nil
 }
 
-// members returns the hosts whose brokers should run.
+// members returns the hosts whose brokers should serve clients.
 func (r *run) members() []*host {
-	return slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool { return !h.started() || h.removed.Load() })
+	return slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool { return !h.started() || h.removed.Load() || h.standsBy.Load() })
 }
 
 func (r *run) servingHost() *host { return stage.Pick(r.Actor, r.members()) }

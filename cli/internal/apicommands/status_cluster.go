@@ -41,6 +41,7 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	}
 	p.Line("Releases     %s; format level %d", strings.Join(releases(v, nodes), ", "), v.FormatLevel)
 	printZones(p, s, v)
+	printSites(p, s, &v.Sites)
 	if changes := describeChanges(v); changes != "" {
 		p.Line("Changing     %s", changes)
 	}
@@ -122,8 +123,8 @@ func pausedText(v *apitypes.Cluster) string {
 
 // hasMajority reports whether the queried broker can reach a majority.
 func hasMajority(v *apitypes.Cluster) bool {
-	up := brokersWhere(v, func(b *apitypes.Broker) bool { return b.Running })
-	return 2*len(up) > len(v.Brokers)
+	up := brokersWhere(v, func(b *apitypes.Broker) bool { return b.Running && !isStandby(b) })
+	return 2*len(up) > len(v.Brokers)-len(brokersWhere(v, isStandby))
 }
 
 // groupCells holds the table cells of a group.

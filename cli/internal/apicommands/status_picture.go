@@ -90,6 +90,11 @@ func (v *watchedStatus) alarms() []pictureLine {
 	if n := v.cluster.PromotionsUnclean; n > 0 {
 		alarm("%s unclean: confirmed messages may be lost", ui.Plural(n, "promotion"))
 	}
+	for _, b := range v.cluster.Standbys {
+		if b.Lags(apitypes.AlarmingLag) {
+			alarm("The standby %s", describeStandby(&b))
+		}
+	}
 	for _, risk := range v.cluster.ZoneRisks {
 		alarm("%s", describeZoneRisk(risk))
 	}

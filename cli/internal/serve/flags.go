@@ -134,6 +134,7 @@ func placementFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "1 alone; in a cluster one for each broker, and at least 3"},
 		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
+		&cli.BoolFlag{Name: "standby", EnvVars: envName("standby"), Usage: "with --join: become a standby at another site, which has a replica of everything and serves no clients"},
 		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's replicas are spread over the zones"},
 	}
 }
@@ -232,7 +233,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var errs []error
 	refuse := func(err error) { errs = append(errs, err) }
 	config := broker.Config{
-		Name: c.String("name"), Data: c.String("data"), Zone: c.String("zone"),
+		Name: c.String("name"), Data: c.String("data"), Zone: c.String("zone"), Standby: c.Bool("standby"),
 		AMQP: c.String("amqp"), AMQPS: strings.TrimPrefix(c.String("amqps"), "-"), HTTP: c.String("http"), HTTPS: strings.TrimPrefix(c.String("https"), "-"),
 		Prometheus:    cmp.Or(c.String("prometheus"), prometheusBeside(c.String("http"))),
 		PrometheusTLS: strings.TrimPrefix(c.String("prometheus-tls"), "-"),

@@ -52,17 +52,9 @@ func recoverCluster(c *cli.Context) error {
 	if c.String("data") == "" {
 		return exit.Usagef("needs --data DIR, the data directory of a stopped broker")
 	}
-	if one := brokerBelow(c.String("data")); one != "" {
-		return exit.Usagef("%s has the data of several brokers: name one, as --data %s", c.String("data"), one)
-	}
-	s, err := broker.OpenSurvivor(c.String("data"), c.String("name"))
-	switch {
-	case errors.Is(err, log.ErrLocked):
-		return exit.Errorf(exit.Failure, "", "the broker is running: stop it first: %w", err)
-	case errors.Is(err, log.ErrDamaged):
-		return exit.Errorf(exit.Damaged, "choose another broker", "%w", err)
-	case err != nil:
-		return exit.Errorf(exit.Failure, "", "%w", err)
+	s, err := openSurvivor(c.String("data"), c.String("name"))
+	if err != nil {
+		return err
 	}
 	defer func() { _ = s.Close() }()
 	if c.Bool("json") {
@@ -174,4 +166,20 @@ func groupsNamed(ids []uint32) string {
 		return "group " + names[0]
 	}
 	return "groups " + strings.Join(names, ", ")
+}
+
+func openSurvivor(data, name string) (*broker.Survivor, error) {
+	if one := brokerBelow(data); one != "" {
+		return nil, exit.Usagef("%s has the data of several brokers: name one, as --data %s", data, one)
+	}
+	s, err := broker.OpenSurvivor(data, name)
+	switch {
+	case errors.Is(err, log.ErrLocked):
+		return nil, exit.Errorf(exit.Failure, "", "the broker is running: stop it first: %w", err)
+	case errors.Is(err, log.ErrDamaged):
+		return nil, exit.Errorf(exit.Damaged, "choose another broker", "%w", err)
+	case err != nil:
+		return nil, exit.Errorf(exit.Failure, "", "%w", err)
+	}
+	return s, nil
 }

@@ -82,7 +82,11 @@ func serve(c *cli.Context) error {
 		if !errors.Is(err, broker.ErrNewcomer) {
 			return file.origins.locate(err)
 		}
-		config.Logger.Warn("starting again as a new member of the cluster")
+		if why, is := errors.AsType[broker.NewRole](err); is {
+			config.Logger.Warn("starting again in another role", "why", string(why))
+		} else {
+			config.Logger.Warn("starting again as a new member of the cluster")
+		}
 		systemd.watched(newcomer{})
 	}
 }
@@ -159,6 +163,8 @@ func startAdvice(err error) (code int, hint string) {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
 		return exit.Usage, "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join"
+	case errors.As(err, new(broker.Superseded)):
+		return exit.Refused, "save those messages with mirrormq salvage --data DIR FILE. Then empty the data directory, and run mirrormq serve --standby --join"
 	case errors.Is(err, broker.ErrLost):
 		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory"
 	case errors.Is(err, broker.ErrDefinitions):

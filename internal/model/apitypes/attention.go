@@ -13,7 +13,8 @@ const (
 	ReasonGrowing        = "growing"
 	ReasonNoConsumers    = "no_consumers"
 	ReasonOldMessages    = "old_messages"
-	ReasonMQTTLimit      = "mqtt_limit"    // its cases have only Case.MQTTLimit
+	ReasonMQTTLimit      = "mqtt_limit" // its cases have only Case.MQTTLimit
+	ReasonStandbyLags    = "standby_lags"
 	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
 	ReasonOtherCluster   = "other_cluster" // does too
 )

@@ -32,6 +32,7 @@ type Cluster struct {
 	GroupsBy string `json:"groups_by,omitempty"`
 	// ZoneRisks lists the zones whose loss would stop a group.
 	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
+	Sites
 
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`

@@ -55,9 +55,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	}
 	to.followPolicies(fx)
 	for _, q := range queues {
-		kept := *q
-		kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil
-		do(declareQueue{&kept})
+		do(declareQueue{q.withoutPlace()})
 	}
 	for _, v := range to.Vhosts() {
 		for _, b := range s.Bindings(v.Name) {
@@ -104,4 +102,22 @@ func (s *State) extractRules(to *State, do func(op)) {
 func (s *State) leadsTo(x *Exchange, selected Selection) bool {
 	bindings := s.BindingsToQueue(selected.Vhost, selected.Queue)
 	return slices.ContainsFunc(bindings, func(b Binding) bool { return b.Source == x.Name })
+}
+
+// ExtractQueues returns a new state with only the given queues and their vhosts.
+func (s *State) ExtractQueues(queues []*Queue) *State {
+	to, fx := empty(), new(Effects)
+	for _, q := range queues {
+		v, _ := s.Vhost(q.Vhost)
+		to.carryOut(putVhost{v}, fx)
+		to.carryOut(declareQueue{q.withoutPlace()}, fx)
+		fx.Reset()
+	}
+	return to
+}
+
+func (q *Queue) withoutPlace() *Queue {
+	kept := *q
+	kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil
+	return &kept
 }

@@ -26,6 +26,11 @@ type Members struct {
 	Spreading bool `json:"spreading,omitempty"`
 	// GroupsBy says who chooses the number of groups. While it is empty, the cluster adds no groups by itself.
 	GroupsBy Chooser `json:"groups_by,omitempty"`
+	// StandbyRate limits what each broker sends to each standby, in bytes per second. 0 means no limit.
+	StandbyRate int64 `json:"standby_rate,omitempty"`
+	// Takeover describes the latest promotion of a standby. LinksStopped is set from then until an operator starts the links.
+	Takeover     *Takeover `json:"takeover,omitempty"`
+	LinksStopped bool      `json:"links_stopped,omitempty"`
 }
 
 // Chooser says who chooses the number of queue groups.
@@ -63,6 +68,8 @@ type Member struct {
 	Announced []string `json:"announced,omitempty"`
 	// Zone is the broker's failure domain, or "" if it has none.
 	Zone string `json:"zone,omitempty"`
+	// Switches is set while a planned switch of sites has yet to change this broker's role.
+	Switches bool `json:"switches,omitempty"`
 }
 
 // Placement says which brokers have a replica of a group.
@@ -100,9 +107,11 @@ const (
 	// Draining: the broker's replicas and leaderships are being moved to other brokers.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
+	// Standby: the broker has a replica of every group, without a vote. No placement lists it.
+	Standby MemberState = "standby"
 )
 
-var memberStates = []MemberState{Joining, Active, Draining, Removed}
+var memberStates = []MemberState{Joining, Active, Draining, Removed, Standby}
 
 // Members returns the cluster's members, or nil before format level 1.
 func (s *State) Members() *Members { return s.members }
@@ -161,7 +170,7 @@ func (m *Members) Valid() bool {
 func (m *Members) validPlacement(p Placement) bool {
 	for _, numbers := range [][]uint64{p.Brokers, p.Before} {
 		for i, number := range numbers {
-			if b := m.Member(number); b == nil || b.State == Removed || slices.Contains(numbers[:i], number) {
+			if b := m.Member(number); b == nil || !b.Serves() || slices.Contains(numbers[:i], number) {
 				return false
 			}
 		}

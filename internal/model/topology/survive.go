@@ -13,7 +13,9 @@ func (s *State) Survive(members *Members) {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
-	s.disown(func(string) bool { return true })
+	if !members.LinksStopped { // After a promotion, one command starts them all, with their owners.
+		s.disown(func(string) bool { return true })
+	}
 	clear(s.links.assigned)
 	clear(s.links.withdrawn)
 	clear(s.admissions)

@@ -41,7 +41,7 @@ func NewDelay(roundTrip time.Duration) (*Delay, error) {
 	d := &Delay{device: device}
 	packets := make(chan packet, maxDelayed)
 	d.running.Go(func() { d.take(packets, roundTrip/2) })
-	d.running.Go(func() { d.handBack(packets) })
+	d.running.Go(func() { handOver(packets, device) })
 	for name, value := range map[string]string{"slow/route_localnet": "1", "slow/accept_local": "1", "slow/rp_filter": "0", "all/rp_filter": "0"} {
 		err = errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/"+name, []byte(value), 0))
 	}
@@ -87,13 +87,13 @@ func (d *Delay) take(packets chan<- packet, oneWay time.Duration) {
 	}
 }
 
-// handBack sleeps in the kernel, because Go's timers may be a millisecond late.
-func (d *Delay) handBack(packets <-chan packet) {
+// handOver sleeps in the kernel, because Go's timers may be a millisecond late.
+func handOver(packets <-chan packet, device *os.File) {
 	for p := range packets {
 		for wait := time.Until(p.due); wait > 0; wait = time.Until(p.due) {
 			_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(wait))), nil) // After a signal, the loop sleeps again.
 		}
-		_, _ = d.device.Write(p.bytes) // TCP repeats a lost packet.
+		_, _ = device.Write(p.bytes) // TCP repeats a lost packet.
 	}
 }
 

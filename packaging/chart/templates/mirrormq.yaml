@@ -11,6 +11,7 @@ may be missing, and has its default in the templates too.
 {{- $selector := include "mirrormq.selector" . }}
 {{- $secret := include "mirrormq.secret" . }}
 {{- $service := or .Values.service dict }}
+{{- $standby := or .Values.standby dict }}
 {{- $definitions := or .Values.definitions dict }}
 {{- $hasDefinitions := or $definitions.existingSecret $definitions.existingConfigMap }}
 {{- $given := dict }}
@@ -199,11 +200,18 @@ spec:
             {{- if $hasDefinitions }}
             - --load-definitions=/etc/mirrormq/definitions
             {{- end }}
+            {{- if $standby.join }}
+            - --standby
+            - --join={{ $standby.join }}
+            # The active site must resolve this name, and reach the pod.
+            - --backbone=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).{{ or $standby.domain "svc" }}:6222
+            {{- else }}
             - --backbone=0.0.0.0:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
             - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).svc:6222
             # Keep this equal to replicas.
             - --cluster-size={{ .Values.replicas }}
+            {{- end }}
             - --stop-timeout=30s
           env:
             - name: POD_NAME
@@ -261,7 +269,7 @@ spec:
           # A broker is ready if it can serve clients. Without a majority, all brokers stay unready
           # and keep waiting.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: {{ if $standby.join }}/startedz{{ else }}/readyz{{ end }}, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2

@@ -24,6 +24,7 @@ func (s *summaryHandlers) attention(w http.ResponseWriter, r *http.Request, args
 		found = slices.Insert(found, 0, s.mqttAPI.mqttAttention()...)
 		cluster := s.broker.Cluster()
 		found = slices.Insert(found, 0, sampling.OtherClusterAttention(cluster.Brokers)...)
+		found = append(found, sampling.StandbyAttention(cluster.Standbys)...)
 		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)
 	}
 	writeJSON(w, found)

@@ -20,6 +20,7 @@ type clusterHandlers struct {
 }
 
 type clusterSource interface {
+	standbySource
 	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
 	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
 	// means that the transfer did not finish in time.
@@ -193,15 +194,17 @@ func (s *clusterHandlers) relocateQueue(w http.ResponseWriter, r *http.Request, 
 	s.writeClusterChange(w, r, s.source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
-// spreadQueues evens out the groups' queue counts. It responds once the request is committed.
-func (s *clusterHandlers) spreadQueues(w http.ResponseWriter, r *http.Request, _ []string) {
-	var request struct{}
-	if !decode(w, r, &request) {
-		return
+// onOrder returns a handler for a request without fields. It responds once the order is committed.
+func (s *clusterHandlers) onOrder(do func(context.Context) error) handler {
+	return func(w http.ResponseWriter, r *http.Request, _ []string) {
+		var request struct{}
+		if !decode(w, r, &request) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+		defer cancel()
+		s.writeClusterChange(w, r, do(ctx), request)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
-	defer cancel()
-	s.writeClusterChange(w, r, s.source.SpreadQueues(ctx), request)
 }
 
 // openCluster lets other brokers join this standalone broker. It responds once joining is possible.
@@ -250,7 +253,11 @@ func (s *clusterHandlers) clusterRoutes() []route {
 		{"cluster/settings", administrating, onPost(s.resize)},
 		{"cluster/place", administrating, onPost(s.place)},
 		{"cluster/move", administrating, onPost(s.relocateQueue)},
-		{"cluster/spread", administrating, onPost(s.spreadQueues)},
+		{"cluster/spread", administrating, onPost(s.onOrder(s.source.SpreadQueues))},
+		{"cluster/promote", administrating, onPost(s.promote)},
+		{"cluster/switch", administrating, onPost(s.onOrder(s.source.SwitchSites))},
+		{"cluster/standby-limit", administrating, onPost(s.limitStandbys)},
+		{"cluster/start-links", administrating, onPost(s.onOrder(s.source.StartLinks))},
 		{"cluster/open", administrating, onPost(s.openCluster)},
 	}
 }

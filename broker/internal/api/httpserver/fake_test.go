@@ -29,6 +29,8 @@ import (
 // Most tests set its fields before sending requests.
 // Tests that change the fields while the server runs must hold the mutex.
 type fakeSource struct {
+	standbySource // The simulation tests these routes.
+
 	sync.Mutex
 	healthy, ready error
 	notServing     error

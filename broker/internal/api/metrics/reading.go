@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -272,4 +273,14 @@ func eachBudget(get func(figures.Budget) int64) reading {
 			add(float64(get(b)), b.Name)
 		}
 	}, "budget")
+}
+
+func standbyLags(s *snapshot, add addSeries) {
+	for _, b := range s.cluster().Standbys {
+		lag := math.Inf(1)
+		if b.Lag != nil {
+			lag = *b.Lag
+		}
+		add(lag, b.Name)
+	}
 }

@@ -235,6 +235,8 @@ var table = []family{
 		{gauge, "broker_up", "", "1 while the named broker is reachable from this one and takes part in the cluster.", each(brokers, func(b *apitypes.Broker) float64 { return boolean(b.Running) })},
 		{gauge, "broker_in_other_cluster", "", "1 while the named broker is refused because it belongs to another cluster.",
 			each(brokers, func(b *apitypes.Broker) float64 { return boolean(b.OtherCluster) })},
+		{gauge, "standby_lag_seconds", "", "Age of the time up to which the named standby is complete. It is infinite while that time is unknown.",
+			labelled(standbyLags, "standby")},
 		{counter, "promotions_total", "", "Changes of groups' leaders that this broker has seen since its start.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsTotal })},
 		{counter, "promotions_unclean_total", "", "Leader changes that may have lost a confirmed message whose ack quorum is between 1 and the majority.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsUnclean })},
 		{gauge, "build_info", "", "Always 1. The labels give the broker's name and versions.", labelled(func(s *snapshot, add addSeries) {

@@ -70,6 +70,9 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 	g.LastTerm, g.Floor, g.Latency = status.Last.Term, status.Floor, loop.Latency()
 	if status.Role == replicate.Leader {
 		for _, m := range node.Mirrors(nil) {
+			if node.IsDistant(m.ID) {
+				continue // A standby has one lag for all groups.
+			}
 			g.Mirrors = append(g.Mirrors, apitypes.Mirror{
 				Name: s.Layout.Name(m.ID), Match: m.Match, Lag: lag(m.Match, status.Last.Index), Heard: m.Heard, Behind: m.NeedsSnapshot,
 				Learner: m.Learner,
@@ -116,6 +119,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 	for i := range v.Brokers {
 		v.Brokers[i].Zone = members.ZoneOf(v.Brokers[i].Name)
 	}
+	v.Sites = s.Site.Describe()
 	v.ZoneRisks = cluster.ZoneRisks(members)
 	var promotions []elect.Promotion
 	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions()

@@ -23,6 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
@@ -78,6 +79,7 @@ type Components struct {
 	// Membership tracks the other brokers.
 	Membership *cluster.Cluster
 	Member     *membership.Member
+	Site       *standby.Site
 	Counters   *queuegroup.Counters
 	Bodies     *bodies.Source
 	// Budgets describes the budgets of memory that don't belong to clients.

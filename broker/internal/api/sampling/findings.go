@@ -180,3 +180,18 @@ func (s *Sampler) QueueAttention(name apitypes.QueueName) []apitypes.Attention {
 	}
 	return f.withCases()
 }
+
+// StandbyAttention returns the finding for the standbys that are far behind, or nil if none is.
+func StandbyAttention(standbys []apitypes.Standby) []apitypes.Attention {
+	a := apitypes.Attention{Reason: apitypes.ReasonStandbyLags, Advice: "Check the standby's disk, the line to it, and the limit of mirrormq standby limit."}
+	for _, b := range standbys {
+		if b.Lags(apitypes.AlarmingLag) {
+			a.Cases = append(a.Cases, apitypes.Case{Broker: b.Name})
+			a.Count++
+		}
+	}
+	if a.Count == 0 {
+		return nil
+	}
+	return []apitypes.Attention{a}
+}

@@ -81,7 +81,9 @@ func Start(ctx context.Context, config link.Config, host HostConfig) *Engine {
 	if host.PlanMore == nil {
 		return start(ctx, config, host, Plan)
 	}
-	return start(ctx, config, host, func(s *topology.State) []link.Spec { return append(Plan(s), host.PlanMore(s)...) })
+	return start(ctx, config, host, func(s *topology.State) []link.Spec {
+		return append(Plan(s), stopAfterTakeover(s, host.PlanMore(s))...)
+	})
 }
 
 func start(ctx context.Context, config link.Config, host HostConfig, plan func(*topology.State) []link.Spec) *Engine {

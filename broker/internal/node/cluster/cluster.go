@@ -65,6 +65,7 @@ type Cluster struct {
 	answering atomic.Int32 // see maxQuestions
 	room      base.Signal  // see NextRoom
 	changed   base.Signal  // see NextChange
+	progress  base.Signal  // see NextProgress
 	// started holds the backbone once Start or Open has set it. Callbacks from the backbone may arrive
 	// before Start returns; they block on the WaitGroup c.starting.
 	started  atomic.Pointer[Backbone]
@@ -134,6 +135,10 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
 	Broker   Broker
+	// AnswerSite answers AskSite. It runs on its own goroutine.
+	AnswerSite func(from string, question []byte) []byte
+	// Standby is nil unless this broker starts as a standby.
+	Standby snapshot.Standby
 	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
 }
@@ -196,10 +201,10 @@ func New(config Config) (*Cluster, error) {
 	if c.peers, err = newPeers(c.Layout, c.Data, c.Logger); err != nil {
 		return nil, err
 	}
-	for _, name := range c.Layout.Names() {
+	for _, name := range c.Layout.BothSites() {
 		c.addPeer(name)
 	}
-	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Files: c.Data.Files, Data: c.Data.Path, Peers: c, Throttle: throttle})
+	c.transfers, err = snapshot.New(snapshot.Config{Runtime: c.Runtime, Files: c.Data.Files, Data: c.Data.Path, Peers: c, Throttle: throttle, Standby: c.Standby})
 	return c, err
 }
 

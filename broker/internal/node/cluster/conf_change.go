@@ -63,6 +63,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	if replicas := layout.countedReplicas(e.group); replicas > 0 {
 		e.node.SetCopies(replicas)
 	}
+	e.node.SetDistant(layout.distantIDs(m))
 	voters := e.voterNames(m)
 	e.elector.SetListeners(slices.DeleteFunc(slices.Clone(layout.Names()), func(name string) bool { return slices.Contains(voters, name) }))
 	if !slices.Equal(voters, e.voters) {
@@ -122,7 +123,8 @@ func (e *election) proposeChange(now time.Time) {
 //     maxLearnerLag entries.
 //  4. A member that should no longer have a replica is removed, once its successors can vote and a
 //     majority is reachable without that member. If that member is the leader, it transfers
-//     leadership first. A member without a successor also waits for mayShrink.
+//     leadership first. A member without a successor also waits for mayShrink. A future standby only
+//     loses its vote.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
@@ -143,7 +145,16 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 			return raftpb.ConfChangeRemoveNode, old, true
 		}
 	}
+	learners := layout.learnerIDs(e.group)
+	for _, id := range learners {
+		if !m.Has(id) {
+			return raftpb.ConfChangeAddLearnerNode, id, true
+		}
+	}
 	last := e.node.Status().Last.Index
+	if layout.Members().IsSwitching() {
+		last = 0 // A busy group always has many entries on their way to the other site.
+	}
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
 	for _, l := range e.mirrors {
 		if l.Learner && hasNearlyAll(l, last) && l.Match >= max(e.node.MembersChangedAt(), 1) && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
@@ -156,9 +167,12 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	for _, id := range slices.Concat(m.Learners, m.Voters) {
 		switch name := layout.Name(id); {
 		case name == "" || wanted[name] == id:
+		case slices.Contains(learners, id) && slices.Contains(m.Learners, id):
 		case id == layout.id:
 			e.transferLeadership(now, wanted)
 		case !e.canSpare(id, m) || !e.mayShrink(now, id):
+		case slices.Contains(learners, id):
+			return raftpb.ConfChangeAddLearnerNode, id, true
 		default:
 			return raftpb.ConfChangeRemoveNode, id, true
 		}
@@ -213,7 +227,10 @@ func (e *election) canSpare(id uint64, m replicate.Members) bool {
 func (e *election) hasWantedMembers(m replicate.Members) bool {
 	layout := e.cluster.Layout
 	wanted := layout.wantedIDs(e.group)
-	if _, rebalancing := layout.placement(e.group); rebalancing || layout.drains(layout.self) || len(m.Learners)+len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+	if _, rebalancing := layout.placement(e.group); rebalancing || layout.drains(layout.self) || len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+		return false
+	}
+	if len(m.Learners) != len(layout.learnerIDs(e.group)) || len(e.passingLearners(m)) > 0 {
 		return false
 	}
 	for _, id := range wanted {
@@ -249,7 +266,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	if !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return
 	}
-	for _, id := range slices.Concat(m.Voters, m.Learners) {
+	for _, id := range slices.Concat(m.Voters, e.passingLearners(m)) {
 		if wanted[e.cluster.Layout.Name(id)] != id {
 			return
 		}
@@ -354,4 +371,10 @@ func (e *election) reportUnreachable(name string) {
 			}
 		}
 	})
+}
+
+// passingLearners returns the learners that should become voters, or leave.
+func (e *election) passingLearners(m replicate.Members) []uint64 {
+	staying := e.cluster.Layout.learnerIDs(e.group)
+	return slices.DeleteFunc(slices.Clone(m.Learners), func(id uint64) bool { return slices.Contains(staying, id) })
 }

@@ -96,6 +96,10 @@
 // serves clients. The others dial that address from then on, and keep it for their next start
 // (backbone_address.go).
 //
+// # How does a standby site take part?
+//
+// Its brokers are learners of every group (standby.go). A planned switch exchanges the sites' roles (switch.go).
+//
 // # The rest
 //
 // Brokers announce their status to one another: their client addresses, and whether they are low on

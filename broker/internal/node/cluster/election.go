@@ -62,13 +62,16 @@ type election struct {
 	transferredAt, reportedAt time.Time
 	// completion is the latest attempt that mayShrink has started, or nil.
 	completion *completion
+
+	checkpoints *raftgroup.Checkpointer
+	progress    replicate.Status // see noteProgress
 }
 
 // AddGroup registers a group for elections and checkpoint transfers. It must be called before the
 // group's loop runs. RemoveGroup undoes it.
 func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	g := k.Group()
-	e := &election{cluster: c, group: g, loop: l, node: k.Node(), replica: c.transfers.Add(l, k), gateway: c.Gateways.Get(g)}
+	e := &election{cluster: c, group: g, loop: l, node: k.Node(), checkpoints: k, replica: c.transfers.Add(l, k), gateway: c.Gateways.Get(g)}
 	e.setVoters(e.voterNames(e.node.Members()))
 	e.votes.Store(slices.Contains(e.node.Members().Voters, c.Layout.id) && !e.node.ReplaysPromised())
 	if err := e.newElector(l.Now()); err != nil {
@@ -130,6 +133,7 @@ func (e *election) AfterRound(ticked bool) {
 	if ticked {
 		e.proposeChange(now)
 	}
+	e.noteProgress()
 	e.reportState(now)
 	e.elector.Tick(now)
 	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout())

@@ -41,7 +41,7 @@ func (c *Cluster) FormatLevel() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	level := uint64(topology.FormatLevel)
-	for _, name := range p.layout.Names() {
+	for _, name := range p.layout.BothSites() {
 		if name != p.layout.self {
 			level = min(level, p.mu.byName[name].level)
 		}

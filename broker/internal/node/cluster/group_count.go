@@ -35,7 +35,7 @@ func (m *Layout) GroupsChooser(known, next *topology.Members) topology.Chooser {
 //
 // Only active, reachable brokers count. So the successor of a dead or drained broker adds no group.
 func withDefaultGroups(m *topology.Members, up func(number uint64) bool) *topology.Members {
-	if m.GroupsBy != topology.ByCluster || len(m.Groups[0].Brokers) < len(m.Groups) {
+	if m.GroupsBy != topology.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
 		return nil
 	}
 	working := 0

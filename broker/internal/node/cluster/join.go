@@ -232,5 +232,6 @@ func (c *Cluster) backboneConfig() backbone.Config {
 	}
 	config.Beat = c.quietBeat
 	config.Watched = c.watched
+	config.Line, config.Compresses = c.line, c.Layout.StandsBy()
 	return config
 }

@@ -70,6 +70,8 @@ type view struct {
 	owners map[uint64]string
 	// placed lists each group's brokers, indexed by group id. The topology comes first.
 	placed [][]string
+	// standbys lists the brokers of the standby site. The slice names lacks them, so nothing waits for them.
+	standbys []string
 	// mostReplicas is the highest number of queue groups that are assigned to one broker.
 	mostReplicas int
 }
@@ -133,7 +135,12 @@ func newView(members *topology.Members) *view {
 		}
 		if b.State != topology.Removed {
 			v.number[b.Name] = b.Number
+		}
+		if b.Serves() {
 			v.names = append(v.names, b.Name)
+		}
+		if b.State == topology.Standby {
+			v.standbys = append(v.standbys, b.Name)
 		}
 	}
 	for _, group := range members.Groups {
@@ -185,7 +192,7 @@ func (m *Layout) Members() *topology.Members { return m.at.Load().members }
 // Self is this broker's name.
 func (m *Layout) Self() string { return m.self }
 
-// Names returns all brokers' names, ordered by number. The caller must not modify the slice.
+// Names returns the names of all brokers but the standbys, ordered by number. The caller must not modify the slice.
 func (m *Layout) Names() []string { return m.at.Load().names }
 
 // Replicas is how many brokers have a replica of each queue group.
@@ -196,7 +203,7 @@ func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 func (m *Layout) PresentReplicas() int {
 	members, there := m.Members(), 0
 	for i := range members.Brokers {
-		if state := members.Brokers[i].State; state != topology.Removed && state != topology.Joining {
+		if b := &members.Brokers[i]; b.Serves() && b.State != topology.Joining {
 			there++
 		}
 	}

@@ -17,7 +17,7 @@ var ErrNoMember = errors.New("the cluster has no broker of that name")
 var ErrRemoved = errors.New("this broker was removed from its cluster: to join again, it needs an empty data directory")
 
 // IsMember reports whether this broker is a member of the cluster.
-func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.Names(), c.Layout.self) }
+func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.BothSites(), c.Layout.self) }
 
 // HasRemovedMember reports whether the topology's raft group still contains a removed broker. As
 // long as that is true, no other broker is removed, because every vote may be needed.
@@ -37,6 +37,13 @@ func wasRemoved(m *topology.Members, name string) bool {
 // If leaves is set, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
+		if b.State == topology.Standby && !leaves {
+			return fmt.Errorf("%s is a standby, which may be stopped at any time", name)
+		}
+		if b.State == topology.Standby {
+			b.State = topology.Removed
+			return nil
+		}
 		if !slices.ContainsFunc(m.Brokers, func(o topology.Member) bool { return o.State == topology.Active && o.Name != name }) {
 			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
 		}

@@ -82,6 +82,9 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	switch {
 	case len(payload) == 0:
 		err = gateway.ErrMalformed
+	case class != backbone.Gateway && c.isFullStandby():
+		c.transfers.LaneBroken(from)
+		received.consume()
 	case class == backbone.Replication:
 		err = c.receiveRaft(from, payload, received)
 	case class == backbone.Transfer:
@@ -135,6 +138,8 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		c.vouchFor(from, m.Vouch())
 	case gateway.MsgVouched:
 		c.Broker.OnVouched(m.Vouch())
+	case gateway.MsgSite:
+		c.answerSite(from, m)
 	case gateway.MsgAsk:
 		c.answer(from, m)
 	default:

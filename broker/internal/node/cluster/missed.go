@@ -71,6 +71,9 @@ type heardOf struct {
 
 // tellMissed records which brokers this broker misses, and reports them to the other brokers.
 func (c *Cluster) tellMissed(now time.Time) {
+	if c.Layout.StandsBy() {
+		return // Its line must not move the active site's leaders.
+	}
 	m := &c.missed
 	pause := now.Sub(m.ticked)
 	if pause > pauseThreshold && !m.ticked.IsZero() {

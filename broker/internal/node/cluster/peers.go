@@ -132,7 +132,7 @@ func (p *peers) down(name string) {
 func (p *peers) admit(m replicate.Members) (admitted []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, name := range p.layout.Names() {
+	for _, name := range p.layout.BothSites() {
 		if peer := p.mu.byName[name]; peer.state == peerWiped && (m.Has(peer.incarnation) || peer.incarnation == p.layout.joinedIncarnation(name)) {
 			peer.state, peer.since, peer.isForeign = peerTrusted, time.Now(), false
 			p.mu.incarnations[name] = peer.incarnation
@@ -196,13 +196,13 @@ func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	return names
 }
 
-// serving returns this broker and all trusted peers, including removed ones, sorted.
+// serving returns this broker and the trusted peers, sorted. It includes removed brokers, but no standby.
 func (p *peers) serving() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	names := []string{p.layout.self}
 	for name, peer := range p.mu.byName {
-		if name != p.layout.self && peer.state == peerTrusted {
+		if name != p.layout.self && peer.state == peerTrusted && !p.layout.IsStandby(name) {
 			names = append(names, name)
 		}
 	}

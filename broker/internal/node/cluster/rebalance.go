@@ -134,6 +134,9 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	if next := removeDrained(m, up); next != nil {
 		return next
 	}
+	if m.IsSwitching() {
+		return nextOfSwitch(m, up)
+	}
 	active := sharesOf(m)
 	for g := 1; g < len(m.Groups); g++ {
 		if brokers := wantedReplicas(m, active, m.Groups[g].Brokers, up); brokers != nil {

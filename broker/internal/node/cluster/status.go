@@ -116,7 +116,7 @@ func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
 	if c.statuses.setAlarm(from, alarm) == alarm {
 		return
 	}
-	c.Logger.Warn("another broker's alarm has changed", "broker", from, "reason", string(alarm), "publishers are blocked", alarm != "")
+	c.Logger.Warn("another broker's alarm has changed", "broker", from, "reason", string(alarm), "publishers are blocked", alarm != "" && !c.Layout.IsStandby(from))
 	c.ApplyAlarms()
 }
 

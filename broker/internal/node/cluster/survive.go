@@ -76,6 +76,7 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	own := uint64(0)
 	for i := range next.Brokers {
 		b := &next.Brokers[i]
+		b.Switches = false
 		switch {
 		case b.State == topology.Removed:
 		case b.Name != m.self:
@@ -120,4 +121,12 @@ func EndRecovery(data Directory) error {
 		return err
 	}
 	return data.sync()
+}
+
+// KeepPromoted persists the member list of a promoted standby.
+func KeepPromoted(data Directory, m *topology.Members) error { return writeMembers(data, m) }
+
+// MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.
+func MemberFiles() []string {
+	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile}
 }

@@ -30,7 +30,7 @@ func WithZone(m *topology.Members, id uint64, zone string) (*topology.Members, e
 
 // hasZones reports whether any current broker has a zone.
 func hasZones(m *topology.Members) bool {
-	return slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Zone != "" && b.State != topology.Removed })
+	return slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Zone != "" && b.Serves() })
 }
 
 const (

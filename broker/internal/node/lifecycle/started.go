@@ -30,3 +30,9 @@ func (s *State) Started() error {
 	s.hasStarted.Store(true)
 	return nil
 }
+
+// SetStandby records that the broker has started, but serves no clients.
+func (s *State) SetStandby() {
+	s.SetNotReady("this broker is a standby, and serves clients only after mirrormq promote or mirrormq standby switch")
+	s.hasStarted.Store(true)
+}

@@ -38,6 +38,7 @@ type State struct {
 	healthy  context.Context
 	fail     context.CancelCauseFunc
 	failOnce sync.Once
+	tellOnce sync.Once
 	failed   chan error
 }
 
@@ -130,9 +131,20 @@ func (s *State) Fail(err error) {
 	s.failOnce.Do(func() {
 		s.setNotReady(apitypes.KindBrokerFailed, "the broker has failed")
 		s.fail(apitypes.WithKind(apitypes.KindBrokerFailed, err))
-		s.failed <- err
+		s.tellOwner(err)
 	})
 }
+
+// Retire is like Fail, but a broker that serves clients stays healthy. So its stop completes their requests.
+func (s *State) Retire(err error) {
+	if s.Ready() {
+		s.tellOwner(err)
+	} else {
+		s.Fail(err)
+	}
+}
+
+func (s *State) tellOwner(err error) { s.tellOnce.Do(func() { s.failed <- err }) }
 
 // Failure returns the broker's fatal error, or nil if it has not failed.
 func (s *State) Failure() error { return context.Cause(s.healthy) }

@@ -11,4 +11,5 @@
 //	replicas.go          opening and dropping this broker's replicas of queue groups
 //	lost_queues.go     deleting the in-memory queues of an unreachable broker
 //	removal.go         learning that this broker was removed
+//	takeover.go        learning that a standby was promoted
 package membership

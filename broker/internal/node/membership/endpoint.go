@@ -20,6 +20,9 @@ const MinSecret = 16
 // Endpoint holds the settings with which this broker reaches the other brokers. The settings change when
 // this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
 type Endpoint struct {
+	// AsStandby makes this broker join as a standby. It must be set before any call.
+	AsStandby bool
+
 	data       cluster.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
@@ -67,6 +70,7 @@ func (m *Member) Connect(ctx context.Context) error {
 		}
 		m.Life.Spawn(m.warnOfLoopback)
 		m.Life.Run(m.watchFounders)
+		m.Life.Run(m.watchTakeover)
 	}
 	return nil
 }
@@ -110,6 +114,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	m.Endpoint.config.Store(&link)
 	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 	m.Life.Run(m.watchFounders)
+	m.Life.Run(m.watchTakeover)
 	m.Logger.Info("other brokers can join this one", "at", o.Backbone)
 	return nil
 }

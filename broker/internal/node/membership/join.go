@@ -29,6 +29,8 @@ type joinRequest struct {
 	Backbone string `json:"backbone"`
 	// Identity is the incarnation (the id) of the sender's data directory.
 	Identity uint64 `json:"identity"`
+	// Standby replaces Identity if the sender joins as a standby. So release 0.5.0 refuses it, and gives it no vote.
+	Standby uint64 `json:"standby,omitempty"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
 	// At lists the addresses at which the sender looks for the cluster. These addresses distinguish
@@ -77,6 +79,9 @@ func (l *Endpoint) Join(ctx context.Context, at []string, identity uint64) error
 	}
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
 	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity)
+	if l.AsStandby && errors.Is(err, errRefused) {
+		return fmt.Errorf("join as a standby, which needs release 0.6.0 on all brokers: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
@@ -91,7 +96,11 @@ type asker func(ctx context.Context, c backbone.Config, addresses []string, requ
 // askToJoin sends a join request with this broker's own address, and returns the cluster's members.
 func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*topology.Members, error) {
 	config := l.Config()
-	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
+	r := joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at}
+	if l.AsStandby {
+		r.Identity, r.Standby = 0, identity
+	}
+	request, err := json.Marshal(r)
 	if err != nil {
 		return nil, err
 	}
@@ -166,6 +175,13 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	if level := m.Metadata.FormatLevel(); r.Level < level {
 		return nil, fmt.Errorf("the joining broker reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
 	}
+	join := cluster.Join
+	if r.Standby != 0 {
+		join, r.Identity = cluster.JoinStandby, r.Standby
+	}
+	if level := m.Metadata.FormatLevel(); r.Standby != 0 && level < topology.StandbyLevel {
+		return nil, fmt.Errorf("the cluster is at format level %d, and a standby needs level %d: upgrade all brokers, and run them at once", level, topology.StandbyLevel)
+	}
 	if !ValidName(r.Name) || r.Identity == 0 {
 		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
 	}
@@ -176,13 +192,13 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	defer cancel()
 	isRunning := func() bool { return r.Name == m.name || m.Cluster.Trusted(r.Name) }
 	// A removed broker with the same name will stop soon, so wait until it has stopped.
-	_ = base.Await(ctx, m.Cluster.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.Names(), r.Name) })
+	_ = base.Await(ctx, m.Cluster.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.BothSites(), r.Name) })
 	if isRunning() {
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 	}
 	var refusal error
 	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (next *topology.Members, _ error) {
-		next, refusal = cluster.Join(members, r.Name, r.Backbone, r.Identity)
+		next, refusal = join(members, r.Name, r.Backbone, r.Identity)
 		return next, refusal
 	})
 	switch {

@@ -32,6 +32,8 @@ type Config struct {
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Replicas Replicas
+	// OnTakeover stops this broker, because a standby of its cluster was promoted. It gets the new cluster's members.
+	OnTakeover func(*topology.Members)
 	// KeepMembers persists the member list for the next start.
 	KeepMembers func(*topology.Members) error
 	Logger      *slog.Logger

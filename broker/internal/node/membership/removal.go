@@ -46,7 +46,7 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 			m.end(answer.Members)
 			return
 		case answer.Lost:
-			m.Life.Fail(cluster.ErrLost)
+			m.endLost(answer.Members)
 			return
 		case answer.Members != nil:
 			m.Metadata.AnticipateMembers(answer.Members)
@@ -83,7 +83,7 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 		return answer, errNotForThisBroker
 	}
 	if members.OwnerOf(id).Lost {
-		return joinAnswer{Lost: true}, nil
+		return joinAnswer{Lost: true, Members: members}, nil
 	}
 	if members.OwnerOf(id).State != topology.Removed {
 		return answer, errNotForThisBroker

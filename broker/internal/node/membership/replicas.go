@@ -31,7 +31,7 @@ func (m *Member) AlignReplicas(ctx context.Context) error {
 	}
 	var errs []error
 	for id := range m.Layout.QueueGroups() {
-		has, wanted := m.Groups.Get(id) != nil, m.Layout.HasReplica(m.name, id)
+		has, wanted := m.Groups.Get(id) != nil, m.Layout.WantsReplica(id)
 		switch {
 		case wanted && !has:
 			if err := m.openReplica(id); err != nil {

@@ -16,9 +16,9 @@ func ValidZone(zone string) bool { return zone == "" || (len(zone) <= MaxZone &&
 // AnnounceZone writes this broker's zone into the topology. The empty string deletes a stored zone. If
 // the write fails, AnnounceZone retries in the background.
 //
-// REQUIRES: the topology has caught up.
+// REQUIRES: the topology has caught up, unless this broker is a standby.
 func (m *Member) AnnounceZone(ctx context.Context, zone string) {
-	stored := m.Metadata.Members().ZoneOf(m.name)
+	stored := m.Layout.Members().ZoneOf(m.name)
 	if zone == stored {
 		return
 	}

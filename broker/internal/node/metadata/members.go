@@ -85,7 +85,7 @@ func (m *Store) AnticipateMembers(members *topology.Members) {
 		if known := m.Layout.Members(); members.Cluster != known.Cluster || members.Version <= known.Version {
 			return
 		}
-		m.Logger.Info("brokers have joined while this one was away", "version", members.Version)
+		m.Logger.Debug("another broker has sent a newer list of members", "version", members.Version)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		m.Observer.OnMembers(members)

@@ -1,25 +1,23 @@
 // Package survivor starts a new cluster from the data of one stopped broker, after the old cluster
-// has permanently lost its majority. It implements the command "mirrormq recover".
+// has permanently lost its majority. It implements the commands "mirrormq recover" and "mirrormq salvage", and
+// rewrites the data of a promoted standby.
 package survivor
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -86,10 +84,7 @@ func (s *Survivor) Close() error { return s.log.Close() }
 func (s *Survivor) readGroups() error {
 	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
 	if err == nil {
-		_, err = s.replay(entry.Topology, from.At, func(term, index uint64, payload []byte) error {
-			state.SetTerm(term)
-			return state.Apply(index, payload, new(topology.Effects))
-		})
+		_, err = s.replay(entry.Topology, from.At, applyToTopology(state))
 	}
 	if err != nil {
 		return err
@@ -97,7 +92,7 @@ func (s *Survivor) readGroups() error {
 	s.topology = state
 	if m := state.Members(); m != nil { // After a crash or a broker's removal, the members in the data directory may be stale.
 		s.layout.Update(m)
-		if !slices.Contains(s.layout.Names(), s.Broker) {
+		if !slices.Contains(s.layout.BothSites(), s.Broker) {
 			return fmt.Errorf("%s was removed from its cluster", s.Broker)
 		}
 		s.Cluster, s.ID = strings.Join(s.layout.Names(), ","), s.layout.Members().Cluster
@@ -119,23 +114,21 @@ func (s *Survivor) readGroups() error {
 }
 
 // replay applies all of a group's entries after its checkpoint, committed or not. It returns the last position.
-func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply func(term, index uint64, payload []byte) error) (entry.Position, error) {
+func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply replicate.Apply) (entry.Position, error) {
 	_, last, _ := s.log.Bounds(g)
 	if last.Index <= checkpoint.Index {
 		return checkpoint, nil
 	}
-	return last, s.log.ReadRange(g, checkpoint.Index+1, last.Index, func(e log.Entry) error {
-		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
-			return apply(e.Term, e.Index, nil)
-		}
-		return apply(e.Term, e.Index, e.Payload)
-	})
+	return last, replayRange(s.log, g, checkpoint.Index, last.Index, apply)
 }
 
 // Begin turns the survivor into a new cluster of one broker, which others can join. The argument is
 // the survivor's address for other brokers; "" keeps the old address. If Begin is interrupted, it
 // must be called again before the broker starts.
 func (s *Survivor) Begin(backbone string) error {
+	if err := s.checkRole(); err != nil {
+		return err
+	}
 	members, err := s.layout.Survivor(backbone)
 	if err != nil {
 		return err
@@ -150,7 +143,7 @@ func (s *Survivor) Begin(backbone string) error {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
 	}
-	if err := s.promises.Void(); err != nil {
+	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(cluster.RealDirectory(s.data))); err != nil {
 		return err
 	}
 	s.topology.Survive(members)
@@ -168,27 +161,12 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err != nil {
 		return err
 	}
-	// Retention had ended these segments at the leader. If they stayed listed, no other broker could copy the group.
-	for q, n := range streamfiles.Dropped(s.data, id, state.Streams(), state.Applied()) {
-		state.ForgetSegments(q, n)
-	}
-	// The new checkpoint replaces the entries, so their messages must be in the streams' files first.
-	streams, err := streamfiles.OpenAlone(streamfiles.Config{
-		Data: s.data, Group: id, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
-		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
-			return chunks.Run{}, errors.New("there is no other replica")
-		},
-	}, state.Streams(), state.Applied())
+	streams, err := openStreams(streamsConfig(cluster.RealDirectory(s.data), id), state)
 	if err != nil {
 		return err
 	}
 	defer streams.Close()
-	apply := func(_, index uint64, payload []byte) error {
-		var fx queue.Effects
-		err := state.Apply(index, payload, &fx)
-		streams.Apply(fx.Streams, index)
-		return err
-	}
+	apply := applyToQueues(state, streams)
 	last, err := s.replay(id, from.At, apply)
 	if err == nil {
 		err = streams.Sync()
@@ -233,4 +211,13 @@ func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 		}
 	}
 	return slices.Clip(groups), nil
+}
+
+// checkRole refuses a standby with a cut. The ends of its logs don't fit together.
+func (s *Survivor) checkRole() error {
+	r, err := standby.ReadRecord(cluster.RealDirectory(s.data))
+	if r.Cut != nil {
+		return errors.New("the data belong to a standby: start it, and run mirrormq promote")
+	}
+	return err
 }

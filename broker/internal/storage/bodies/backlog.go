@@ -240,7 +240,7 @@ func (b *localBacklog) take() error {
 	ref, annotations := b.next.Ref, b.next.Annotations
 	content, err := b.content(ref)
 	if err == nil && annotations != "" {
-		content, err = annotated(content, annotations)
+		content, err = Annotated(content, annotations)
 	}
 	if err != nil {
 		b.source.ReadFailed(err)
@@ -249,17 +249,14 @@ func (b *localBacklog) take() error {
 	b.message.Content, b.message.Copies = content, b.message.Copies[:0]
 	for b.more && b.next.Ref == ref && b.next.Annotations == annotations {
 		one := &b.next
-		b.message.Copies = append(b.message.Copies, backupfile.Copy{
-			Queue: one.Queue, Deliveries: one.Deliveries, Redelivered: one.Redelivered, Dropped: one.Dropped, Expires: one.Expires, Left: one.Left,
-			Due: b.due(one), Retry: one.Retry.Pause > 0, Acquired: one.Retry.Acquired,
-		})
+		b.message.Copies = append(b.message.Copies, CopyOf(one, b.taken))
 		b.more = b.Capture.Next(one)
 	}
 	return nil
 }
 
-// annotated is queue.Annotated for an encoded content.
-func annotated(encoded []byte, a entry.Annotations) ([]byte, error) {
+// Annotated is queue.Annotated for an encoded content.
+func Annotated(encoded []byte, a entry.Annotations) ([]byte, error) {
 	content, err := entry.ParseContent(encoded)
 	if err != nil {
 		return nil, err
@@ -268,12 +265,16 @@ func annotated(encoded []byte, a entry.Annotations) ([]byte, error) {
 	return content.Append(nil), nil
 }
 
-// due returns the value of backup.Copy.Due. It rounds up, so that no message is early.
-func (b *localBacklog) due(m *queue.Backlogged) int64 {
-	if !m.Delayed && m.Retry.Pause == 0 {
-		return 0
+// CopyOf returns a message's state in a backup, whose backlog was captured at the given time.
+func CopyOf(m *queue.Backlogged, taken time.Time) backupfile.Copy {
+	c := backupfile.Copy{
+		Queue: m.Queue, Deliveries: m.Deliveries, Redelivered: m.Redelivered, Dropped: m.Dropped, Expires: m.Expires, Left: m.Left,
+		Retry: m.Retry.Pause > 0, Acquired: m.Retry.Acquired,
 	}
-	return b.taken.Add(m.DueIn+m.Retry.Pause).UnixMilli() + 1
+	if m.Delayed || m.Retry.Pause != 0 {
+		c.Due = taken.Add(m.DueIn+m.Retry.Pause).UnixMilli() + 1 // It rounds up, so that no message is early.
+	}
+	return c
 }
 
 // content returns a message's content. It reads whole entries while the messages come in log order.

@@ -35,7 +35,7 @@ type Asker struct {
 // Question is a request to one broker.
 type Question struct {
 	To string
-	// Request is a MsgAsk, MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
+	// Request is a MsgAsk, MsgSite, MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
 	Request *Message
 	// Size is the answer's size in bytes, or 0 if its pieces carry the size.
 	Size int
@@ -84,7 +84,7 @@ func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 		delete(a.mu.pending, q.Request.Call)
 	}()
 	direction := byte(ToLeader)
-	if q.Request.Kind == MsgAsk {
+	if q.Request.Kind == MsgAsk || q.Request.Kind == MsgSite {
 		direction = ToGateway
 	}
 	if !a.remote.SendTo(q.To, direction, q.Request) {

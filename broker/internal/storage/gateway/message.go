@@ -93,6 +93,9 @@ const (
 
 	// From a Client to a Server, from format level 6 on.
 	MsgChanges
+
+	// Between any two brokers of a cluster with a standby.
+	MsgSite
 	msgEnd
 )
 

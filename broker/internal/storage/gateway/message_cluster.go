@@ -107,3 +107,8 @@ func NewVouch(kind Kind, v Vouch) *Message {
 
 // Vouch reads a MsgVouch or a MsgVouched.
 func (m *Message) Vouch() Vouch { return Vouch{Boot: m.seq, Round: m.Call, Voter: m.n, Landmark: m.m} }
+
+// NewSiteQuestion is like NewAsk, for package standby. A broker answers it even if it serves no clients.
+func NewSiteQuestion(call uint64, question []byte) *Message {
+	return &Message{Kind: MsgSite, Call: call, data: question}
+}

@@ -71,7 +71,7 @@ func (b MemoryBodies) Retain(func(uint64) bool) {}
 // releaseBodies drops the entries that were released in this round, unless traces may still need them.
 func (g *Group) releaseBodies() {
 	g.examineWaiting()
-	if len(g.released) > 0 && !g.tracing.examining {
+	if len(g.released) > 0 && !g.tracing.examining && !g.keepsFormerState() {
 		g.Bodies.Release(g.holds.releasable(g.released))
 		g.released = g.released[:0]
 	}

@@ -57,6 +57,10 @@ type Config struct {
 	AnnounceLead func(term uint64)
 	// OnLost runs on the loop, and must not block: see Group.ReportLost. It may be nil.
 	OnLost func([]*topology.Queue)
+	// Inherited is the last index that a lost site has written, or 0: see queue.Dispatcher.Inherit.
+	Inherited uint64
+	// KeepsFormerState reports whether a standby may fall back to an earlier state, and so needs its bodies. It may be nil.
+	KeepsFormerState func() bool
 }
 
 // Cluster knows a group's other replicas. cluster.Cluster implements it.

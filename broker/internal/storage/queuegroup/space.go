@@ -56,7 +56,7 @@ func (g *Group) thinEntries() {
 		floor = g.config.Checkpoints.Floor()
 	}
 	t := g.config.Thinner
-	if t == nil || !t.IsDue(g.state, floor) || g.holds.isOpen() || g.tracing.examining {
+	if t == nil || !t.IsDue(g.state, floor) || g.holds.isOpen() || g.tracing.examining || g.keepsFormerState() {
 		return
 	}
 	if g.config.Metadata.FormatLevel() >= topology.ThinLevel {
@@ -66,3 +66,15 @@ func (g *Group) thinEntries() {
 
 // Weight implements raftgroup.Snapshotter.
 func (g *Group) Weight() int64 { return g.state.Weight() }
+
+// dropUnusedEntries releases the entries that a restored state doesn't need, once.
+func (g *Group) dropUnusedEntries() {
+	if !g.retained && !g.keepsFormerState() {
+		g.retained = true
+		g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
+	}
+}
+
+func (g *Group) keepsFormerState() bool {
+	return g.config.KeepsFormerState != nil && g.config.KeepsFormerState()
+}

@@ -107,6 +107,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.hasStreams = len(g.state.Streams()) > 0
+	g.dispatcher.Inherit(g.config.Inherited)
 	g.limitPending()
 	g.dispatcher.SweepIf(g.MayUseFormats)
 	g.releaseBodies()
@@ -172,10 +173,7 @@ func (g *Group) AfterRound() {
 		}
 		g.server.AfterRound()
 	}
-	if !g.retained {
-		g.retained = true
-		g.Bodies.Retain(g.state.Live)
-	}
+	g.dropUnusedEntries()
 	g.freeSpace()
 }
 
@@ -256,6 +254,7 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 // uncommitted entry at the index of a checkpoint's entry, and a reader would mistake the uncommitted
 // entry for the committed one.
 func (g *Group) Installed() {
-	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
+	g.retained = false
+	g.dropUnusedEntries()
 	g.applied.set(g.state.Applied())
 }

@@ -99,6 +99,10 @@ func (l *Loop) After(f func()) {
 // propose proposes batches of pending submissions as long as the log keeps up. It reports whether
 // it proposed any.
 func (l *Loop) propose() bool {
+	if l.isSuspended() {
+		l.WakeBy(l.suspendedUntil)
+		return false
+	}
 	if l.lingers() {
 		l.WakeBy(l.lingerEnd)
 		return false
@@ -176,4 +180,11 @@ func (l *Loop) sendDelayed() {
 	}
 	l.delayEnd = time.Time{}
 	l.consensus.SendDelayed()
+}
+
+// SuspendProposals keeps the log from growing for the given time. It replaces an earlier call, so 0 ends the wait.
+func (l *Loop) SuspendProposals(d time.Duration) { l.suspendedUntil = l.Now().Add(d) }
+
+func (l *Loop) isSuspended() bool {
+	return !l.suspendedUntil.IsZero() && l.Now().Before(l.suspendedUntil)
 }

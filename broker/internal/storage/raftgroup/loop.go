@@ -83,6 +83,8 @@ type Loop struct {
 	applyEntry func(term, index uint64, payload []byte) error // the method value l.apply, allocated once
 	internal   uint64                                         // sequence number of the latest internal submission
 
+	suspendedUntil time.Time // see SuspendProposals
+
 	allowsEarly  func() bool // see AllowEarly
 	lastWasEarly bool
 

@@ -44,6 +44,7 @@ type receiver struct {
 		ended bool
 	}
 
+	refilled  uint64        // see Standby
 	file      *stateFile    // nil until an offer is accepted
 	logWrites chan struct{} // semaphore: one element per pending log write
 }
@@ -137,6 +138,12 @@ func (s *receiver) release() {
 
 // receive handles messages until the transfer ends.
 func (s *receiver) receive() (installed bool, err error) {
+	if standby := s.transfers.Standby; standby != nil {
+		if s.refilled, err = standby.BeginCatchUp(s.context, s.group); err != nil {
+			return false, err
+		}
+		defer standby.EndCatchUp()
+	}
 	for {
 		inbox, err := s.next()
 		if err != nil {
@@ -203,7 +210,8 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	}
 	state, _ := k.Log().HardState(s.group)
 	_, last, _ := k.Log().Bounds(s.group)
-	s.reply(kindAnswer, binary.AppendUvarint(answer, min(max(state.Commit, k.Log().Floor(s.group).Index), last.Index)))
+	committed := min(max(state.Commit, k.Log().Floor(s.group).Index), last.Index)
+	s.reply(kindAnswer, binary.AppendUvarint(answer, max(committed, s.refilled)))
 	return o.needed, nil
 }
 

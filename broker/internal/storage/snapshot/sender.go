@@ -33,6 +33,7 @@ type sender struct {
 	term      uint64
 	mirror    uint64 // the mirror's raft id
 	name      string // the name of the mirror's broker
+	isDistant bool
 	at        entry.Position
 	state     func(io.Writer) error // writes the checkpoint; nil once the checkpoint is sent
 
@@ -52,6 +53,7 @@ func newSender(u *Transfers, r *Replica, term, mirror uint64, name string) *send
 		transfers: u, replica: r, group: k.Group(), id: base.RandomID(), term: term, mirror: mirror, name: name,
 		answers: make(chan message, 1), writable: make(chan struct{}, 1), started: time.Now(),
 	}
+	s.isDistant = k.Node().IsDistant(mirror)
 	s.at, s.state = k.Capture()
 	s.context, s.cancel = context.WithCancelCause(u.Context)
 	return s
@@ -82,7 +84,7 @@ func (s *sender) transfer() error {
 	if err := s.send(kindOffer, appendPosition(nil, s.at)); err != nil {
 		return err
 	}
-	answer, err := s.await(kindAnswer, answerTimeout)
+	answer, err := s.await(kindAnswer, s.patience())
 	if err != nil {
 		return err
 	}
@@ -150,7 +152,7 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 		return err
 	}
 	s.transfers.Throttle.Sent(len(payload))
-	timeout := time.NewTimer(answerTimeout)
+	timeout := time.NewTimer(s.patience())
 	defer timeout.Stop()
 	for {
 		err := s.post(kind, payload)
@@ -160,7 +162,7 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 		select {
 		case <-s.writable:
 		case <-timeout.C:
-			return fmt.Errorf("%w: the connection stayed full for %v", errTransferLost, answerTimeout)
+			return fmt.Errorf("%w: the connection stayed full for %v", errTransferLost, s.patience())
 		case <-s.context.Done():
 			return context.Cause(s.context)
 		}
@@ -216,4 +218,13 @@ func (w *stateWriter) flush() error {
 	err := w.sender.send(kindState, w.piece)
 	w.piece = w.piece[:0]
 	return err
+}
+
+// patience returns how long the mirror may take to answer an offer, or to make room. A thin line needs minutes for
+// half of a lane's window.
+func (s *sender) patience() time.Duration {
+	if s.isDistant {
+		return installTimeout
+	}
+	return answerTimeout
 }

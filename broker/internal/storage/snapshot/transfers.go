@@ -16,7 +16,8 @@ import (
 
 const (
 	// maxSenders bounds a broker's concurrent outgoing transfers. Transfers of the topology are exempt,
-	// because the topology is small and everything else waits for it.
+	// because the topology is small and everything else waits for it. Those to standbys count apart, because
+	// they may take hours.
 	maxSenders = 2
 	// transferRetry is the minimum pause between two transfers to a mirror, successful or not.
 	transferRetry = time.Second
@@ -55,6 +56,16 @@ type Config struct {
 	Data     string
 	Peers    Peers
 	Throttle *Throttle
+	// Standby is nil unless this broker was started as a standby.
+	Standby Standby
+}
+
+// Standby keeps a consistent state of all groups, while transfers replace them one by one.
+type Standby interface {
+	// BeginCatchUp precedes any change that a transfer makes. It returns the index up to which interrupted transfers
+	// have brought the bodies. Unless it fails, EndCatchUp follows the transfer's last change.
+	BeginCatchUp(context.Context, entry.GroupID) (refilled uint64, err error)
+	EndCatchUp()
 }
 
 // Peers are the other brokers.
@@ -152,11 +163,12 @@ func (u *Transfers) Tick(r *Replica, now time.Time) {
 // send starts a transfer to a mirror. It returns nil if too many are running.
 func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 	topology := r.checkpoints.Group() == entry.Topology
+	isDistant := r.checkpoints.Node().IsDistant(id)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	others := 0
 	for _, s := range u.mu.senders {
-		if (s.group == entry.Topology) != topology {
+		if (s.group == entry.Topology) != topology || s.isDistant != isDistant {
 			continue
 		}
 		others++

@@ -42,6 +42,7 @@ export type Attention =
   | "old_messages"
   | "other_cluster"
   | "mqtt_limit"
+  | "standby_lags"
   | "zone_risk";
 
 /** Case is a queue, a consumer, an exchange or a zone that needs attention. */
@@ -395,6 +396,18 @@ export interface Cluster {
   queues_to_spread?: number;
   spreading?: boolean;
   format_level: number;
+  standbys?: Standby[];
+  switching?: string[];
+  links_stopped?: boolean;
+}
+
+export interface Standby {
+  name: string;
+  running: boolean;
+  complete_up_to?: string;
+  lag_seconds?: number;
+  catching_up: boolean;
+  alarm?: string;
 }
 
 export interface Node {

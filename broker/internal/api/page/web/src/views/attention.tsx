@@ -24,6 +24,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   no_consumers: ["no consumer", "warn", "It has messages, but no consumer"],
   old_messages: ["old messages", "warn", "The oldest message has waited for more than an hour"],
   mqtt_limit: ["MQTT limit", "bad", "MQTT's sessions or retained messages use at least 90 % of their limit"],
+  standby_lags: ["standby lags", "warn", "A promotion would lose more than a minute of messages"],
   zone_risk: ["depends on a zone", "warn", "The loss of one zone would stop a group"],
 };
 
@@ -125,6 +126,7 @@ const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
     </>
   ),
   other_cluster: () => "This broker belongs to another cluster.",
+  standby_lags: () => "This standby is more than a minute behind, or has never been complete.",
   zone_risk: ({ groups = [] }) => {
     const names = groups.map((g) => (g === 0 ? "0 (the topology)" : g));
     return `Losing this zone would stop ${names.length === 1 ? "group" : "groups"} ${names.join(", ")}.`;

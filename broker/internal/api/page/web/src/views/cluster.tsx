@@ -7,6 +7,7 @@ import { usePoll } from "../poll";
 import { type Column, Table } from "../table";
 import type { Broker, Cluster as ClusterInfo, Group, Node, Promotion } from "../types";
 import { Badge, Empty, List, Loaded, Section, type Tone } from "../ui";
+import { Standbys } from "./standbys";
 
 /** advice returns a text that explains how to clear an alarm. */
 export function advice(alarm: string): string {
@@ -38,6 +39,7 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
       `It is running, but its ${b.dead_link} connection stays closed: look at the network between the brokers.`,
     ];
   if (!b.running) return ["down", "bad", "Start it again. The others go on as long as they are a majority."];
+  if (b.state === "standby") return ["standby", "good", "It has a replica of every group, and serves no clients."];
   if (b.alarm) return [b.alarm, "bad", advice(b.alarm)];
   if (b.state === "joining") return ["joining", "warn", "It gets its replicas of the queues, and then takes part."];
   if (b.state === "draining") {
@@ -129,6 +131,7 @@ export function Cluster() {
               {upgrade(nodes.data ?? [])}
             </p>
           )}
+          <Standbys of={c} />
           <div class="brokers">
             {c.brokers.map((b) => (
               <BrokerCard key={b.name} broker={b} node={nodes.data?.find((n) => n.name === b.name)}>

@@ -1,0 +1,50 @@
+package operations
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Promote implements httpserver.Source, as do the other methods in this file.
+func (s *Source) Promote(ctx context.Context, isDryRun bool) (*topology.Takeover, error) {
+	takeover, err := s.Site.Promote(ctx, isDryRun)
+	if err != nil {
+		return nil, apitypes.Refused("%w", err)
+	}
+	return takeover, nil
+}
+
+func (s *Source) SwitchSites(ctx context.Context) error {
+	return s.changeSites(ctx, func(m *topology.Members) (*topology.Members, error) {
+		if err := s.Site.CheckSwitch(); err != nil && !m.IsSwitching() {
+			return nil, err
+		}
+		return cluster.BeginSwitch(m)
+	})
+}
+
+func (s *Source) LimitStandbys(ctx context.Context, rate int64) error {
+	return s.changeSites(ctx, func(m *topology.Members) (*topology.Members, error) {
+		next := m.NextVersion()
+		next.StandbyRate = rate
+		return next, nil
+	})
+}
+
+func (s *Source) StartLinks(ctx context.Context) error {
+	return s.changeSites(ctx, func(m *topology.Members) (*topology.Members, error) {
+		next := m.NextVersion()
+		next.LinksStopped = false
+		return next, nil
+	})
+}
+
+func (s *Source) changeSites(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+	if level := s.Metadata.FormatLevel(); s.Serving() == nil && level < topology.StandbyLevel {
+		return apitypes.Refused("the cluster is at format level %d, and standbys need level %d: upgrade all brokers", level, topology.StandbyLevel)
+	}
+	return s.changeMembers(ctx, change)
+}

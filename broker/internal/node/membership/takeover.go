@@ -1,0 +1,56 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// takeoverInterval is how often a broker asks the standbys that it isn't connected to.
+const takeoverInterval = time.Second
+
+// watchTakeover stops this broker once a standby of its cluster has been promoted. That standby has left the backbone,
+// so it seems to be away. Only a question from outside still reaches it.
+func (m *Member) watchTakeover(ctx context.Context) {
+	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // It always encodes.
+	config := m.Endpoint.Config()
+	config.Logger = slog.New(slog.DiscardHandler)
+	for base.Await(ctx, m.Cluster.NextChange, func() bool { return len(m.absentStandbys()) > 0 }) == nil {
+		brief, cancel := context.WithTimeout(ctx, removalInterval)
+		reply, err := backbone.AskOnce(brief, config, m.absentStandbys(), request)
+		cancel()
+		var answer joinAnswer
+		if err == nil && json.Unmarshal(reply, &answer) == nil && answer.Lost {
+			m.endLost(answer.Members)
+			return
+		}
+		if base.Sleep(ctx, takeoverInterval) != nil {
+			return
+		}
+	}
+}
+
+// absentStandbys returns their addresses.
+func (m *Member) absentStandbys() (addresses []string) {
+	for _, name := range m.Layout.Standbys() {
+		if name != m.name && !m.Cluster.Trusted(name) {
+			addresses = append(addresses, m.Cluster.Address(name))
+		}
+	}
+	return addresses
+}
+
+// endLost stops this broker, because another cluster has succeeded its own. Release 0.5.0 doesn't send the members.
+func (m *Member) endLost(successor *topology.Members) {
+	if successor != nil && successor.Takeover != nil && successor.Takeover.From == m.Layout.Members().Cluster {
+		m.OnTakeover(successor)
+	} else {
+		m.Life.Fail(cluster.ErrLost)
+	}
+}

@@ -1,0 +1,192 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+const (
+	// Cuts are cutInterval apart. After a slow one the pause is longer, up to maxCutInterval, so that proposals are
+	// suspended for one part in suspendedShare of the time.
+	cutInterval    = 200 * time.Millisecond
+	maxCutInterval = 5 * time.Second
+	suspendedShare = 25
+	// A leader that gets no second reading resumes by itself. It waits three times as long as a trial has taken, plus
+	// leastSuspension. So only the loss of a broker in the middle of a cut costs that time.
+	leastSuspension = 50 * time.Millisecond
+	maxSuspension   = 500 * time.Millisecond
+	// readingTime bounds a reading.
+	readingTime = time.Second
+)
+
+// cutRequest is a standby's request for a cut.
+type cutRequest struct {
+	// Version is that of the standby's member list. It can't wait for its own topology, because the cut that adds a
+	// group is complete only once the standby has that group.
+	Version uint64 `json:"version"`
+}
+
+// reading asks a broker for the ends of the logs that it leads.
+type reading struct {
+	Groups []entry.GroupID `json:"groups"`
+	// Suspend is how long the groups then propose nothing, unless another reading comes first.
+	Suspend time.Duration `json:"suspend,omitempty"`
+	// Proves makes the answer wait until the ends are committed, and a majority has confirmed each leader.
+	Proves bool `json:"proves,omitempty"`
+}
+
+// cutter lets several standbys share one cut.
+type cutter struct {
+	begun atomic.Uint64 // counts the attempts
+	mu    longlock.Mutex
+	cut   *topology.Cut // the latest attempt's result
+	err   error
+	next  time.Time
+}
+
+// nameCut answers with a cut that begins after the request.
+func (s *Site) nameCut(ctx context.Context, asker string, r cutRequest) (a answer, err error) {
+	if err = s.checkLearner(ctx, asker); err == nil {
+		a.Cut, err = s.nextCut(ctx)
+	}
+	if members := s.Layout.Members(); members.Version > r.Version {
+		a.Members = members
+	}
+	return a, err
+}
+
+// checkLearner refuses a broker that still has its vote after a switch. A voter must apply all that is committed.
+func (s *Site) checkLearner(ctx context.Context, name string) error {
+	members, err := raftgroup.AskReadOnly(ctx, s.metadata.Loop(), s.metadata.Node().Members)
+	if b := s.Layout.Members().Named(name); err == nil && (b == nil || !slices.Contains(members.Learners, b.RaftID())) {
+		return fmt.Errorf("%s is no learner of the topology", name)
+	}
+	return err
+}
+
+func (s *Site) nextCut(ctx context.Context) (*topology.Cut, error) {
+	c := &s.cutter
+	before := c.begun.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.begun.Load() == before {
+		if err := base.Sleep(ctx, time.Until(c.next)); err != nil {
+			return nil, err
+		}
+		c.begun.Add(1)
+		var suspended time.Duration
+		c.cut, suspended, c.err = s.makeCut(ctx)
+		c.next = time.Now().Add(min(max(cutInterval, suspendedShare*suspended), maxCutInterval))
+	}
+	return c.cut, c.err
+}
+
+// makeCut makes one attempt. It also returns for about how long the groups have proposed nothing.
+func (s *Site) makeCut(ctx context.Context) (cut *topology.Cut, suspended time.Duration, err error) {
+	leaders := make([]string, s.Layout.Groups()+1)
+	for g := range leaders {
+		leaders[g] = s.leaderOf(entry.GroupID(g))
+	}
+	if leaders[entry.Topology] != s.Layout.Self() {
+		return nil, 0, raftgroup.ErrNotLeader
+	}
+	began := time.Now()
+	if _, err := s.readAll(ctx, leaders, reading{}); err != nil { // A silent leader must not hold up the others.
+		return nil, 0, err
+	}
+	limit := min(leastSuspension+3*time.Since(began), maxSuspension)
+
+	at, began := s.Clock(), time.Now()
+	first, firstError := s.readAll(ctx, leaders, reading{Suspend: limit})
+	suspended = min(time.Since(began), limit)
+	second, secondError := s.readAll(ctx, leaders, reading{Proves: true})
+	if err := cmp.Or(firstError, secondError); err != nil {
+		return nil, suspended, err
+	}
+	if !slices.Equal(first, second) || s.Layout.Groups()+1 != len(leaders) {
+		return nil, suspended, errors.New("the groups have changed during the cut")
+	}
+	return &topology.Cut{At: at.UTC(), Positions: second}, suspended, nil
+}
+
+// readAll asks all leaders at once. Both slices are indexed by group.
+func (s *Site) readAll(ctx context.Context, leaders []string, r reading) ([]entry.Position, error) {
+	ctx, cancel := context.WithTimeout(ctx, readingTime)
+	defer cancel()
+	led := make(map[string][]entry.GroupID)
+	for g, leader := range leaders {
+		led[leader] = append(led[leader], entry.GroupID(g))
+	}
+	ends, errs := make([]entry.Position, len(leaders)), make([]error, len(leaders))
+	var asking sync.WaitGroup
+	for leader, groups := range base.InKeyOrder(led) {
+		own := r
+		own.Groups = groups
+		asking.Go(func() {
+			a, err := s.ask(ctx, leader, question{Reading: &own})
+			for _, g := range groups {
+				ends[g], errs[g] = a.Ends[g], err
+			}
+		})
+	}
+	asking.Wait()
+	return ends, cmp.Or(errs...)
+}
+
+// readEnds answers a reading.
+func (s *Site) readEnds(ctx context.Context, r reading) (map[entry.GroupID]entry.Position, error) {
+	ctx, cancel := context.WithTimeout(ctx, readingTime)
+	defer cancel()
+	results := make([]chan entry.Position, len(r.Groups))
+	for i, g := range r.Groups {
+		results[i] = make(chan entry.Position, 1)
+		l, k := s.cluster.Replica(g)
+		if l == nil || !l.CallUrgent(func() { readEnd(l, k.Node(), r, results[i]) }) {
+			close(results[i])
+		}
+	}
+	ends := make(map[entry.GroupID]entry.Position)
+	for i, g := range r.Groups {
+		select {
+		case ends[g] = <-results[i]:
+		case <-ctx.Done():
+		}
+		if ends[g].Index == 0 {
+			return nil, fmt.Errorf("group %d has no settled leader", g)
+		}
+	}
+	return ends, nil
+}
+
+// readEnd runs on a group's loop. Unless this broker leads, it closes the channel, or never answers.
+func readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, result chan<- entry.Position) {
+	l.SuspendProposals(min(r.Suspend, maxSuspension))
+	term, end := l.Term(), node.Status().Last
+	switch {
+	case term == 0 || !node.MembersDurable():
+		close(result)
+	case !r.Proves:
+		result <- end
+	default:
+		l.Rouse()
+		l.AfterReadIndex(func() {
+			if now := node.Status(); l.Term() == term && l.Err() == nil && now.Term == term && now.Commit >= end.Index {
+				result <- end
+			}
+			close(result)
+		})
+	}
+}

@@ -1,0 +1,159 @@
+package standby
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// maxPending bounds the cuts that wait for their entries. At the bound, every second one goes.
+	maxPending = 64
+	// restingWrite is how often the record is written while only the cut's time changes.
+	restingWrite = 10 * time.Second
+	// listeningTime is how long the brokers of a living active site may need to connect.
+	listeningTime = 3 * time.Second
+)
+
+// CommitLimit implements replicate.Config.CommitLimit.
+func (s *Site) CommitLimit(g entry.GroupID) uint64 {
+	if !s.isLimited.Load() {
+		return math.MaxUint64
+	}
+	return s.record.Load().Cut.Of(g).Index
+}
+
+// StandBy follows the active site. It returns nil once a planned switch has made this broker a part of that site.
+func (s *Site) StandBy(ctx context.Context) error {
+	following, stop := context.WithCancel(ctx)
+	var workers sync.WaitGroup
+	s.applyUpTo(s.record.Load().Cut)
+	workers.Go(func() { s.askForCuts(following) })
+	workers.Go(func() { s.completeCuts(following) })
+	workers.Go(func() { s.sendReports(following) })
+	workers.Go(func() { s.hasListened.Store(base.Sleep(following, listeningTime) == nil) })
+	err := base.Await(ctx, s.cluster.NextChange, func() bool {
+		self := s.Layout.Members().Named(s.Layout.Self())
+		return self != nil && (self.Switches || self.Serves())
+	})
+	stop()
+	workers.Wait()
+	if err != nil {
+		return err
+	}
+	return s.joinActiveSite(ctx)
+}
+
+// askForCuts runs until ctx ends. The topology's leader sets the pace.
+func (s *Site) askForCuts(ctx context.Context) {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		round := s.mu.round
+		s.mu.Unlock()
+		a, err := s.ask(ctx, s.leaderOf(entry.Topology), question{Cut: &cutRequest{Version: s.Layout.Members().Version}})
+		if a.Members != nil {
+			s.metadata.AnticipateMembers(a.Members)
+		}
+		if a.Cut != nil {
+			s.addPending(a.Cut, round)
+		} else {
+			s.Logger.Debug("the active site has named no cut", "err", err)
+			_ = base.Sleep(ctx, cutInterval)
+		}
+	}
+}
+
+func (s *Site) addPending(cut *topology.Cut, round uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if round != s.mu.round || s.transfers.Load() > 0 {
+		return
+	}
+	if len(s.mu.pending) == maxPending {
+		for i := range maxPending / 2 {
+			s.mu.pending[i] = s.mu.pending[2*i]
+		}
+		s.mu.pending = s.mu.pending[:maxPending/2]
+	}
+	s.mu.pending = append(s.mu.pending, cut)
+	s.named.Notify()
+}
+
+// forgetCuts drops the cuts that were asked for so far. REQUIRES: mu held.
+func (s *Site) forgetCuts() {
+	s.mu.round++
+	s.mu.pending = nil
+}
+
+// completeCuts runs until ctx ends.
+func (s *Site) completeCuts(ctx context.Context) {
+	for {
+		named, progress := s.named.Next(), s.cluster.NextProgress()
+		s.advance(ctx)
+		select {
+		case <-named:
+		case <-progress:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// advance moves to the newest cut that the disk has.
+func (s *Site) advance(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var cut *topology.Cut
+	for len(s.mu.pending) > 0 && s.stores(ctx, s.mu.pending[0]) {
+		cut, s.mu.pending = s.mu.pending[0], s.mu.pending[1:]
+	}
+	former := s.record.Load()
+	switch {
+	case cut == nil || s.mu.isOver:
+	case !s.isLimited.Load():
+		// A new standby had nothing to protect, and has applied all that came. Only a later cut includes that.
+		s.isLimited.Store(true)
+		s.forgetCuts()
+	case former.isAt(cut) && time.Since(s.mu.written) < restingWrite:
+		s.record.Store(&Record{Cut: cut})
+	case s.store(Record{Cut: cut}) == nil:
+		s.applyUpTo(cut)
+		if former.Cut == nil || len(former.Saved) > 0 {
+			s.Logger.Info("this standby has caught up", "complete up to", cut.At)
+		}
+	}
+}
+
+func (r *Record) isAt(cut *topology.Cut) bool {
+	return r.Cut != nil && len(r.Saved) == 0 && slices.Equal(r.Cut.Positions, cut.Positions)
+}
+
+// stores reports whether the disk has all of a cut.
+func (s *Site) stores(ctx context.Context, cut *topology.Cut) bool {
+	for g, position := range cut.Positions {
+		l, k := s.cluster.Replica(entry.GroupID(g))
+		if l == nil {
+			return false
+		}
+		if has, _ := raftgroup.AskReadOnly(ctx, l, func() bool { return k.Node().Stores(position) }); !has {
+			return false
+		}
+	}
+	return true
+}
+
+// applyUpTo makes the groups apply a cut, which may be nil.
+func (s *Site) applyUpTo(cut *topology.Cut) {
+	for g := range entry.GroupID(s.Layout.Groups() + 1) {
+		if l, k := s.cluster.Replica(g); l != nil {
+			l.Call(func() { k.Node().CommitTo(cut.Of(g)) })
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// NewRole is the error with which a broker ends to start again in another role.
+type NewRole string
+
+func (why NewRole) Error() string { return string(why) }
+
+// Unwrap returns the error after which a broker's owner starts it again.
+func (NewRole) Unwrap() error { return cluster.ErrDataLost }
+
+// Superseded is the error of a broker whose site a promoted standby has replaced.
+type Superseded struct{ *topology.Takeover }
+
+func (e Superseded) Error() string {
+	return fmt.Sprintf("the standby %s was promoted at %s, so this site serves no more: messages that it has confirmed since %s may be only here",
+		e.Broker, e.At.Format(time.RFC3339), e.Cut.At.Format(time.RFC3339))
+}
+
+// Unwrap returns the error of any broker whose cluster has gone on without it.
+func (Superseded) Unwrap() error { return cluster.ErrLost }
+
+const (
+	// maxArrears is how much older than another standby's cut the promoted one may be.
+	maxArrears = 5 * time.Second
+	// pledgeTime outlasts the restart of a promoted broker.
+	pledgeTime = time.Minute
+)
+
+// pledge keeps two operators from promoting two standbys of one site at once.
+type pledge struct {
+	mu    sync.Mutex
+	to    string
+	until time.Time
+}
+
+func (p *pledge) give(to string) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if to != p.to && time.Now().Before(p.until) {
+		return fmt.Errorf("%s is being promoted: if that has failed, try again in %v", p.to, time.Until(p.until).Round(time.Second))
+	}
+	p.to, p.until = to, time.Now().Add(pledgeTime)
+	return nil
+}
+
+// Promote makes this standby a cluster of its own. The broker then ends with NewRole. A dry run only checks.
+func (s *Site) Promote(ctx context.Context, isDryRun bool) (*topology.Takeover, error) {
+	if err := s.checkPromotion(); err != nil {
+		return nil, err
+	}
+	members, err := s.Layout.Survivor("")
+	cut := s.record.Load().Cut
+	if err != nil || cut == nil {
+		return nil, cmp.Or(err, errOver)
+	}
+	takeover := &topology.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: s.Layout.Members().Cluster, Cut: *cut}
+	if isDryRun {
+		return takeover, nil
+	}
+	for _, b := range s.Describe().Standbys { // All ask in the same order, so one of two rivals succeeds.
+		if !b.Running {
+			continue
+		}
+		if _, err := s.ask(ctx, b.Name, question{Yield: true}); err != nil {
+			return nil, fmt.Errorf("the standby %s has not agreed: %w", b.Name, err)
+		}
+	}
+	members.Takeover, members.LinksStopped = takeover, true
+	err = s.conclude(func(r Record) Record {
+		takeover.Cut, r.Promoted = *r.Cut, members
+		return r
+	})
+	if err == nil {
+		s.Life.Fail(NewRole("this standby was promoted"))
+	}
+	return takeover, err
+}
+
+func (s *Site) checkPromotion() error {
+	own := s.describe(s.Layout.Self())
+	switch {
+	case !s.Layout.StandsBy():
+		return fmt.Errorf("%s is no standby", own.Name)
+	case own.CompleteUpTo.IsZero():
+		return fmt.Errorf("%s has not been complete yet, so it has nothing to promote", own.Name)
+	case !s.hasListened.Load():
+		return fmt.Errorf("%s has only just started, and still looks for the active site: try again in %v", own.Name, listeningTime)
+	}
+	for _, b := range s.Describe().Standbys {
+		ahead := b.CompleteUpTo.Sub(own.CompleteUpTo)
+		switch {
+		case !b.Running:
+		case b.ReachesActive:
+			return fmt.Errorf("%s still reaches a majority of the active site: run mirrormq standby switch there, which loses nothing", b.Name)
+		case ahead > maxArrears:
+			return fmt.Errorf("%s has %v more than %s: promote that standby instead", b.Name, ahead.Round(time.Second), own.Name)
+		}
+	}
+	return nil
+}
+
+// conclude stores a standby's last record. Only one of a promotion, a switch and a rejoin can succeed.
+func (s *Site) conclude(change func(Record) Record) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.isOver {
+		return errOver
+	}
+	s.mu.isOver = true
+	return s.store(change(*s.record.Load()))
+}
+
+// OnTakeover implements membership.Config.OnTakeover.
+func (s *Site) OnTakeover(successor *topology.Members) {
+	takeover := successor.Takeover
+	if !s.Layout.StandsBy() {
+		s.Life.Fail(Superseded{takeover})
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		_ = s.store(Record{Takeover: takeover}) // Without the record, the next start asks again.
+		return
+	}
+	rejoin := &Rejoin{Backbone: s.cluster.Address(s.Layout.Self())}
+	for i := range successor.Brokers {
+		if b := &successor.Brokers[i]; b.Serves() {
+			rejoin.At = append(rejoin.At, b.Backbone)
+		}
+	}
+	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} }) // The same holds here.
+	s.Life.Fail(NewRole("the standby " + takeover.Broker + " was promoted, and this broker joins it"))
+}

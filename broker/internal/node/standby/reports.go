@@ -1,0 +1,73 @@
+package standby
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// reportInterval is how often a standby tells all other brokers of its state.
+const reportInterval = 250 * time.Millisecond
+
+// sendReports runs until ctx ends. It needs no answer, because the next report replaces a lost one.
+func (s *Site) sendReports(ctx context.Context) {
+	for base.Sleep(ctx, reportInterval) == nil {
+		own := s.ownReport()
+		report, _ := json.Marshal(question{Report: &own}) // It always encodes.
+		for _, name := range s.Layout.BothSites() {
+			if s.cluster.Trusted(name) {
+				s.cluster.SendTo(name, gateway.ToGateway, gateway.NewSiteQuestion(0, report))
+			}
+		}
+	}
+}
+
+func (s *Site) ownReport() apitypes.Standby {
+	r := s.record.Load()
+	own := apitypes.Standby{
+		CatchingUp:    r.Cut == nil || len(r.Saved) > 0 || s.transfers.Load() > 0,
+		ReachesActive: !s.cluster.LacksMajority(entry.Topology), Alarm: s.cluster.OwnAlarm(),
+	}
+	if r.Cut != nil {
+		own.CompleteUpTo = r.Cut.At
+	}
+	return own
+}
+
+// Describe returns what this broker knows of the standby site.
+func (s *Site) Describe() apitypes.Sites {
+	members := s.Layout.Members()
+	v := apitypes.Sites{StandbyRate: members.StandbyRate, Takeover: members.Takeover, LinksStopped: members.LinksStopped}
+	for i := range members.Brokers {
+		b := &members.Brokers[i]
+		if b.State == topology.Standby {
+			v.Standbys = append(v.Standbys, s.describe(b.Name))
+		}
+		if b.Switches && b.State != topology.Removed {
+			v.Switching = append(v.Switching, b.Name)
+		}
+	}
+	return v
+}
+
+func (s *Site) describe(name string) (v apitypes.Standby) {
+	isSelf := name == s.Layout.Self()
+	if isSelf {
+		v = s.ownReport()
+	} else if last := s.reports.Get(name); last != nil {
+		v = *last
+	}
+	v.Name, v.Running = name, isSelf || s.cluster.Trusted(name)
+	v.HoldsBackLevel = !s.Layout.StandsBy() && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
+	if !v.CompleteUpTo.IsZero() {
+		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()
+		v.Lag = &lag
+	}
+	return v
+}

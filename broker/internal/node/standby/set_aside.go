@@ -1,0 +1,57 @@
+package standby
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+)
+
+// SetAside moves a standby's data into a subdirectory, so that it can join the promoted broker as a new member. Its
+// cut may be newer than the promoted one, so its logs can't go on. They are kept, because the promoted broker has
+// the only other replica for a while. An interrupted call must be repeated. REQUIRES: r.Rejoin is set.
+func SetAside(data cluster.Directory, r Record, logger *slog.Logger) error {
+	if r.Rejoin.IsSetAside {
+		return nil
+	}
+	aside := filepath.Join(data.Path, "before-"+r.Takeover.At.Format("20060102T150405Z"))
+	for _, name := range append(cluster.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
+		if err := moveTree(data.Files, data.Path, aside, name); err != nil {
+			return err
+		}
+	}
+	if err := data.Files.SyncDirectory(data.Path); err != nil {
+		return err
+	}
+	logger.Warn("this broker has set its standby's data aside: delete them once the promoted site has all its replicas", "directory", aside)
+	r.Rejoin.IsSetAside = true
+	return r.Write(data)
+}
+
+// moveTree moves a file, or a directory with all below it, if it exists. files.System renames only files.
+func moveTree(system files.System, from, to, name string) error {
+	source, target := filepath.Join(from, name), filepath.Join(to, name)
+	info, err := system.Stat(source)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(err, system.MkdirAll(to, 0o700)); err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return system.Rename(source, target)
+	}
+	children, err := system.ReadDir(source)
+	err = errors.Join(err, system.MkdirAll(target, 0o700))
+	for _, child := range children {
+		err = errors.Join(err, moveTree(system, source, target, child.Name()))
+	}
+	if err := errors.Join(err, system.SyncDirectory(target), system.SyncDirectory(source)); err != nil {
+		return err
+	}
+	return system.Remove(source)
+}

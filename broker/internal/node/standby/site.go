@@ -1,0 +1,146 @@
+package standby
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// answerTime bounds the work on one question, and the wait for its answer.
+const answerTime = 10 * time.Second
+
+// Config holds a Site's dependencies on the rest of the broker.
+type Config struct {
+	Life   *lifecycle.State
+	Layout *cluster.Layout
+	Data   cluster.Directory
+	Log    *log.Log
+	Clock  func() time.Time
+	Logger *slog.Logger
+}
+
+// Site is one broker's part in keeping a standby site, at either of the two. It is safe for concurrent use.
+type Site struct {
+	Config
+	cluster  *cluster.Cluster
+	metadata *metadata.Store
+
+	cutter  cutter
+	reports base.Table[string, *apitypes.Standby] // the latest of each other standby
+	pledge  pledge
+	// hasListened is true once the active site has had the time to connect to this standby.
+	hasListened atomic.Bool
+
+	// The groups' loops read these fields. They change only while mu is held.
+	record    atomic.Pointer[Record]
+	isLimited atomic.Bool // the groups apply nothing beyond the record's cut, and nothing at all without a cut
+	transfers atomic.Int32
+
+	named base.Signal // a cut was added to mu.pending
+	mu    struct {
+		longlock.Mutex
+		pending []*topology.Cut // named but not complete, the oldest first
+		round   uint64          // rises whenever the cuts that were asked for so far become useless
+		written time.Time
+		isOver  bool // the record is final for this process's time as a standby
+	}
+}
+
+// New returns a site with the record from the data directory. Connect must follow before any group runs.
+func New(c Config, r Record) *Site {
+	s := &Site{Config: c}
+	s.record.Store(&r)
+	s.isLimited.Store(r.Cut != nil)
+	return s
+}
+
+// Connect adds the parts that need the site when they are made.
+func (s *Site) Connect(c *cluster.Cluster, m *metadata.Store) { s.cluster, s.metadata = c, m }
+
+// store replaces the record. A failure is fatal, because the disk may have either record. REQUIRES: mu held.
+func (s *Site) store(r Record) error {
+	if err := r.Write(s.Data); err != nil {
+		s.Life.Fail(fmt.Errorf("writing the standby's record: %w", err))
+		return err
+	}
+	s.record.Store(&r)
+	s.mu.written = time.Now()
+	return nil
+}
+
+// question is the payload of a gateway.MsgSite, as JSON. It has one field.
+type question struct {
+	Cut     *cutRequest       `json:"cut,omitempty"`
+	Reading *reading          `json:"reading,omitempty"`
+	Report  *apitypes.Standby `json:"report,omitempty"`
+	Yield   bool              `json:"yield,omitempty"`
+}
+
+type answer struct {
+	Refusal string                           `json:"refusal,omitempty"`
+	Cut     *topology.Cut                    `json:"cut,omitempty"`
+	Members *topology.Members                `json:"members,omitempty"`
+	Ends    map[entry.GroupID]entry.Position `json:"ends,omitempty"`
+}
+
+// ask returns the answer even if it has a refusal.
+func (s *Site) ask(ctx context.Context, to string, q question) (a answer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	request, _ := json.Marshal(q) // It always encodes.
+	reply, err := s.cluster.AskSite(ctx, to, request)
+	if err == nil {
+		err = json.Unmarshal(reply, &a)
+	}
+	if a.Refusal != "" {
+		err = errors.New(a.Refusal)
+	}
+	return a, err
+}
+
+// Answer implements cluster.Config.AnswerSite.
+func (s *Site) Answer(from string, request []byte) []byte {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
+	defer cancel()
+	var q question
+	var a answer
+	err := json.Unmarshal(request, &q)
+	switch {
+	case err != nil:
+	case q.Cut != nil:
+		a, err = s.nameCut(ctx, from, *q.Cut)
+	case q.Reading != nil:
+		a.Ends, err = s.readEnds(ctx, *q.Reading)
+	case q.Report != nil:
+		s.reports.Put(from, q.Report)
+	case q.Yield:
+		err = s.pledge.give(from)
+	default:
+		err = errors.New("this release doesn't know the question")
+	}
+	if err != nil {
+		a.Refusal = err.Error()
+	}
+	reply, _ := json.Marshal(a) // It always encodes.
+	return reply
+}
+
+// leaderOf returns the name of a group's leader, or "".
+func (s *Site) leaderOf(g entry.GroupID) string {
+	leader, _ := s.cluster.Gateways.Get(g).Known()
+	return leader
+}

@@ -1,0 +1,56 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// maxSwitchLag bounds a standby's lag at the beginning of a planned switch, because confirms then wait for it.
+const maxSwitchLag = 10 * time.Second
+
+// CheckSwitch returns an error unless both sites are ready for a planned switch.
+func (s *Site) CheckSwitch() error {
+	for _, p := range s.cluster.Peers() {
+		if !p.Up {
+			return fmt.Errorf("%s can't be reached: start it, or remove it", p.Name)
+		}
+	}
+	for _, b := range s.Describe().Standbys {
+		switch {
+		case !b.Running:
+			return fmt.Errorf("the standby %s can't be reached: start it, or remove it", b.Name)
+		case b.Alarm != apitypes.NoAlarm:
+			return fmt.Errorf("the standby %s would block all publishers: %s", b.Name, b.Alarm)
+		case b.CatchingUp || b.Lags(maxSwitchLag):
+			return fmt.Errorf("the standby %s has not caught up: try again when its lag is below %v", b.Name, maxSwitchLag)
+		}
+	}
+	return nil
+}
+
+// joinActiveSite is a standby's step in a planned switch. The cut must be gone before this broker can get a vote.
+func (s *Site) joinActiveSite(ctx context.Context) error {
+	if err := s.conclude(func(Record) Record { return Record{} }); err != nil {
+		return err
+	}
+	s.isLimited.Store(false)
+	s.Logger.Info("the sites are switching: this standby becomes an active broker")
+	for s.Layout.StandsBy() {
+		brief, cancel := context.WithTimeout(ctx, answerTime)
+		_ = s.metadata.ChangeMembers(brief, func(m *topology.Members) (*topology.Members, error) { // The loop retries.
+			return cluster.WithStandbyJoining(m, s.Layout.Self()), nil
+		})
+		cancel()
+		if err := base.Sleep(ctx, raftgroup.TickInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,69 @@
+package survivor
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// replayRange applies a group's entries above one index, and up to another.
+func replayRange(l *log.Log, g entry.GroupID, after, upto uint64, apply replicate.Apply) error {
+	if upto <= after {
+		return nil
+	}
+	return l.ReadRange(g, after+1, upto, func(e log.Entry) error {
+		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
+			return apply(e.Term, e.Index, nil)
+		}
+		return apply(e.Term, e.Index, e.Payload)
+	})
+}
+
+func applyToTopology(state *topology.State) replicate.Apply {
+	return func(term, index uint64, payload []byte) error {
+		state.SetTerm(term)
+		return state.Apply(index, payload, new(topology.Effects))
+	}
+}
+
+func applyToQueues(state *queue.Machine, streams *streamfiles.Copy) replicate.Apply {
+	return func(_, index uint64, payload []byte) error {
+		var fx queue.Effects
+		err := state.Apply(index, payload, &fx)
+		streams.Apply(fx.Streams, index)
+		return err
+	}
+}
+
+func streamsConfig(data cluster.Directory, g entry.GroupID) streamfiles.Config {
+	return streamfiles.Config{
+		Files: data.Files, Data: data.Path, Group: g, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
+		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {
+			return chunks.Run{}, errors.New("there is no other replica")
+		},
+	}
+}
+
+// openStreams opens the streams' files for a replay. The new checkpoint replaces the entries, so their messages must
+// be in the files first.
+func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.Copy, error) {
+	forgetSegments(state, streamfiles.Dropped(config, state.Streams(), state.Applied()))
+	return streamfiles.OpenAlone(config, state.Streams(), state.Applied())
+}
+
+// forgetSegments takes the segments that retention had ended at the leader. If they stayed listed, no other broker
+// could copy the group.
+func forgetSegments(state *queue.Machine, dropped map[entry.QueueID]int) {
+	for q, n := range dropped {
+		state.ForgetSegments(q, n)
+	}
+}

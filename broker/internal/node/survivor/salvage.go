@@ -1,0 +1,162 @@
+package survivor
+
+import (
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Salvaged describes a backup of the messages that never reached a promoted standby.
+type Salvaged struct {
+	Messages uint64 `json:"messages"`
+	Queues   int    `json:"queues"`
+	// Streams lists the streams with later messages, as "NAME in VHOST". The promoted site has reused their offsets, so
+	// a restore could not take them.
+	Streams []string `json:"streams_left_out"`
+	// Unread lists the groups of which no directory has a replica.
+	Unread []uint32 `json:"groups_left_out"`
+}
+
+// Takeover returns the promotion that has stopped this broker, or nil if it has never heard of one.
+func (s *Survivor) Takeover() (*topology.Takeover, error) {
+	r, err := standby.ReadRecord(cluster.RealDirectory(s.data))
+	return r.Takeover, err
+}
+
+// remnant is the most complete replica of a queue group.
+type remnant struct {
+	id    entry.GroupID
+	log   *log.Log
+	state *queue.Machine
+	cut   uint64
+}
+
+// Salvage writes a backup of the messages that wait in the queues of a lost site, and were stored after the cut. It
+// takes each group from the survivor that has most of it.
+func Salvage(survivors []*Survivor, t *topology.Takeover, version string, w io.Writer) (Salvaged, error) {
+	found := Salvaged{Streams: []string{}, Unread: []uint32{}}
+	for _, s := range survivors {
+		if s.ID != t.From {
+			return found, fmt.Errorf("%s doesn't belong to the cluster whose standby %s was promoted", s.data, t.Broker)
+		}
+	}
+	newest := mostComplete(survivors, entry.Topology)
+	head := backupfile.Head{Created: time.Now().UTC().Truncate(time.Second), Version: version, Broker: newest.Broker}
+	var remnants []remnant
+	for g := range newest.layout.QueueGroups() {
+		r, err := mostComplete(survivors, g).readRemnant(g, t.Cut.Of(g).Index)
+		if err != nil {
+			return found, fmt.Errorf("group %d: %w", g, err)
+		}
+		if r.state.Applied() == 0 {
+			found.Unread = append(found.Unread, uint32(g))
+		}
+		found.Streams = append(found.Streams, r.laterStreams(newest.topology, t.Cut.At)...)
+		remnants = append(remnants, r)
+	}
+	queues := countLater(remnants, newest.topology, &head)
+	found.Messages, found.Queues = head.Messages, len(queues)
+	out, err := backupfile.NewWriter(w, head, newest.topology.ExtractQueues(queues))
+	if err != nil {
+		return found, err
+	}
+	for _, r := range remnants {
+		if err := r.write(out, newest.topology); err != nil {
+			out.Break(err)
+			return found, fmt.Errorf("group %d: %w", r.id, err)
+		}
+	}
+	return found, out.End()
+}
+
+func mostComplete(survivors []*Survivor, g entry.GroupID) *Survivor {
+	end := func(s *Survivor) entry.Position {
+		_, last, _ := s.log.Bounds(g)
+		return last
+	}
+	return slices.MaxFunc(survivors, func(a, b *Survivor) int { return end(a).Compare(end(b)) })
+}
+
+func (s *Survivor) readRemnant(g entry.GroupID, cut uint64) (remnant, error) {
+	state, from, err := raftgroup.Restore(s.log, g, queue.NewMachine, queue.Restore)
+	if err == nil {
+		var fx queue.Effects
+		_, err = s.replay(g, from.At, func(_, index uint64, payload []byte) error { return state.Apply(index, payload, &fx) })
+	}
+	return remnant{g, s.log, state, cut}, err
+}
+
+// later yields the messages after the cut. Their times to live count from the group's last entry.
+func (r remnant) later(known *topology.State) iter.Seq[*queue.Backlogged] {
+	return func(yield func(*queue.Backlogged) bool) {
+		backlog := r.state.Snapshot().Backlog(0, nil)
+		for m := new(queue.Backlogged); backlog.Next(m); {
+			q := known.QueueByID(m.Queue)
+			if m.Ref.Index > r.cut && q != nil && !q.IsHistory() && !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+// countLater adds the messages after the cut to a backup's head, and returns their queues.
+func countLater(remnants []remnant, known *topology.State, head *backupfile.Head) []*topology.Queue {
+	has := make(map[entry.QueueID]bool)
+	for _, r := range remnants {
+		for m := range r.later(known) {
+			has[m.Queue] = true
+			head.Messages++
+			head.Bytes += uint64(m.Ref.Size)
+			if m.Delayed || m.Retry.Pause > 0 {
+				head.Delayed++
+			}
+			if m.Retry.Acquired > 0 {
+				head.Returned++
+			}
+		}
+	}
+	return slices.DeleteFunc(known.AllQueues(), func(q *topology.Queue) bool { return !has[q.ID] })
+}
+
+func (r remnant) laterStreams(known *topology.State, since time.Time) (names []string) {
+	for id, s := range base.InKeyOrder(r.state.Streams()) {
+		q := known.QueueByID(id)
+		if q != nil && !traces.IsStream(q.Name) && len(s.Segments) > 0 && s.Segments[len(s.Segments)-1].Newest >= since.UnixMilli() {
+			names = append(names, q.Name+" in "+q.Vhost)
+		}
+	}
+	return names
+}
+
+func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error) {
+	var content, buffer, encoded []byte
+	for m := range r.later(known) {
+		content, buffer, err = r.log.ReadPart(r.id, m.Ref, buffer)
+		if err == nil && m.Annotations != "" {
+			content, err = bodies.Annotated(content, m.Annotations)
+		}
+		if err != nil {
+			return err
+		}
+		copies := []backupfile.Copy{bodies.CopyOf(m, time.Unix(0, r.state.Now()))}
+		encoded = backupfile.AppendMessage(encoded[:0], &backupfile.Message{Content: content, Copies: copies})
+		if err := out.Messages(encoded); err != nil {
+			return err
+		}
+	}
+	return nil
+}

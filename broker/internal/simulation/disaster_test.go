@@ -1,0 +1,345 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// disaster loses the active site under load, and promotes a standby.
+//
+// The messages of "ping", "pong" and "pang" circle among three groups as dead letters, so some are always between
+// two groups. Those of "work" are acked after a while, and those of "moving" and the stream "history" stay.
+type disaster struct {
+	*sites
+	ledger   siteLedger
+	isOver   atomic.Bool
+	takeover topology.Takeover
+}
+
+var circle = []string{"ping", "pong", "pang"}
+
+func playDisaster(t *testing.T, seed uint64, standbys int, scene func(*disaster) []func() error) {
+	p := plan{founders: 3, joiners: standbys + 1, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+	playScene(t, seed, p, func(r *run) {
+		d := &disaster{sites: newSites(r, standbys, 40*time.Millisecond)}
+		r.playPhases(append([]func() error{r.prepare, d.declare, d.startClients, d.startStandbys}, scene(d)...)...)
+	})
+}
+
+func TestAPromotedStandbyHasAllUpToItsTime(t *testing.T) {
+	for name, trouble := range map[string]func(*disaster) error{
+		"load": (*disaster).justWait, "move": (*disaster).moveQueue, "join": (*disaster).joinAndGrow,
+		"election": (*disaster).loseLeader, "power": (*disaster).losePower, "catch-up": (*disaster).catchUpInPart,
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+				playDisaster(t, seed, 1, func(d *disaster) []func() error {
+					return []func() error{func() error { return trouble(d) }, d.loseSite, d.promote, d.judge}
+				})
+			})
+		})
+	}
+}
+
+func TestThreeStandbysBecomeAClusterAndStopTheOldSite(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playDisaster(t, seed, 3, func(d *disaster) []func() error {
+			return []func() error{d.checkRefusal, d.cutOffSite, d.promote, d.awaitReplicas, d.meetOldSite, d.losePromoted, d.judge}
+		})
+	})
+}
+
+func TestTheActiveSiteNeverWaitsForItsStandby(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playDisaster(t, seed, 1, func(d *disaster) []func() error {
+			return []func() error{d.troubleStandby, d.loseSite, d.promote, d.judge}
+		})
+	})
+}
+
+func (d *disaster) declare() (err error) {
+	for i, name := range circle {
+		err = errors.Join(err, d.Declare(name, stage.Object{
+			"x-queue-leader-locator": "balanced", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": circle[(i+1)%len(circle)],
+		}))
+	}
+	return errors.Join(err, d.Declare("work", stage.Object{"x-ack-quorum": "all"}), d.Declare("moving", stage.Object{}),
+		d.Declare("history", stage.Object{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 100 << 10}))
+}
+
+func (d *disaster) withChannel(h *host, use func(*amqp091.Channel) error) error {
+	socket, err := d.DialAt(h.Broker, stage.AMQP)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	channel, err := lateBind{older: "none"}.openPublisher(socket)
+	if err != nil {
+		return err
+	}
+	return use(channel)
+}
+
+// keep runs a client at the active site, again and again.
+func (d *disaster) keep(client func(*amqp091.Channel) error) {
+	founders := d.active
+	d.background.Go(func() {
+		for !d.isOver.Load() && d.Context().Err() == nil {
+			_ = d.withChannel(stage.Pick(d.Actor, founders), client) // The ledger judges.
+			d.wait(100 * time.Millisecond)
+		}
+	})
+}
+
+func (d *disaster) startClients() error {
+	for _, name := range []string{"ping", "work", "moving", "history"} {
+		d.keep(func(channel *amqp091.Channel) error { return d.publish(channel, name) })
+	}
+	for _, name := range append([]string{"work"}, circle...) {
+		d.keep(func(channel *amqp091.Channel) error { return d.consume(channel, name) })
+	}
+	d.Rest(0, 2*time.Second)
+	return nil
+}
+
+func (d *disaster) publish(channel *amqp091.Channel, queue string) error {
+	for !d.isOver.Load() {
+		number := d.ledger.add(queue)
+		message := amqp091.Publishing{MessageId: fmt.Sprint(number), Body: mixedBody(number)}
+		confirm, err := channel.PublishWithDeferredConfirm("", queue, false, false, message)
+		if err != nil {
+			return err
+		}
+		if confirm.Wait() {
+			d.ledger.confirm(number)
+		}
+		d.Rest(0, 60*time.Millisecond)
+	}
+	return nil
+}
+
+func (d *disaster) consume(channel *amqp091.Channel, queue string) error {
+	err := channel.Qos(5, 0, false)
+	deliveries, consuming := channel.Consume(queue, "", false, false, false, false, nil)
+	if err := errors.Join(err, consuming); err != nil {
+		return err
+	}
+	for m := range deliveries {
+		d.Rest(0, 30*time.Millisecond)
+		if queue != "work" {
+			_ = m.Reject(false) // After an error, the deliveries end.
+			continue
+		}
+		d.Rest(0, 90*time.Millisecond)
+		d.ledger.deliver(numberOf(m), true)
+		_ = m.Ack(false)
+	}
+	return nil
+}
+
+func (d *disaster) justWait() error {
+	d.Rest(0, 2*time.Second)
+	return nil
+}
+
+func (d *disaster) order(action string, request stage.Object) error {
+	return d.APIAt(d.active[0].Broker, http.MethodPost, "cluster/"+action, request, nil)
+}
+
+func (d *disaster) moveQueue() error {
+	err := d.order("settings", stage.Object{"groups": 4})
+	d.background.Go(func() { d.insist("move", stage.Object{"vhost": "/", "queue": "moving", "group": 4}, d.isOver.Load) })
+	d.Rest(0, 3*time.Second)
+	return err
+}
+
+func (d *disaster) joinAndGrow() error {
+	joiner := d.hosts[len(d.hosts)-1]
+	d.active = append(d.active, joiner)
+	joiner.switchOn()
+	d.Rest(0, 4*time.Second)
+	return nil
+}
+
+func (d *disaster) loseLeader() error {
+	stage.Pick(d.Actor, d.active).losePower()
+	return d.justWait()
+}
+
+// losePower cuts the standby's power at some step of its disk.
+func (d *disaster) losePower() error {
+	disk, _ := d.standby[0].now()
+	disk.After(1+d.IntN(60), d.standby[0].losePower)
+	return d.justWait()
+}
+
+// catchUpInPart lets the groups of two leaders catch up, while the third leader is gone or slow.
+func (d *disaster) catchUpInPart() error {
+	d.eachLine(d.World.Cut)
+	d.wait(6 * time.Second)
+	slow := stage.Pick(d.Actor, d.active)
+	d.World.SetDistance(slow.Host, d.standby[0].Host, 400*time.Millisecond)
+	err := d.order("standby-limit", stage.Object{"rate": 128 << 10})
+	d.eachLine(d.World.Heal)
+	d.Rest(2*time.Second, 6*time.Second)
+	if d.Chance(2) {
+		return errors.Join(err, d.losePower())
+	}
+	return err
+}
+
+// troubleStandby demands quick confirms and changes of the topology during each trouble.
+func (d *disaster) troubleStandby() error {
+	h := d.standby[0]
+	disk, _ := h.now()
+	troubles := []struct {
+		name        string
+		begin, mend func()
+	}{
+		{"a cut line", func() { d.eachLine(d.World.Cut) }, func() { d.eachLine(d.World.Heal) }},
+		{"a slow disk", func() { h.slowness.Store(int64(2 * time.Second)) }, func() { h.slowness.Store(0) }},
+		{"a full disk", func() { disk.SetFree(diskFreeLimit / 2) }, func() { disk.SetFree(plenty) }},
+		{"a lost disk", func() { h.needsDisk.Store(true); h.losePower() }, func() {}},
+	}
+	for i, trouble := range troubles {
+		d.ledger.takeLongest()
+		trouble.begin()
+		began := time.Now()
+		err := d.Declare(fmt.Sprint("new-", i), stage.Object{})
+		took := time.Since(began)
+		d.wait(4 * time.Second)
+		trouble.mend()
+		if err := errors.Join(err, d.awaitStandbys()); err != nil {
+			return fmt.Errorf("with %s: %w", trouble.name, err)
+		}
+		if took = max(took, d.ledger.takeLongest()); took > 200*time.Millisecond {
+			return fmt.Errorf("BROKEN PROMISE: a client has waited %v for a standby with %s", took, trouble.name)
+		}
+	}
+	return nil
+}
+
+func (d *disaster) checkRefusal() error {
+	d.wait(3 * time.Second)
+	if d.askToPromote() == nil {
+		return errors.New("BROKEN PROMISE: a standby was promoted beside its active site")
+	}
+	return nil
+}
+
+func (d *disaster) loseSite() error {
+	d.isOver.Store(true)
+	for _, h := range d.active {
+		h.removed.Store(true)
+		h.losePower()
+	}
+	return nil
+}
+
+func (d *disaster) cutOffSite() error {
+	d.eachLine(d.World.Cut)
+	d.isOver.Store(true)
+	return nil
+}
+
+func (d *disaster) askToPromote() error {
+	return d.APIAt(d.standby[0].Broker, http.MethodPost, "cluster/promote", stage.Object{}, &d.takeover)
+}
+
+// promote often cuts the power while the standby rewrites its data.
+func (d *disaster) promote() error {
+	h := d.standby[0]
+	disk, _ := h.now()
+	disk.After(1, nil)
+	if err := d.await("the promotion", d.askToPromote); err != nil {
+		return err
+	}
+	disk.After(1+d.IntN(200), h.losePower)
+	d.wait(time.Second)
+	disk.After(1, nil)
+	return d.await("the promoted broker", func() error { return d.APIAt(h.Broker, http.MethodPost, "cluster/start-links", stage.Object{}, nil) })
+}
+
+func (d *disaster) awaitReplicas() error {
+	return d.await("three replicas at the promoted site", func() error {
+		v, err := d.status(d.standby[0])
+		lacksReplicas := func(g apitypes.ClusterGroup) bool { return len(g.Members) != 3 }
+		if err != nil || v.RebalancesLeft > 0 || slices.ContainsFunc(v.Groups, lacksReplicas) {
+			return fmt.Errorf("the groups are %+v (error: %v)", v.Groups, err)
+		}
+		return nil
+	})
+}
+
+// meetOldSite demands that its brokers stop, and stay stopped without the line.
+func (d *disaster) meetOldSite() error {
+	checkStopped := func() error {
+		if i := slices.IndexFunc(d.active, func(h *host) bool { return !h.removed.Load() }); i >= 0 {
+			return fmt.Errorf("BROKEN PROMISE: %s carries on beside the promoted site", d.active[i].Name)
+		}
+		return nil
+	}
+	d.eachLine(d.World.Heal)
+	d.wait(5 * time.Second)
+	if err := checkStopped(); err != nil {
+		return err
+	}
+	d.eachLine(d.World.Cut)
+	d.active[0].removed.Store(false)
+	d.active[0].start()
+	d.wait(time.Second)
+	return checkStopped()
+}
+
+func (d *disaster) losePromoted() error {
+	d.standby[0].removed.Store(true)
+	d.standby[0].kill()
+	d.standby = d.standby[1:]
+	return nil
+}
+
+// judge reads all messages of the promoted site, without acking any.
+func (d *disaster) judge() error {
+	d.wait(8 * time.Second) // The last dead letters and moving messages arrive.
+	return d.withChannel(d.standby[0], func(channel *amqp091.Channel) error {
+		var found []amqp091.Delivery
+		err := channel.Qos(math.MaxUint16, 0, false)
+		for _, queue := range append([]string{"work", "moving", "history"}, circle...) {
+			var arguments amqp091.Table
+			if queue == "history" {
+				arguments = amqp091.Table{"x-stream-offset": "first"}
+			}
+			deliveries, consuming := channel.Consume(queue, "", false, false, false, false, arguments)
+			err = errors.Join(err, consuming)
+			found = append(found, untilSilent(deliveries)...)
+		}
+		return cmp.Or(err, d.ledger.judge(found, d.takeover.Cut.At))
+	})
+}
+
+func untilSilent(deliveries <-chan amqp091.Delivery) (all []amqp091.Delivery) {
+	for {
+		select {
+		case m, isOpen := <-deliveries:
+			if !isOpen {
+				return all
+			}
+			all = append(all, m)
+		case <-time.After(time.Second):
+			return all
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+)
+
+var siteSeeds = flag.Int("sim.sites", 0, "play this many seeds of each scene with a standby site")
+
+// eachSiteSeed plays the first seeds of a scene.
+func eachSiteSeed(t *testing.T, usual int, play func(t *testing.T, seed uint64)) {
+	if testing.Short() {
+		usual = 1
+	}
+	for seed := range uint64(cmp.Or(*siteSeeds, usual)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed) })
+	}
+}
+
+// sites is a run with an active site and a standby site.
+type sites struct {
+	*run
+	active, standby []*host
+}
+
+// newSites gives each active broker another distance to the standbys, so that the groups' logs arrive at different times.
+func newSites(r *run, standbys int, spread time.Duration) *sites {
+	s := &sites{run: r, active: r.hosts[:3:3], standby: r.hosts[3 : 3+standbys]}
+	for i, a := range s.active {
+		for _, b := range s.standby {
+			oneWay := 20*time.Millisecond + time.Duration(i)*spread
+			r.World.SetDistance(a.Host, b.Host, oneWay)
+			r.World.SetDistance(b.Host, a.Host, oneWay)
+		}
+	}
+	return s
+}
+
+func (s *sites) startStandbys() error {
+	for _, h := range s.standby {
+		h.standsBy.Store(true)
+		h.switchOn()
+	}
+	return s.awaitStandbys()
+}
+
+func (s *sites) awaitStandbys() error {
+	return s.await("the standbys to catch up", func() error {
+		v, err := s.status(s.active[0])
+		if err != nil || len(v.Switching) > 0 || len(v.Standbys) != len(s.standby) {
+			return fmt.Errorf("%s sees %+v (error: %v)", s.active[0].Name, v.Sites, err)
+		}
+		for i, b := range v.Standbys {
+			if !slices.Contains(s.standby, s.hostNamed(b.Name)) || !b.Running || b.CatchingUp || b.Lags(2*time.Second) || s.standby[i].serves() {
+				return fmt.Errorf("%s sees %+v", s.active[0].Name, b)
+			}
+		}
+		return nil
+	})
+}
+
+// eachLine calls f for the hosts of each pair across the sites.
+func (s *sites) eachLine(f func(a, b string)) {
+	for _, a := range s.active {
+		for _, b := range s.standby {
+			f(a.Host, b.Host)
+		}
+	}
+}
+
+// The clients of all protocols work through a switch and back, and the ledger judges them as in any other run.
+func TestAPlannedSwitchLosesNothing(t *testing.T) {
+	eachSiteSeed(t, 2, func(t *testing.T, seed uint64) {
+		standbys := 3 - 2*int(seed%2)
+		p := plan{founders: 3, joiners: standbys, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+		drawn := drawPlan(seed + 1)
+		p.troupes, p.stretch, p.storm = drawn.troupes, drawn.stretch, drawn.storm
+		playScene(t, seed, p, func(r *run) {
+			s := newSites(r, standbys, 10*time.Millisecond)
+			r.playPhases(r.prepare, s.startStandbys, r.cast, s.switchWithFault, s.switchWithFault, r.clear, r.calm, r.end)
+		})
+	})
+}
+
+func (s *sites) switchWithFault() error {
+	s.Fault("the sites switch")
+	err := s.await("the switch to begin", func() error {
+		return s.APIAt(s.active[0].Broker, http.MethodPost, "cluster/switch", stage.Object{}, nil)
+	})
+	if err != nil {
+		return err
+	}
+	s.Rest(0, 3*time.Second)
+	blow := s.blowAt(stage.Pick(s.Actor, s.hosts))
+	stage.Pick(s.Actor, []func(){blow.kill, blow.cutPower, blow.cutAllPower, blow.isolate, s.cutLine})()
+	s.active, s.standby = s.standby, s.active
+	for _, h := range s.hosts {
+		h.standsBy.Store(slices.Contains(s.standby, h))
+	}
+	return errors.Join(s.awaitStandbys(), s.awaitHealth())
+}
+
+func (s *sites) cutLine() {
+	s.Fault("the line between the sites is cut")
+	s.eachLine(s.World.Cut)
+	s.Rest(3*time.Second, 5*time.Second)
+	s.eachLine(s.World.Heal)
+}

@@ -1,0 +1,109 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
+	"github.com/mirrormq/mirrormq/broker/internal/node/survivor"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// NewRole is the error with which a broker ends after a promotion or a planned switch of sites. It wraps ErrNewcomer,
+// so the caller should start the broker again.
+type NewRole = standby.NewRole
+
+// Superseded is the fatal error of a broker whose site a promoted standby has replaced. It wraps ErrLost.
+type Superseded = standby.Superseded
+
+// Takeover describes the promotion of a standby.
+type Takeover = topology.Takeover
+
+// Salvaged describes the result of Salvage.
+type Salvaged = survivor.Salvaged
+
+// Salvage writes a backup of the messages that a lost site has stored after its standby's cut, and that still wait
+// in their queues. It needs at least one of that site's brokers.
+func Salvage(survivors []*Survivor, t *Takeover, w io.Writer) (Salvaged, error) {
+	return survivor.Salvage(survivors, t, BuildVersion, w)
+}
+
+func (c Config) validateStandby(refuse func(flag, format string, args ...any)) {
+	if c.Standby && len(c.Join) == 0 {
+		refuse("standby", "standby: needs join, with the backbone addresses of the active site")
+	}
+	if c.Standby && c.Fsync != "always" {
+		refuse("standby", "standby: needs fsync always, or a loss of power could leave it nothing to promote")
+	}
+}
+
+// takeRole carries out a change of role that the last run has recorded. It must precede all other use of the data.
+func (b *Broker) takeRole() error {
+	c, data := &b.config, b.config.dataDirectory()
+	r, err := standby.ReadRecord(data)
+	switch {
+	case err != nil:
+		return setting.Errorf("data", "data directory: %w", err)
+	case r.Promoted != nil:
+		store, err := c.openLog(b.registry)
+		if err != nil {
+			return err
+		}
+		b.logger.Warn("this standby takes over from the active site", "complete up to", r.Cut.At)
+		return errors.Join(survivor.Promote(data, store, r), store.Close())
+	case r.Rejoin != nil:
+		c.Join, c.Cluster, c.Standby = r.Rejoin.At, nil, false
+		setDefault(&c.Backbone, r.Rejoin.Backbone)
+		return standby.SetAside(data, r, b.logger)
+	case r.Takeover != nil:
+		return Superseded{Takeover: r.Takeover}
+	}
+	return nil
+}
+
+// openSite creates b.site. REQUIRES: the broker is a member of its cluster.
+func (b *Broker) openSite() error {
+	data := b.config.dataDirectory()
+	r, err := standby.ReadRecord(data)
+	if r.Rejoin != nil {
+		r = standby.Record{}
+		err = r.Write(data)
+	}
+	b.site = standby.New(standby.Config{Life: b.life, Layout: b.layout, Data: data, Log: b.log, Clock: b.config.Clock, Logger: b.logger}, r)
+	b.beganAsStandby = b.layout.StandsBy()
+	return err
+}
+
+// awaitRole returns once this broker belongs to the active site, which most do from their start.
+func (b *Broker) awaitRole(ctx context.Context) error {
+	if b.beganAsStandby {
+		b.life.SetStandby()
+		b.logger.Info("this broker is a standby", "name", b.config.Name, "active site", b.layout.Names())
+		b.refuseOnce.Do(b.closePorts)
+		b.life.Spawn(b.watchLog)
+		b.life.Run(b.member.AnnounceAddress)
+		b.life.Run(func(ctx context.Context) { b.member.AnnounceZone(ctx, b.config.Zone) })
+		if err := b.site.StandBy(ctx); err != nil {
+			return err
+		}
+	}
+	b.life.Run(b.restartAsStandby)
+	return b.awaitFounders(ctx)
+}
+
+// restartAsStandby ends this run once a planned switch has taken the broker's vote.
+func (b *Broker) restartAsStandby(ctx context.Context) {
+	isDemoted := func() bool { return b.layout.StandsBy() && !b.cluster.IsVoter(entry.Topology) }
+	if base.Await(ctx, b.cluster.NextChange, isDemoted) != nil {
+		return
+	}
+	if err := b.member.KeepMembers(b.layout.Members()); err != nil {
+		b.life.Fail(err)
+		return
+	}
+	b.life.Retire(NewRole("the sites have switched, and this broker is a standby now"))
+}

@@ -1,0 +1,106 @@
+package apicommands
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// promotePoll is how often the command asks whether the promoted broker serves clients.
+const promotePoll = 100 * time.Millisecond
+
+// PromoteCommand returns the command "promote".
+func PromoteCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "promote",
+		Usage: "let a standby take over after the loss of the active site",
+		Description: `--url must name a standby. The command shows the time up to which it is complete,
+asks, and waits until it serves clients. The site's other standbys then join it.
+This can't be undone. While both sites work, use mirrormq standby switch instead,
+which loses nothing.
+
+Messages that were confirmed after that time are missing, and those that were
+acknowledged after it come again. Shovels and federation stay stopped.
+
+Examples:
+   mirrormq promote --url admin:secret@standby1 --dry-run
+   mirrormq promote --url admin:secret@standby1`,
+		Flags: api.SlowFlags(10*time.Minute,
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be missing"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation"}),
+		Action: withoutArguments(promote),
+	}
+}
+
+func withoutArguments(action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if _, err := cmdline.Positional(c); err != nil {
+			return err
+		}
+		return action(c)
+	}
+}
+
+func promote(c *cli.Context) error {
+	var standby *api.Client // All further requests must go to the broker that was shown.
+	var t topology.Takeover
+	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
+		standby = a
+		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true}, &t)
+	})
+	if err != nil {
+		return err
+	}
+	outlook := fmt.Sprintf("%s is complete up to %s, %s ago. Messages that were confirmed later will be missing, and later acks too",
+		t.Broker, exactTime(t.Cut.At), ago(t.At, t.Cut.At))
+	if c.Bool("dry-run") {
+		return ui.Report(c, t, "%s", outlook)
+	}
+	ui.Say(c, "%s", outlook)
+	if err := requireConsent(c, "If the active site still runs, both sites will serve clients until they reach each other.\nPromote "+t.Broker+"? [y/N] "); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{}, &t); err != nil {
+		return err
+	}
+	for !servesClients(ctx, standby) {
+		if err := base.Sleep(ctx, promotePoll); err != nil {
+			return fmt.Errorf("%s is promoted, but serves no clients yet: see its log: %w", t.Broker, err)
+		}
+	}
+	return ui.Report(c, t, "%s serves clients now, with all that was confirmed before %s. Once the former site is down for sure, run mirrormq standby start-links",
+		t.Broker, exactTime(t.Cut.At))
+}
+
+func servesClients(ctx context.Context, a *api.Client) bool {
+	return a.Get(ctx, "health/checks/ready-to-serve-clients", &json.RawMessage{}) == nil
+}
+
+// requireConsent returns an error unless the user agrees, or has given --yes.
+func requireConsent(c *cli.Context, question string) error {
+	switch {
+	case c.Bool("yes"):
+		return nil
+	case !canAsk(c):
+		return exit.Usagef("without a terminal, this needs --yes; nothing was changed")
+	case !agrees(c, question):
+		return exit.Errorf(exit.Interrupted, "", "nothing was changed")
+	}
+	return nil
+}
+
+func exactTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05.000 MST") }

@@ -1,0 +1,92 @@
+package serve
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// SalvageCommand returns the command "salvage".
+func SalvageCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "salvage",
+		Usage:     "save the messages that a lost site's standby never got",
+		ArgsUsage: "FILE",
+		Description: `Reads the data directories of the lost site's stopped brokers. FILE becomes a backup
+of the messages that they stored after the promoted standby's time, and that still
+wait in their queues. Give as many directories as you have: each group comes from
+the one that has most of it. Streams are left out.
+
+--url must name the promoted site, unless one of the brokers has already stopped
+because of the promotion.
+
+Examples:
+   mirrormq salvage --data /mnt/b1 --data /mnt/b2 --url admin:secret@standby1 rest.backup
+   mirrormq restore --append --url admin:secret@standby1 rest.backup`,
+		Flags:  api.Flags(&cli.StringSliceFlag{Name: "data", Usage: "a stopped broker's data directory `DIR`; may be repeated"}),
+		Action: cmdline.WithArgument("a file for the backup", salvage),
+	}
+}
+
+func salvage(c *cli.Context, path string) error {
+	var survivors []*broker.Survivor
+	for _, data := range c.StringSlice("data") {
+		s, err := openSurvivor(data, "")
+		if err != nil {
+			return err
+		}
+		defer func() { _ = s.Close() }()
+		survivors = append(survivors, s)
+	}
+	if len(survivors) == 0 {
+		return exit.Usagef("needs --data DIR, the data directory of a stopped broker of the lost site")
+	}
+	takeover, err := findTakeover(c, survivors)
+	if err != nil {
+		return err
+	}
+	var found broker.Salvaged
+	err = files.WriteAtomically(path, func(w io.Writer) (err error) {
+		out := bufio.NewWriterSize(w, 256<<10)
+		found, err = broker.Salvage(survivors, takeover, out)
+		return errors.Join(err, out.Flush())
+	})
+	if err != nil {
+		return err
+	}
+	if len(found.Unread) > 0 {
+		ui.Say(c, "warning: no directory has a replica of %s: add another broker's --data", groupsNamed(found.Unread))
+	}
+	for _, stream := range found.Streams {
+		ui.Say(c, `warning: the stream %s has later messages, which are left out: see "Disaster recovery" in the manual`, ui.VisibleCell(stream))
+	}
+	return ui.Report(c, found, "%s: %s in %s; add them with mirrormq restore --append", path, ui.Plural(found.Messages, "message"), ui.Plural(found.Queues, "queue"))
+}
+
+func findTakeover(c *cli.Context, survivors []*broker.Survivor) (*broker.Takeover, error) {
+	for _, s := range survivors {
+		if t, err := s.Takeover(); t != nil || err != nil {
+			return t, err
+		}
+	}
+	var promoted apitypes.Cluster
+	if err := api.Call(c, http.MethodGet, "cluster", nil, &promoted); err != nil {
+		return nil, fmt.Errorf("asking the promoted site how much it has: %w", err)
+	}
+	if promoted.Takeover == nil {
+		return nil, exit.Errorf(exit.Refused, "name the promoted site with --url", "the cluster of %s has never promoted a standby", promoted.Name)
+	}
+	return promoted.Takeover, nil
+}

@@ -1,0 +1,55 @@
+package apitypes
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Sites describes a cluster's standby site. It is zero for a cluster that has never had one.
+type Sites struct {
+	Standbys []Standby `json:"standbys,omitempty"`
+	// StandbyRate limits what each broker sends to each standby, in bytes per second.
+	StandbyRate int64 `json:"standby_rate,omitempty"`
+	// Switching lists the brokers whose role a planned switch has yet to change.
+	Switching []string `json:"switching,omitempty"`
+	// Takeover describes the latest promotion of a standby.
+	Takeover     *topology.Takeover `json:"takeover,omitempty"`
+	LinksStopped bool               `json:"links_stopped,omitempty"`
+}
+
+// Standby describes a broker of the standby site. If it is not running, the fields are from its last report.
+type Standby struct {
+	Name    string `json:"name"`
+	Running bool   `json:"running"`
+	// CompleteUpTo is a time before which the standby has all confirmed messages, and Lag the seconds since. Both are
+	// absent if it has never been complete, or has not reported to this broker.
+	CompleteUpTo time.Time `json:"complete_up_to,omitzero"`
+	Lag          *float64  `json:"lag_seconds,omitempty"`
+	CatchingUp   bool      `json:"catching_up"`
+	// ReachesActive is true if the standby reaches a majority of the active site.
+	ReachesActive bool  `json:"reaches_active_site"`
+	Alarm         Alarm `json:"alarm,omitempty"`
+	// HoldsBackLevel is true if the format level can't rise, because the standby is away or runs an older release.
+	HoldsBackLevel bool `json:"holds_back_format_level,omitempty"`
+}
+
+// Lags reports whether the standby's lag is unknown, or above a bound.
+func (s *Standby) Lags(bound time.Duration) bool { return s.Lag == nil || *s.Lag > bound.Seconds() }
+
+// AlarmingLag is the lag from which a standby needs an operator's attention.
+const AlarmingLag = time.Minute
+
+// PromoteRequest is the body of POST /api/cluster/promote.
+type PromoteRequest struct {
+	// DryRun only asks what the promotion would do.
+	DryRun bool `json:"dry_run"`
+}
+
+// StandbyLimit is the body of POST /api/cluster/standby-limit.
+type StandbyLimit struct {
+	Rate *int64 `json:"rate"`
+}
+
+// LeastStandbyRate is the lowest limit, in bytes per second.
+const LeastStandbyRate = 64 << 10

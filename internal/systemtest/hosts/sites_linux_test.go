@@ -1,0 +1,242 @@
+package hosts
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+// twoSites has three active brokers beside the test, and a standby 80 ms away. Both sites have networks of their own,
+// so all ports are free.
+type twoSites struct {
+	t       *testing.T
+	line    *Line
+	active  []*siteBroker
+	standby *siteBroker
+}
+
+type siteBroker struct {
+	t                *testing.T
+	name, host, data string
+	number           int
+	process          *exec.Cmd
+	ended            chan struct{}
+}
+
+func newTwoSites(t *testing.T) *twoSites {
+	if lacks := missing(); lacks != "" {
+		systemtest.Impossible(t, "two sites need "+lacks)
+	}
+	line, err := NewLine(80 * time.Millisecond)
+	testsupport.Must(t, err)
+	t.Cleanup(func() { testsupport.Must(t, line.Close()) })
+	s := &twoSites{t: t, line: line, standby: newSiteBroker(t, "s1", FarSite, 0)}
+	for i := range 3 {
+		s.active = append(s.active, newSiteBroker(t, fmt.Sprint("b", i+1), NearSite, i))
+	}
+	s.startActive()
+	for _, b := range s.active {
+		b.insist("declare", "ready")
+	}
+	return s
+}
+
+func newSiteBroker(t *testing.T, name, host string, number int) *siteBroker {
+	b := &siteBroker{t: t, name: name, host: host, number: number, data: filepath.Join(t.TempDir(), name)}
+	t.Cleanup(func() {
+		b.kill()
+		if t.Failed() {
+			text := b.log()
+			t.Logf("the end of the log of %s:\n%s", name, text[max(len(text)-3000, 0):])
+		}
+	})
+	return b
+}
+
+func (s *twoSites) startActive() {
+	var all []string
+	for _, b := range s.active {
+		all = append(all, b.name+"="+b.address(6222))
+	}
+	for _, b := range s.active {
+		b.serve("--cluster", strings.Join(all, ","))
+	}
+}
+
+func (b *siteBroker) address(firstPort int) string {
+	return fmt.Sprint(b.host, ":", firstPort+b.number)
+}
+func (b *siteBroker) url() string { return "amqp://admin:secret-of-admin@" + b.address(5672) + "/" }
+
+// command returns a command that runs at the broker's site.
+func (b *siteBroker) command(args ...string) *exec.Cmd {
+	args = append([]string{systemtest.Binary(b.t)}, args...)
+	if b.host == FarSite {
+		args = append([]string{"ip", "netns", "exec", FarNamespace}, args...)
+	}
+	return exec.Command(args[0], args[1:]...)
+}
+
+func (b *siteBroker) serve(args ...string) {
+	log, err := os.Create(b.data + ".log")
+	testsupport.Must(b.t, err)
+	defer log.Close()
+	b.process = b.command(append([]string{
+		"serve", "--name", b.name, "--data", b.data, "--amqp", b.address(5672), "--http", b.address(15672),
+		"--backbone", b.address(6222), "--cluster-secret", "the secret of two sites",
+	}, args...)...)
+	b.process.Env = append(os.Environ(), "MIRRORMQ_ADMIN_USER=admin", "MIRRORMQ_ADMIN_PASSWORD=secret-of-admin")
+	b.process.Stderr, b.ended = log, make(chan struct{})
+	testsupport.Must(b.t, b.process.Start())
+	go func() {
+		defer close(b.ended)
+		_ = b.process.Wait() // The log tells why.
+	}()
+}
+
+func (b *siteBroker) standBy(active *siteBroker) {
+	b.serve("--standby", "--join", active.address(6222))
+}
+
+func (b *siteBroker) kill() {
+	if b.process != nil {
+		_ = b.process.Process.Kill() // It may have ended.
+		<-b.ended
+	}
+}
+
+func (b *siteBroker) log() string {
+	text, _ := os.ReadFile(b.data + ".log")
+	return string(text)
+}
+
+// try runs a command against the broker, and returns its standard output.
+func (b *siteBroker) try(args ...string) (string, error) {
+	command := b.command(args...)
+	command.Env = append(os.Environ(), "MIRRORMQ_URL="+b.url())
+	out, err := command.Output()
+	if failure, is := errors.AsType[*exec.ExitError](err); is {
+		err = fmt.Errorf("mirrormq %v at %s: %w: %s", args, b.name, err, failure.Stderr)
+	}
+	return string(out), err
+}
+
+func (b *siteBroker) do(args ...string) string {
+	b.t.Helper()
+	out, err := b.try(args...)
+	testsupport.Must(b.t, err)
+	return out
+}
+
+func (b *siteBroker) insist(args ...string) {
+	b.t.Helper()
+	eventually(b.t, time.Minute, func() error {
+		_, err := b.try(args...)
+		return err
+	})
+}
+
+func eventually(t *testing.T, patience time.Duration, check func() error) {
+	t.Helper()
+	end := time.Now().Add(patience)
+	for err := check(); err != nil; err = check() {
+		if time.Now().After(end) {
+			t.Fatalf("after %v: %v", patience, err)
+		}
+		<-time.After(200 * time.Millisecond)
+	}
+}
+
+// standbys returns the standbys as the broker sees them.
+func (b *siteBroker) standbys() ([]apitypes.Standby, error) {
+	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Get("http://admin:secret-of-admin@" + b.address(15672) + "/api/cluster")
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var v apitypes.Cluster
+	err = json.NewDecoder(response.Body).Decode(&v)
+	return v.Standbys, err
+}
+
+// awaitStandbys waits until that many standbys have all that was confirmed before the call.
+func (b *siteBroker) awaitStandbys(count int) {
+	b.t.Helper()
+	called := time.Now()
+	eventually(b.t, 5*time.Minute, func() error {
+		all, err := b.standbys()
+		isBehind := func(s apitypes.Standby) bool { return s.CatchingUp || s.CompleteUpTo.Before(called) }
+		if len(all) != count || slices.ContainsFunc(all, isBehind) {
+			return fmt.Errorf("%s sees %+v (error: %v), want %d complete standbys", b.name, all, err, count)
+		}
+		return nil
+	})
+}
+
+// This test follows the page "Disaster recovery".
+func TestADrillADisasterAndTheWayBack(t *testing.T) {
+	systemtest.Suite(t)
+	s := newTwoSites(t)
+	b1, s1 := s.active[0], s.standby
+	b1.do("publish", "--declare", "orders", "before the standby")
+	s1.standBy(b1)
+	b1.awaitStandbys(1)
+	b1.do("standby", "switch", "--yes", "--timeout", "1m")
+	s1.do("publish", "orders", "in the drill")
+	s1.awaitStandbys(3)
+	s1.do("standby", "switch", "--yes", "--timeout", "1m")
+	b1.awaitStandbys(1)
+
+	s.line.LossPercent.Store(100)
+	b1.do("publish", "orders", "never crossed")
+	for _, b := range s.active {
+		b.kill()
+	}
+	s1.insist("promote", "--yes")
+	s1.do("publish", "orders", "after the disaster")
+
+	s.line.LossPercent.Store(0)
+	s.startActive()
+	s.awaitFence()
+	rest := filepath.Join(t.TempDir(), "rest.backup")
+	b1.do("salvage", "--data", b1.data, "--data", s.active[1].data, rest)
+	s1.do("restore", "--append", rest)
+
+	for _, b := range s.active {
+		testsupport.Must(t, os.RemoveAll(b.data))
+		b.standBy(s1)
+	}
+	s1.awaitStandbys(3)
+	s1.do("standby", "switch", "--yes", "--timeout", "1m")
+	b1.insist("publish", "orders", "back")
+	const want = "before the standby\nin the drill\nafter the disaster\nnever crossed\nback\n"
+	if got := b1.do("consume", "orders", "--count", "5", "--timeout", "10s"); got != want {
+		t.Errorf("the queue has %q, want %q", got, want)
+	}
+}
+
+// awaitFence waits until the old site's brokers have stopped, and said why.
+func (s *twoSites) awaitFence() {
+	for _, b := range s.active {
+		eventually(s.t, time.Minute, func() error {
+			if !base.IsClosed(b.ended) || !strings.Contains(b.log(), "the standby s1 was promoted") {
+				return fmt.Errorf("%s has not stopped for the promoted site", b.name)
+			}
+			return nil
+		})
+	}
+}
