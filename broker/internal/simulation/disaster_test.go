@@ -14,6 +14,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -32,7 +33,7 @@ type disaster struct {
 var circle = []string{"ping", "pong", "pang"}
 
 func playDisaster(t *testing.T, seed uint64, standbys int, scene func(*disaster) []func() error) {
-	p := plan{founders: 3, joiners: standbys + 1, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+	p := sitesPlan(standbys + 1)
 	playScene(t, seed, p, func(r *run) {
 		d := &disaster{sites: newSites(r, standbys, 40*time.Millisecond)}
 		r.playPhases(append([]func() error{r.prepare, d.declare, d.startClients, d.startStandbys}, scene(d)...)...)
@@ -43,6 +44,7 @@ func TestAPromotedStandbyHasAllUpToItsTime(t *testing.T) {
 	for name, trouble := range map[string]func(*disaster) error{
 		"load": (*disaster).justWait, "move": (*disaster).moveQueue, "join": (*disaster).joinAndGrow,
 		"election": (*disaster).loseLeader, "power": (*disaster).losePower, "catch-up": (*disaster).catchUpInPart,
+		"slow-line": (*disaster).catchUpSlowly, "drain": (*disaster).drainUnseen,
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
@@ -126,7 +128,7 @@ func (d *disaster) publish(channel *amqp091.Channel, queue string) error {
 		if confirm.Wait() {
 			d.ledger.confirm(number)
 		}
-		d.Rest(0, 60*time.Millisecond)
+		d.Rest(0, 120*time.Millisecond)
 	}
 	return nil
 }
@@ -138,7 +140,7 @@ func (d *disaster) consume(channel *amqp091.Channel, queue string) error {
 		return err
 	}
 	for m := range deliveries {
-		d.Rest(0, 30*time.Millisecond)
+		d.Rest(0, 80*time.Millisecond)
 		if queue != "work" {
 			_ = m.Reject(false) // After an error, the deliveries end.
 			continue
@@ -186,17 +188,51 @@ func (d *disaster) losePower() error {
 	return d.justWait()
 }
 
-// catchUpInPart lets the groups of two leaders catch up, while the third leader is gone or slow.
+// drainUnseen delivers messages after the cut, from a queue that had no consumer before.
+func (d *disaster) drainUnseen() error {
+	d.wait(6 * time.Second)
+	d.eachLine(d.World.Cut)
+	d.keep(func(channel *amqp091.Channel) error {
+		deliveries, err := channel.Consume("moving", "", false, false, false, false, nil)
+		if err != nil {
+			return err
+		}
+		for m := range deliveries {
+			d.ledger.deliver(numberOf(m), false)
+		}
+		return nil
+	})
+	d.wait(time.Second)
+	return nil
+}
+
+// catchUpInPart lets some groups catch up, while the checkpoint of one leader never arrives. So no newer cut follows.
 func (d *disaster) catchUpInPart() error {
 	d.eachLine(d.World.Cut)
-	d.wait(6 * time.Second)
-	slow := stage.Pick(d.Actor, d.active)
-	d.World.SetDistance(slow.Host, d.standby[0].Host, 400*time.Millisecond)
-	err := d.order("standby-limit", stage.Object{"rate": 128 << 10})
+	d.wait(12 * time.Second)
 	d.eachLine(d.World.Heal)
-	d.Rest(2*time.Second, 6*time.Second)
+	unlucky := d.active[2] // Its transfers take the longest.
+	d.background.Go(func() {
+		for !d.isOver.Load() && d.Context().Err() == nil {
+			d.bus.Break(unlucky.Host, d.standby[0].Host, backbone.Transfer)
+			d.wait(100 * time.Millisecond)
+		}
+	})
+	d.Rest(12*time.Second, 14*time.Second)
 	if d.Chance(2) {
-		return errors.Join(err, d.losePower())
+		return d.losePower()
+	}
+	return nil
+}
+
+// catchUpSlowly ends at any step of a catch-up that a cut line has interrupted.
+func (d *disaster) catchUpSlowly() error {
+	err := d.order("standby-limit", stage.Object{"rate": 128 << 10})
+	for _, outage := range []time.Duration{10 * time.Second, 3 * time.Second} {
+		d.eachLine(d.World.Cut)
+		d.wait(outage)
+		d.eachLine(d.World.Heal)
+		d.Rest(time.Second, 5*time.Second)
 	}
 	return err
 }
@@ -212,7 +248,7 @@ func (d *disaster) troubleStandby() error {
 		{"a cut line", func() { d.eachLine(d.World.Cut) }, func() { d.eachLine(d.World.Heal) }},
 		{"a slow disk", func() { h.slowness.Store(int64(2 * time.Second)) }, func() { h.slowness.Store(0) }},
 		{"a full disk", func() { disk.SetFree(diskFreeLimit / 2) }, func() { disk.SetFree(plenty) }},
-		{"a lost disk", func() { h.needsDisk.Store(true); h.losePower() }, func() {}},
+		{"a lost disk", h.loseDisk, func() {}},
 	}
 	for i, trouble := range troubles {
 		d.ledger.takeLongest()

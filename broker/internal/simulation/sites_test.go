@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 )
 
@@ -22,6 +23,14 @@ func eachSiteSeed(t *testing.T, usual int, play func(t *testing.T, seed uint64))
 	}
 	for seed := range uint64(cmp.Or(*siteSeeds, usual)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed) })
+	}
+}
+
+// sitesPlan retains more of the log than other runs, because a standby always lacks a round trip of it.
+func sitesPlan(joiners int) plan {
+	return plan{
+		founders: 3, joiners: joiners, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond,
+		configure: func(c *broker.Config) { c.Machine.Scale.RetainBytes = 192 << 10 },
 	}
 }
 
@@ -80,7 +89,7 @@ func (s *sites) eachLine(f func(a, b string)) {
 func TestAPlannedSwitchLosesNothing(t *testing.T) {
 	eachSiteSeed(t, 2, func(t *testing.T, seed uint64) {
 		standbys := 3 - 2*int(seed%2)
-		p := plan{founders: 3, joiners: standbys, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+		p := sitesPlan(standbys)
 		drawn := drawPlan(seed + 1)
 		p.troupes, p.stretch, p.storm = drawn.troupes, drawn.stretch, drawn.storm
 		playScene(t, seed, p, func(r *run) {
@@ -113,4 +122,10 @@ func (s *sites) cutLine() {
 	s.eachLine(s.World.Cut)
 	s.Rest(3*time.Second, 5*time.Second)
 	s.eachLine(s.World.Heal)
+}
+
+func (h *host) loseDisk() {
+	h.stayDown(2 * time.Second)
+	h.needsDisk.Store(true)
+	h.losePower()
 }

@@ -50,8 +50,8 @@ func (s *twoSites) typical(what string, rate int, lasts time.Duration) {
 	result, err := bench.Run(ctx, target, scenario)
 	stop()
 	testsupport.Must(s.t, err)
-	fmt.Printf("%s: %.0f events/s, %.0f µs of the active site's CPU for each, confirm p50 %v, longest %v%s\n", what, result.Rate(),
-		result.CPUPerMessage(), result.Confirm.P50.Round(100*time.Microsecond), result.Confirm.Max.Round(time.Millisecond), <-lags)
+	fmt.Printf("%s: %.0f events/s, %v of the active site's CPU for each, confirm p50 %v, longest %v%s\n", what, result.Rate(),
+		result.CPUPerMessage().Round(time.Microsecond), result.Confirm.P50.Round(100*time.Microsecond), result.Confirm.Max.Round(time.Millisecond), <-lags)
 }
 
 // watchLag describes the lag that the active site shows until ctx ends.

@@ -80,7 +80,7 @@ func (l *Endpoint) Join(ctx context.Context, at []string, identity uint64) error
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
 	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity)
 	if l.AsStandby && errors.Is(err, errRefused) {
-		return fmt.Errorf("join as a standby, which needs release 0.6.0 on all brokers: %w", err)
+		return fmt.Errorf("join: %w (a release before 0.6.0 refuses every standby)", err)
 	}
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
