@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // NewRole is the error with which a broker ends after a promotion or a planned switch of sites. It wraps ErrNewcomer,
@@ -21,7 +20,7 @@ type NewRole = standby.NewRole
 type Superseded = standby.Superseded
 
 // Takeover describes the promotion of a standby.
-type Takeover = topology.Takeover
+type Takeover = entry.Takeover
 
 // Salvaged describes the result of Salvage.
 type Salvaged = survivor.Salvaged

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // disaster loses the active site under load, and promotes a standby.
@@ -27,7 +27,7 @@ type disaster struct {
 	*sites
 	ledger   siteLedger
 	isOver   atomic.Bool
-	takeover topology.Takeover
+	takeover entry.Takeover
 }
 
 var circle = []string{"ping", "pong", "pang"}

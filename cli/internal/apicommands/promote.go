@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // promotePoll is how often the command asks whether the promoted broker serves clients.
@@ -55,7 +55,7 @@ func withoutArguments(action cli.ActionFunc) cli.ActionFunc {
 
 func promote(c *cli.Context) error {
 	var standby *api.Client // All further requests must go to the broker that was shown.
-	var t topology.Takeover
+	var t entry.Takeover
 	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		standby = a
 		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true}, &t)

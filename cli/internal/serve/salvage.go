@@ -27,7 +27,7 @@ func SalvageCommand() *cli.Command {
 		Description: `Reads the data directories of the lost site's stopped brokers. FILE becomes a backup
 of the messages that they stored after the promoted standby's time, and that still
 wait in their queues. Give as many directories as you have: each group comes from
-the one that has most of it. Streams are left out.
+the one that has most of it. The end of a stream becomes the stream NAME.salvaged.
 
 --url must name the promoted site, unless one of the brokers has already stopped
 because of the promotion.
@@ -70,7 +70,7 @@ func salvage(c *cli.Context, path string) error {
 		ui.Say(c, "warning: no directory has a replica of %s: add another broker's --data", groupsNamed(found.Unread))
 	}
 	for _, stream := range found.Streams {
-		ui.Say(c, `warning: the stream %s has later messages, which are left out: see "Disaster recovery" in the manual`, ui.VisibleCell(stream))
+		ui.Say(c, "the stream %s has the last messages of its original, with their offsets", ui.VisibleCell(stream))
 	}
 	return ui.Report(c, found, "%s: %s in %s; add them with mirrormq restore --append", path, ui.Plural(found.Messages, "message"), ui.Plural(found.Queues, "queue"))
 }

@@ -3,7 +3,7 @@ package apitypes
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Sites describes a cluster's standby site. It is zero for a cluster that has never had one.
@@ -14,8 +14,8 @@ type Sites struct {
 	// Switching lists the brokers whose role a planned switch has yet to change.
 	Switching []string `json:"switching,omitempty"`
 	// Takeover describes the latest promotion of a standby.
-	Takeover     *topology.Takeover `json:"takeover,omitempty"`
-	LinksStopped bool               `json:"links_stopped,omitempty"`
+	Takeover     *entry.Takeover `json:"takeover,omitempty"`
+	LinksStopped bool            `json:"links_stopped,omitempty"`
 }
 
 // Standby describes a broker of the standby site. If it is not running, the fields are from its last report.

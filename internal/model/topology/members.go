@@ -1,6 +1,10 @@
 package topology
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // Members lists the brokers of a cluster, and which brokers have a replica of each group. It is
 // immutable: a change creates a new value.
@@ -29,8 +33,8 @@ type Members struct {
 	// StandbyRate limits what each broker sends to each standby, in bytes per second. 0 means no limit.
 	StandbyRate int64 `json:"standby_rate,omitempty"`
 	// Takeover describes the latest promotion of a standby. LinksStopped is set from then until an operator starts the links.
-	Takeover     *Takeover `json:"takeover,omitempty"`
-	LinksStopped bool      `json:"links_stopped,omitempty"`
+	Takeover     *entry.Takeover `json:"takeover,omitempty"`
+	LinksStopped bool            `json:"links_stopped,omitempty"`
 }
 
 // Chooser says who chooses the number of queue groups.

@@ -49,7 +49,7 @@ func newTwoSites(t *testing.T) *twoSites {
 	}
 	s.startActive()
 	for _, b := range s.active {
-		b.insist("declare", "ready")
+		b.insist("queue", "declare", "ready")
 	}
 	return s
 }
@@ -193,6 +193,7 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 	s := newTwoSites(t)
 	b1, s1 := s.active[0], s.standby
 	b1.do("publish", "--declare", "orders", "before the standby")
+	b1.do("queue", "declare", "history", "--type", "stream")
 	s1.standBy(b1)
 	b1.awaitStandbys(1)
 	b1.do("standby", "switch", "--yes", "--timeout", "1m")
@@ -203,6 +204,7 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 
 	s.line.LossPercent.Store(100)
 	b1.do("publish", "orders", "never crossed")
+	b1.do("publish", "history", "never crossed")
 	for _, b := range s.active {
 		b.kill()
 	}
@@ -215,6 +217,9 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 	rest := filepath.Join(t.TempDir(), "rest.backup")
 	b1.do("salvage", "--data", b1.data, "--data", s.active[1].data, rest)
 	s1.do("restore", "--append", rest)
+	if got := s1.do("consume", "history.salvaged", "--offset", "first", "--count", "1", "--timeout", "10s"); got != "never crossed\n" {
+		t.Errorf("the salvaged stream has %q, want the message that never crossed", got)
+	}
 
 	for _, b := range s.active {
 		testsupport.Must(t, os.RemoveAll(b.data))

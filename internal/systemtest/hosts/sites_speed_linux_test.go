@@ -1,9 +1,12 @@
 package hosts
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"testing"
@@ -91,9 +94,11 @@ func measureBadLines(t *testing.T) {
 	s.line.LossPercent.Store(0)
 	s.line.BytesPerSecond.Store(1_000_000)
 	began, before := time.Now(), s.line.Carried.Load()
-	s.active[0].do("publish", "--declare", "burst", "--count", "30000", "--size", "1000")
+	burst := s.active[0].command("publish", "--url", s.active[0].url(), "--declare", "burst")
+	burst.Stdin = randomLines(20_000, 1000)
+	testsupport.Must(t, burst.Run())
 	s.active[0].awaitStandbys(1)
-	fmt.Printf("a burst of 30 MB on a line of 1 MB/s: %.1f MB on the line, complete after %.0f s\n",
+	fmt.Printf("a burst of 20 MB on a line of 1 MB/s: %.1f MB on the line, complete after %.0f s\n",
 		float64(s.line.Carried.Load()-before)/1e6, time.Since(began).Seconds())
 }
 
@@ -164,4 +169,16 @@ func publishUntilError(ctx context.Context, url string, confirmed func()) {
 		}
 		confirmed()
 	}
+}
+
+// randomLines returns text that the line's compression can't shrink.
+func randomLines(count, size int) io.Reader {
+	var text bytes.Buffer
+	for range count {
+		for begin := text.Len(); text.Len()-begin < size; {
+			text.WriteString(rand.Text())
+		}
+		text.WriteByte('\n')
+	}
+	return &text
 }

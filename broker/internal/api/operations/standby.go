@@ -5,11 +5,12 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Promote implements httpserver.Source, as do the other methods in this file.
-func (s *Source) Promote(ctx context.Context, isDryRun bool) (*topology.Takeover, error) {
+func (s *Source) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, error) {
 	takeover, err := s.Site.Promote(ctx, isDryRun)
 	if err != nil {
 		return nil, apitypes.Refused("%w", err)

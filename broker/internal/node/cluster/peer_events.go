@@ -55,7 +55,7 @@ func (c *Cluster) PeerDown(name string) {
 	defer c.room.Notify()
 	defer c.changed.Notify()
 	c.peers.down(name)
-	if c.allLanesBroke() {
+	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.allLanesBroke() {
 		c.Pause.Assume()
 	}
 	c.statuses.setAlarm(name, "")

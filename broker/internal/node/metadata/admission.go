@@ -67,7 +67,7 @@ func (r *replica) shareView() {
 // enforce returns once no broker can confirm a publish whose route lacks the entry with the given index. It skips
 // the admitted brokers that don't apply the entry in time. REQUIRES: the entry is applied here.
 func (m *Store) enforce(ctx context.Context, index uint64) error {
-	if m.Cluster.Alone() {
+	if m.Cluster.Alone() || m.Layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
 		return nil
 	}
 	m.Cluster.AwaitApplied(ctx, index)

@@ -14,7 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -34,7 +33,7 @@ const (
 
 // cutRequest is a standby's request for a cut.
 type cutRequest struct {
-	// Version is that of the standby's member list. It can't wait for its own topology, because the cut that adds a
+	// Version is the version of the standby's member list. A standby can't wait for its own topology, because the cut that adds a
 	// group is complete only once the standby has that group.
 	Version uint64 `json:"version"`
 }
@@ -52,7 +51,7 @@ type reading struct {
 type cutter struct {
 	begun atomic.Uint64 // counts the attempts
 	mu    longlock.Mutex
-	cut   *topology.Cut // the latest attempt's result
+	cut   *entry.Cut // the latest attempt's result
 	err   error
 	next  time.Time
 }
@@ -77,7 +76,7 @@ func (s *Site) checkLearner(ctx context.Context, name string) error {
 	return err
 }
 
-func (s *Site) nextCut(ctx context.Context) (*topology.Cut, error) {
+func (s *Site) nextCut(ctx context.Context) (*entry.Cut, error) {
 	c := &s.cutter
 	before := c.begun.Load()
 	c.mu.Lock()
@@ -95,7 +94,7 @@ func (s *Site) nextCut(ctx context.Context) (*topology.Cut, error) {
 }
 
 // makeCut makes one attempt. It also returns for about how long the groups have proposed nothing.
-func (s *Site) makeCut(ctx context.Context) (cut *topology.Cut, suspended time.Duration, err error) {
+func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Duration, err error) {
 	leaders := make([]string, s.Layout.Groups()+1)
 	for g := range leaders {
 		leaders[g] = s.leaderOf(entry.GroupID(g))
@@ -119,7 +118,7 @@ func (s *Site) makeCut(ctx context.Context) (cut *topology.Cut, suspended time.D
 	if !slices.Equal(first, second) || s.Layout.Groups()+1 != len(leaders) {
 		return nil, suspended, errors.New("the groups have changed during the cut")
 	}
-	return &topology.Cut{At: at.UTC(), Positions: second}, suspended, nil
+	return &entry.Cut{At: at.UTC(), Positions: second}, suspended, nil
 }
 
 // readAll asks all leaders at once. Both slices are indexed by group.

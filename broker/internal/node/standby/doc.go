@@ -5,7 +5,7 @@
 //
 // Each group's log arrives at its own pace. A dead letter is stored in one group, and then removed from another. If a
 // standby took over with the removal but without the letter, the message would be lost. So it applies only up to a
-// [topology.Cut]:
+// [entry.Cut]:
 //
 //  1. The standby asks the topology's leader for a cut (follow.go).
 //  2. That broker reads the ends of all logs twice, from their leaders (cut.go). If no log has grown in between, they

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 const (
@@ -70,7 +69,7 @@ func (s *Site) askForCuts(ctx context.Context) {
 	}
 }
 
-func (s *Site) addPending(cut *topology.Cut, round uint64) {
+func (s *Site) addPending(cut *entry.Cut, round uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if round != s.mu.round || s.transfers.Load() > 0 {
@@ -110,7 +109,7 @@ func (s *Site) completeCuts(ctx context.Context) {
 func (s *Site) advance(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var cut *topology.Cut
+	var cut *entry.Cut
 	for len(s.mu.pending) > 0 && s.stores(ctx, s.mu.pending[0]) {
 		cut, s.mu.pending = s.mu.pending[0], s.mu.pending[1:]
 	}
@@ -131,12 +130,12 @@ func (s *Site) advance(ctx context.Context) {
 	}
 }
 
-func (r *Record) isAt(cut *topology.Cut) bool {
+func (r *Record) isAt(cut *entry.Cut) bool {
 	return r.Cut != nil && len(r.Saved) == 0 && slices.Equal(r.Cut.Positions, cut.Positions)
 }
 
 // stores reports whether the disk has all of a cut.
-func (s *Site) stores(ctx context.Context, cut *topology.Cut) bool {
+func (s *Site) stores(ctx context.Context, cut *entry.Cut) bool {
 	for g, position := range cut.Positions {
 		l, k := s.cluster.Replica(entry.GroupID(g))
 		if l == nil {
@@ -150,7 +149,7 @@ func (s *Site) stores(ctx context.Context, cut *topology.Cut) bool {
 }
 
 // applyUpTo makes the groups apply a cut, which may be nil.
-func (s *Site) applyUpTo(cut *topology.Cut) {
+func (s *Site) applyUpTo(cut *entry.Cut) {
 	for g := range entry.GroupID(s.Layout.Groups() + 1) {
 		if l, k := s.cluster.Replica(g); l != nil {
 			l.Call(func() { k.Node().CommitTo(cut.Of(g)) })

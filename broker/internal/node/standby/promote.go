@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -20,7 +21,7 @@ func (why NewRole) Error() string { return string(why) }
 func (NewRole) Unwrap() error { return cluster.ErrDataLost }
 
 // Superseded is the error of a broker whose site a promoted standby has replaced.
-type Superseded struct{ *topology.Takeover }
+type Superseded struct{ *entry.Takeover }
 
 func (e Superseded) Error() string {
 	return fmt.Sprintf("the standby %s was promoted at %s, so this site serves no more: messages that it has confirmed since %s may be only here",
@@ -55,7 +56,7 @@ func (p *pledge) give(to string) error {
 }
 
 // Promote makes this standby a cluster of its own. The broker then ends with NewRole. A dry run only checks.
-func (s *Site) Promote(ctx context.Context, isDryRun bool) (*topology.Takeover, error) {
+func (s *Site) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, error) {
 	if err := s.checkPromotion(); err != nil {
 		return nil, err
 	}
@@ -64,7 +65,7 @@ func (s *Site) Promote(ctx context.Context, isDryRun bool) (*topology.Takeover, 
 	if err != nil || cut == nil {
 		return nil, cmp.Or(err, errOver)
 	}
-	takeover := &topology.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: s.Layout.Members().Cluster, Cut: *cut}
+	takeover := &entry.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: s.Layout.Members().Cluster, Cut: *cut}
 	if isDryRun {
 		return takeover, nil
 	}

@@ -23,12 +23,12 @@ const recordFile = "record"
 // Record is what a broker remembers of its role among two sites. It is zero for most brokers.
 type Record struct {
 	// Cut is what a standby could promote. Invariant: no group has applied more, unless Saved lists it.
-	Cut   *topology.Cut   `json:"cut,omitempty"`
+	Cut   *entry.Cut      `json:"cut,omitempty"`
 	Saved []entry.GroupID `json:"saved,omitempty"`
 	// Promoted holds the members of the cluster that this standby begins at its next start.
 	Promoted *topology.Members `json:"promoted,omitempty"`
 	// Takeover is set if another broker was promoted.
-	Takeover *topology.Takeover `json:"takeover,omitempty"`
+	Takeover *entry.Takeover `json:"takeover,omitempty"`
 	// Rejoin is set too if this broker was a standby then.
 	Rejoin *Rejoin `json:"rejoin,omitempty"`
 }

@@ -53,8 +53,8 @@ type Site struct {
 	named base.Signal // a cut was added to mu.pending
 	mu    struct {
 		longlock.Mutex
-		pending []*topology.Cut // named but not complete, the oldest first
-		round   uint64          // rises whenever the cuts that were asked for so far become useless
+		pending []*entry.Cut // named but not complete, the oldest first
+		round   uint64       // rises whenever the cuts that were asked for so far become useless
 		written time.Time
 		isOver  bool // the record is final for this process's time as a standby
 	}
@@ -92,7 +92,7 @@ type question struct {
 
 type answer struct {
 	Refusal string                           `json:"refusal,omitempty"`
-	Cut     *topology.Cut                    `json:"cut,omitempty"`
+	Cut     *entry.Cut                       `json:"cut,omitempty"`
 	Members *topology.Members                `json:"members,omitempty"`
 	Ends    map[entry.GroupID]entry.Position `json:"ends,omitempty"`
 }

@@ -1,6 +1,7 @@
 package survivor
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -11,11 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -24,30 +23,31 @@ import (
 type Salvaged struct {
 	Messages uint64 `json:"messages"`
 	Queues   int    `json:"queues"`
-	// Streams lists the streams with later messages, as "NAME in VHOST". The promoted site has reused their offsets, so
-	// a restore could not take them.
-	Streams []string `json:"streams_left_out"`
+	// Streams lists the streams in the backup, as "NAME in VHOST". The promoted site has reused their offsets, so they
+	// have new names.
+	Streams []string `json:"streams"`
 	// Unread lists the groups of which no directory has a replica.
 	Unread []uint32 `json:"groups_left_out"`
 }
 
 // Takeover returns the promotion that has stopped this broker, or nil if it has never heard of one.
-func (s *Survivor) Takeover() (*topology.Takeover, error) {
+func (s *Survivor) Takeover() (*entry.Takeover, error) {
 	r, err := standby.ReadRecord(cluster.RealDirectory(s.data))
 	return r.Takeover, err
 }
 
 // remnant is the most complete replica of a queue group.
 type remnant struct {
-	id    entry.GroupID
-	log   *log.Log
-	state *queue.Machine
-	cut   uint64
+	id      entry.GroupID
+	log     *log.Log
+	state   *queue.Machine
+	cut     uint64
+	streams *bodies.StreamParts
 }
 
 // Salvage writes a backup of the messages that wait in the queues of a lost site, and were stored after the cut. It
 // takes each group from the survivor that has most of it.
-func Salvage(survivors []*Survivor, t *topology.Takeover, version string, w io.Writer) (Salvaged, error) {
+func Salvage(survivors []*Survivor, t *entry.Takeover, version string, w io.Writer) (Salvaged, error) {
 	found := Salvaged{Streams: []string{}, Unread: []uint32{}}
 	for _, s := range survivors {
 		if s.ID != t.From {
@@ -57,6 +57,7 @@ func Salvage(survivors []*Survivor, t *topology.Takeover, version string, w io.W
 	newest := mostComplete(survivors, entry.Topology)
 	head := backupfile.Head{Created: time.Now().UTC().Truncate(time.Second), Version: version, Broker: newest.Broker}
 	var remnants []remnant
+	var streams []*topology.Queue
 	for g := range newest.layout.QueueGroups() {
 		r, err := mostComplete(survivors, g).readRemnant(g, t.Cut.Of(g).Index)
 		if err != nil {
@@ -65,20 +66,25 @@ func Salvage(survivors []*Survivor, t *topology.Takeover, version string, w io.W
 		if r.state.Applied() == 0 {
 			found.Unread = append(found.Unread, uint32(g))
 		}
-		found.Streams = append(found.Streams, r.laterStreams(newest.topology, t.Cut.At)...)
-		remnants = append(remnants, r)
+		defer r.streams.Files.Close()
+		later, err := r.selectStreams(newest.topology, t.Cut.At, &head)
+		if err != nil {
+			return found, fmt.Errorf("group %d: %w", g, err)
+		}
+		remnants, streams = append(remnants, r), append(streams, later...)
 	}
-	queues := countLater(remnants, newest.topology, &head)
+	for _, q := range streams {
+		found.Streams = append(found.Streams, q.Name+" in "+q.Vhost)
+	}
+	queues := append(countLater(remnants, newest.topology, &head), streams...)
 	found.Messages, found.Queues = head.Messages, len(queues)
 	out, err := backupfile.NewWriter(w, head, newest.topology.ExtractQueues(queues))
 	if err != nil {
 		return found, err
 	}
-	for _, r := range remnants {
-		if err := r.write(out, newest.topology); err != nil {
-			out.Break(err)
-			return found, fmt.Errorf("group %d: %w", r.id, err)
-		}
+	if err := writeRemnants(out, remnants, newest.topology); err != nil {
+		out.Break(err)
+		return found, err
 	}
 	return found, out.End()
 }
@@ -91,13 +97,37 @@ func mostComplete(survivors []*Survivor, g entry.GroupID) *Survivor {
 	return slices.MaxFunc(survivors, func(a, b *Survivor) int { return end(a).Compare(end(b)) })
 }
 
+// readRemnant replays a group's log, as a start of its broker would. The caller must close the streams' files.
 func (s *Survivor) readRemnant(g entry.GroupID, cut uint64) (remnant, error) {
 	state, from, err := raftgroup.Restore(s.log, g, queue.NewMachine, queue.Restore)
-	if err == nil {
-		var fx queue.Effects
-		_, err = s.replay(g, from.At, func(_, index uint64, payload []byte) error { return state.Apply(index, payload, &fx) })
+	if err != nil {
+		return remnant{}, err
 	}
-	return remnant{g, s.log, state, cut}, err
+	streams, err := openStreams(streamsConfig(cluster.RealDirectory(s.data), g), state)
+	if err != nil {
+		return remnant{}, err
+	}
+	_, err = s.replay(g, from.At, applyToQueues(state, streams))
+	if err := errors.Join(err, streams.Flush()); err != nil {
+		streams.Close()
+		return remnant{}, err
+	}
+	return remnant{g, s.log, state, cut, &bodies.StreamParts{Files: streams}}, nil
+}
+
+// writeRemnants writes the streams of all groups first, as the format demands.
+func writeRemnants(out *backupfile.Writer, remnants []remnant, known *topology.State) error {
+	for _, r := range remnants {
+		if err := r.writeStreams(out); err != nil {
+			return fmt.Errorf("group %d: %w", r.id, err)
+		}
+	}
+	for _, r := range remnants {
+		if err := r.write(out, known); err != nil {
+			return fmt.Errorf("group %d: %w", r.id, err)
+		}
+	}
+	return nil
 }
 
 // later yields the messages after the cut. Their times to live count from the group's last entry.
@@ -130,16 +160,6 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 		}
 	}
 	return slices.DeleteFunc(known.AllQueues(), func(q *topology.Queue) bool { return !has[q.ID] })
-}
-
-func (r remnant) laterStreams(known *topology.State, since time.Time) (names []string) {
-	for id, s := range base.InKeyOrder(r.state.Streams()) {
-		q := known.QueueByID(id)
-		if q != nil && !traces.IsStream(q.Name) && len(s.Segments) > 0 && s.Segments[len(s.Segments)-1].Newest >= since.UnixMilli() {
-			names = append(names, q.Name+" in "+q.Vhost)
-		}
-	}
-	return names
 }
 
 func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error) {

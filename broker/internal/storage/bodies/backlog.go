@@ -1,21 +1,17 @@
 package bodies
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -88,7 +84,8 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 	if err != nil {
 		return nil, err
 	}
-	b := &localBacklog{Capture: c, id: id, group: g, source: s, files: g.Streams()}
+	b := &localBacklog{Capture: c, id: id, group: g, source: s}
+	b.streams.Files = g.Streams()
 	if r.Follow {
 		return b, nil
 	}
@@ -114,10 +111,7 @@ type localBacklog struct {
 	keys    queue.SeenKeys
 	encoded []byte
 
-	files   *streamfiles.Copy
-	streams []queue.BackloggedStream // those that are left; First advances
-	run     chunks.Run               // the last chunks that were read
-	newest  int64                    // the latest time of the chunks of the first stream so far
+	streams StreamParts
 }
 
 // Complete implements Backlog.
@@ -138,7 +132,7 @@ func (b *localBacklog) completeAt(ctx context.Context, index uint64) error {
 		return fmt.Errorf("group %d: %w", b.id, err)
 	}
 	b.taken = time.Now()
-	b.streams = b.Streams()
+	b.streams.Left = b.Streams()
 	b.more = b.Capture.Next(&b.next)
 	return nil
 }
@@ -153,8 +147,13 @@ func (b *localBacklog) Next() ([]byte, error) {
 	if cap(b.encoded) > 4*backlogBytes {
 		b.encoded = nil // Drop a buffer that grew for a large message.
 	}
-	if len(b.streams) > 0 {
-		return b.nextOfStream()
+	if len(b.streams.Left) > 0 {
+		part, err := b.streams.Next(b.source.Context)
+		if err != nil {
+			return nil, fmt.Errorf("group %d: %w", b.id, err)
+		}
+		b.encoded = backupfile.AppendStreamPart(b.encoded[:0], part)
+		return b.encoded, nil
 	}
 	for b.encoded = b.encoded[:0]; b.more && len(b.encoded) < backlogBytes; {
 		if err := b.take(); err != nil {
@@ -169,69 +168,6 @@ func (b *localBacklog) Next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	return b.encoded, nil
-}
-
-// nextOfStream returns the next part of the first stream that is left. Retention runs meanwhile, and a part
-// then begins after the removed segments: see chunks.Part.
-func (b *localBacklog) nextOfStream() (_ []byte, err error) {
-	s := &b.streams[0]
-	part := chunks.Part{Queue: s.Last.Queue}
-	if s.First < s.Last.Next {
-		if b.run, err = b.readStream(chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes, Retained: true}, s.Last.Next); err != nil {
-			return nil, fmt.Errorf("group %d: %w", b.id, err)
-		}
-		b.run.Data = firstPart(b.run.Data)
-		// Chunks from after the capture stay out, because the producers' highest ids don't cover them.
-		for rest := b.run.Data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
-			s.First = chunks.Chunk(rest).Next()
-			b.newest = max(b.newest, chunks.Chunk(rest).Time()) // In a backup, times never fall.
-			chunks.Chunk(rest).SetTime(b.newest)
-			_, rest = chunks.Split(rest)
-			part.First, part.Chunks = chunks.Chunk(b.run.Data).First(), b.run.Data[:len(b.run.Data)-len(rest)]
-		}
-	}
-	if part.Chunks == nil {
-		part, b.streams, b.run, b.newest = s.Last, b.streams[1:], chunks.Run{}, 0
-	}
-	b.encoded = backupfile.AppendStreamPart(b.encoded[:0], &part)
-	return b.encoded, nil
-}
-
-// firstPart returns as many chunks as one part can take. A lost chunk has a part of its own.
-func firstPart(run []byte) []byte {
-	if good := chunks.BeforeLost(run); len(good) > 0 || len(run) == 0 {
-		return good
-	}
-	lost, _ := chunks.Split(run)
-	return lost
-}
-
-// readStream returns no chunks only if retention or a deletion has removed those before the offset "end". For a
-// gap, it returns a lost chunk.
-func (b *localBacklog) readStream(q chunks.Query, end uint64) (chunks.Run, error) {
-	if err := b.files.Flush(); err != nil {
-		return chunks.Run{}, err
-	}
-	run, err := b.files.Read(q, b.run.Data)
-	damage, damaged := errors.AsType[*streamfiles.Damage](err)
-	if !damaged {
-		return run, err
-	}
-	failure := b.files.Repair(b.source.Context, damage) // It may fail because of another chunk.
-	run, err = b.files.Read(q, nil)
-	if damage, damaged = errors.AsType[*streamfiles.Damage](err); !damaged {
-		return run, err
-	}
-	gap, known := b.files.GapOf(damage)
-	if !known || gap.To.Offset <= q.Offset {
-		return chunks.Run{}, cmp.Or(failure, err)
-	}
-	first := max(gap.From.Offset, q.Offset)
-	if first >= end {
-		return chunks.Run{}, nil
-	}
-	records := min(min(gap.To.Offset, end)-first, math.MaxUint32)
-	return chunks.Run{Data: chunks.Lost(first, uint32(records), gap.Time)}, nil
 }
 
 // take reads the next message, and records every queue that holds this message. Annotations become part

@@ -117,6 +117,7 @@ var examples = map[string]*Message{
 	"replace":              NewReplace("b2", 3),
 	"incarnation":          NewIncarnation("b2", 3),
 	"status":               NewStatus([]string{"a", "b"}, "disk", 2, []uint64{3}),
+	"site":                 NewSiteQuestion(3, someBytes),
 	"ask":                  NewAsk(3, someBytes),
 	"answer":               NewAnswer(3, someBytes),
 	"demand":               NewDemand(2, true),

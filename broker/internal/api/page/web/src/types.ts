@@ -342,7 +342,7 @@ export interface Broker {
   address?: string;
   running: boolean;
   since: string;
-  state?: "joining" | "active" | "draining" | "removed";
+  state?: "joining" | "active" | "draining" | "removed" | "standby";
   leaves?: boolean;
   copies: number;
   copies_ahead: number;
