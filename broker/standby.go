@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // NewRole is the error with which a broker ends after a promotion or a planned switch of sites. It wraps ErrNewcomer,
@@ -79,11 +82,15 @@ func (b *Broker) openSite() error {
 
 // awaitRole returns once this broker belongs to the active site, which most do from their start.
 func (b *Broker) awaitRole(ctx context.Context) error {
+	if b.beganAsStandby && b.cluster.AwaitsReplace() {
+		return setting.Errorf("standby", "this broker is a standby that has lost its data: empty the data directory again, and start it with --standby --join in place of --cluster")
+	}
 	if b.beganAsStandby {
 		b.life.SetStandby()
 		b.logger.Info("this broker is a standby", "name", b.config.Name, "active site", b.layout.Names())
 		b.refuseOnce.Do(b.closePorts)
 		b.life.Spawn(b.watchLog)
+		b.life.Run(b.keepSessionKey)
 		b.life.Run(b.member.AnnounceAddress)
 		b.life.Run(func(ctx context.Context) { b.member.AnnounceZone(ctx, b.config.Zone) })
 		if err := b.site.StandBy(ctx); err != nil {
@@ -105,4 +112,16 @@ func (b *Broker) restartAsStandby(ctx context.Context) {
 		return
 	}
 	b.life.Retire(NewRole("the sites have switched, and this broker is a standby now"))
+}
+
+// keepSessionKey stores the key of the web page's sessions. The first sign-in would do that, but it needs the active site.
+func (b *Broker) keepSessionKey(ctx context.Context) {
+	var key string
+	for base.Sleep(ctx, time.Second) == nil {
+		b.metadata.View(func(s *topology.State) { key = s.SessionKey() })
+		if key != "" {
+			return
+		}
+		_, _ = b.metadata.Change(ctx, websession.AppendNewKey(nil)) // The loop retries.
+	}
 }

@@ -59,7 +59,7 @@ func TestAPromotedStandbyHasAllUpToItsTime(t *testing.T) {
 func TestThreeStandbysBecomeAClusterAndStopTheOldSite(t *testing.T) {
 	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
 		playDisaster(t, seed, 3, func(d *disaster) []func() error {
-			return []func() error{d.checkRefusal, d.cutOffSite, d.promote, d.awaitReplicas, d.meetOldSite, d.losePromoted, d.judge}
+			return []func() error{d.checkRefusal, d.cutOffSite, d.checkUnasked, d.promote, d.awaitReplicas, d.meetOldSite, d.losePromoted, d.judge}
 		})
 	})
 }
@@ -117,20 +117,22 @@ func (d *disaster) startClients() error {
 	return nil
 }
 
-func (d *disaster) publish(channel *amqp091.Channel, queue string) error {
-	for !d.isOver.Load() {
-		number := d.ledger.add(queue)
-		message := amqp091.Publishing{MessageId: fmt.Sprint(number), Body: mixedBody(number)}
-		confirm, err := channel.PublishWithDeferredConfirm("", queue, false, false, message)
-		if err != nil {
-			return err
-		}
-		if confirm.Wait() {
-			d.ledger.confirm(number)
-		}
+func (d *disaster) publish(channel *amqp091.Channel, queue string) (err error) {
+	for err == nil && !d.isOver.Load() {
+		err = d.publishOne(channel, queue)
 		d.Rest(0, 120*time.Millisecond)
 	}
-	return nil
+	return err
+}
+
+func (d *disaster) publishOne(channel *amqp091.Channel, queue string) error {
+	number := d.ledger.add(queue)
+	message := amqp091.Publishing{MessageId: fmt.Sprint(number), Body: mixedBody(number)}
+	confirm, err := channel.PublishWithDeferredConfirm("", queue, false, false, message)
+	if err == nil && confirm.Wait() {
+		d.ledger.confirm(number)
+	}
+	return err
 }
 
 func (d *disaster) consume(channel *amqp091.Channel, queue string) error {
@@ -271,9 +273,16 @@ func (d *disaster) troubleStandby() error {
 func (d *disaster) checkRefusal() error {
 	d.wait(3 * time.Second)
 	if d.askToPromote() == nil {
-		return errors.New("BROKEN PROMISE: a standby was promoted beside its active site")
+		return errors.New("BROKEN PROMISE: a standby was promoted although another broker may serve")
 	}
 	return nil
+}
+
+// checkUnasked demands a refusal while another standby is down, because that one may be promoted already.
+func (d *disaster) checkUnasked() error {
+	d.standby[1].stayDown(6 * time.Second)
+	d.standby[1].kill()
+	return d.checkRefusal()
 }
 
 func (d *disaster) loseSite() error {

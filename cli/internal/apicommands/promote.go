@@ -39,6 +39,7 @@ Examples:
    mirrormq promote --url admin:secret@standby1`,
 		Flags: api.SlowFlags(10*time.Minute,
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be missing"},
+			&cli.BoolFlag{Name: "force", Usage: "promote although another standby can't be reached"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation"}),
 		Action: withoutArguments(promote),
 	}
@@ -58,7 +59,7 @@ func promote(c *cli.Context) error {
 	var t entry.Takeover
 	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		standby = a
-		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true}, &t)
+		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true, Force: c.Bool("force")}, &t)
 	})
 	if err != nil {
 		return err
@@ -74,7 +75,7 @@ func promote(c *cli.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{}, &t); err != nil {
+	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{Force: c.Bool("force")}, &t); err != nil {
 		return err
 	}
 	for !servesClients(ctx, standby) {

@@ -1,6 +1,7 @@
 package apicommands
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -48,6 +49,14 @@ Examples:
 }
 
 func switchSites(c *cli.Context) error {
+	var now apitypes.Cluster
+	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error { return a.Get(ctx, "cluster", &now) })
+	if err != nil {
+		return err
+	}
+	if n := len(now.Standbys); n > 0 && n < min(now.Replicas, len(now.Brokers)) && !asksStandby(&now) {
+		ui.Say(c, "warning: the other site has %s, so a confirm there means at most %s, whatever the ack quorum", ui.Plural(n, "broker"), ui.Plural(n, "disk"))
+	}
 	if err := requireConsent(c, "All clients must reconnect to the other site.\nSwitch the sites? [y/N] "); err != nil {
 		return err
 	}

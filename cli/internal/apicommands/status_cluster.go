@@ -30,7 +30,9 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 		rows = append(rows, []string{name, BrokerState(&b), ago(now, b.Since), b.Address, memberState(&b)})
 	}
 	p.Table([]string{"BROKER", "STATE", "FOR", "BACKBONE", "MEMBER"}, rows)
-	if !hasMajority(v) {
+	if !hasMajority(v) && asksStandby(v) {
+		p.Line("%s", s.Alarm("This standby can't reach the active site, so its totals and leaders are out of date. If that site is lost: mirrormq promote"))
+	} else if !hasMajority(v) {
 		p.Line("%s", s.Alarm("No majority can be reached from here: nothing is confirmed"))
 	}
 	if v.Paused {
@@ -109,7 +111,7 @@ func BrokerState(b *apitypes.Broker) string {
 	case !b.Running:
 		return "DOWN"
 	case b.Alarm != "":
-		return "up, ALARM: " + string(b.Alarm) + ", publishers are blocked everywhere"
+		return "up, ALARM: " + string(b.Alarm) + ", " + effectOfAlarm(b)
 	case b.Detour != "":
 		return "up, but the way to it is CUT: " + b.Detour + " passes messages on"
 	}

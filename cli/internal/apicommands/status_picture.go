@@ -84,7 +84,7 @@ func (v *watchedStatus) alarms() []pictureLine {
 	}
 	for _, b := range v.cluster.Brokers {
 		if b.Running && b.Alarm != "" {
-			alarm("ALARM at %s: %s, publishers are blocked everywhere", b.Name, b.Alarm)
+			alarm("ALARM at %s: %s, %s", b.Name, b.Alarm, effectOfAlarm(&b))
 		}
 	}
 	if n := v.cluster.PromotionsUnclean; n > 0 {

@@ -68,3 +68,17 @@ func describeStandbyRate(rate int64) string {
 	}
 	return "each broker sends each standby at most " + bytesize.Format(rate) + " a second"
 }
+
+// asksStandby reports whether a standby has given this view.
+func asksStandby(v *apitypes.Cluster) bool {
+	b := brokerNamed(v, v.Name)
+	return b != nil && isStandby(b)
+}
+
+// effectOfAlarm says what a broker's alarm means for clients.
+func effectOfAlarm(b *apitypes.Broker) string {
+	if isStandby(b) {
+		return "which blocks no publisher"
+	}
+	return "publishers are blocked everywhere"
+}

@@ -13,6 +13,9 @@ import (
 // waits returns one line for each obstacle that makes a cluster change wait. The line also says how
 // to remove the obstacle.
 func waits(v *apitypes.Cluster) []string {
+	if asksStandby(v) || (len(v.Switching) > 0 && !slices.ContainsFunc(v.Brokers, func(b apitypes.Broker) bool { return !b.Running })) {
+		return nil // The usual advice would be wrong.
+	}
 	var lines []string
 	for i := range v.Groups {
 		lines = append(lines, rebalancingWaits(v, &v.Groups[i]))

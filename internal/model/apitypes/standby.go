@@ -44,6 +44,8 @@ const AlarmingLag = time.Minute
 type PromoteRequest struct {
 	// DryRun only asks what the promotion would do.
 	DryRun bool `json:"dry_run"`
+	// Force promotes although another standby can't be asked.
+	Force bool `json:"force"`
 }
 
 // StandbyLimit is the body of POST /api/cluster/standby-limit.

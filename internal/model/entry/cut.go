@@ -26,4 +26,14 @@ type Takeover struct {
 	// From is the id of the former cluster, and Cut is what the standby had of it.
 	From uint64 `json:"from"`
 	Cut  Cut    `json:"cut"`
+	// Earlier is the takeover that has begun the former cluster, if any.
+	Earlier *Takeover `json:"earlier,omitempty"`
+}
+
+// Of returns the takeover that has ended a cluster: t, an earlier one, or nil. t may be nil.
+func (t *Takeover) Of(cluster uint64) *Takeover {
+	for t != nil && t.From != cluster {
+		t = t.Earlier
+	}
+	return t
 }

@@ -10,7 +10,7 @@ import (
 
 type standbySource interface {
 	// Promote makes this standby a cluster of its own, or only checks that. The broker then starts again.
-	Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, error)
+	Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error)
 	// SwitchSites begins to exchange the roles of the active site and the standby site.
 	SwitchSites(context.Context) error
 	// LimitStandbys sets how many bytes a second each broker sends to each standby. 0 means no limit.
@@ -24,7 +24,7 @@ func (s *clusterHandlers) promote(w http.ResponseWriter, r *http.Request, _ []st
 	if !decode(w, r, &request) {
 		return
 	}
-	takeover, err := s.source.Promote(r.Context(), request.DryRun)
+	takeover, err := s.source.Promote(r.Context(), request)
 	if request.DryRun {
 		writeResult(w, err, takeover)
 	} else {

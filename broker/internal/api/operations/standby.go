@@ -2,6 +2,7 @@ package operations
 
 import (
 	"context"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -10,8 +11,8 @@ import (
 )
 
 // Promote implements httpserver.Source, as do the other methods in this file.
-func (s *Source) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, error) {
-	takeover, err := s.Site.Promote(ctx, isDryRun)
+func (s *Source) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
+	takeover, err := s.Site.Promote(ctx, request)
 	if err != nil {
 		return nil, apitypes.Refused("%w", err)
 	}
@@ -44,6 +45,9 @@ func (s *Source) StartLinks(ctx context.Context) error {
 }
 
 func (s *Source) changeSites(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+	if s.Layout.StandsBy() {
+		return apitypes.Refused("%s is a standby: ask a broker of the active site, which has %s", s.Name, strings.Join(s.Layout.Names(), ", "))
+	}
 	if level := s.Metadata.FormatLevel(); s.Serving() == nil && level < topology.StandbyLevel {
 		return apitypes.Refused("the cluster is at format level %d, and standbys need level %d: upgrade all brokers", level, topology.StandbyLevel)
 	}

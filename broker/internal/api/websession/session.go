@@ -79,7 +79,7 @@ func (s *Sessions) Start(ctx context.Context, w http.ResponseWriter, r *http.Req
 		epoch = s.Account(id.Name).epoch
 	}
 	if s.key() == "" {
-		if err := s.config.Change(ctx, topology.AppendKeepSessionKey(nil, rand.Text()+rand.Text())); err != nil {
+		if err := s.config.Change(ctx, AppendNewKey(nil)); err != nil {
 			return err
 		}
 	}
@@ -155,4 +155,9 @@ func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lasts 
 		Expires: time.Now().Add(lasts), MaxAge: int(lasts / time.Second),
 		Secure: remote.OverHTTPS(r), HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
+}
+
+// AppendNewKey appends the op that gives the cluster a key for its sessions, unless it has one.
+func AppendNewKey(ops []byte) []byte {
+	return topology.AppendKeepSessionKey(ops, rand.Text()+rand.Text())
 }

@@ -59,6 +59,9 @@ func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, er
 // draining.
 func Undrain(m *topology.Members, name string) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
+		if b.State == topology.Standby {
+			return fmt.Errorf("%s is a standby, and gets a share only by mirrormq standby switch", name)
+		}
 		if b.State == topology.Draining {
 			b.State, b.Leaves = topology.Active, false
 		}

@@ -22,6 +22,8 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case known == 0:
 		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
+	case c.Layout.IsStandby(name):
+		c.Logger.Error("a standby has come back without its data: start it empty, with --standby --join", "broker", name)
 	default:
 		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
 			"broker", name, "old incarnation", known, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name)

@@ -61,6 +61,8 @@ type joinAnswer struct {
 	Members *topology.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
+	// Level is the highest format level that the refusing broker reads. Release 0.5.0 omits it.
+	Level uint64 `json:"level,omitempty"`
 	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
 	// recovered without the requester.
 	Removed bool `json:"removed,omitempty"`
@@ -79,9 +81,6 @@ func (l *Endpoint) Join(ctx context.Context, at []string, identity uint64) error
 	}
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
 	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity)
-	if l.AsStandby && errors.Is(err, errRefused) {
-		return fmt.Errorf("join: %w (a release before 0.6.0 refuses every standby)", err)
-	}
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
@@ -109,7 +108,12 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 	if err != nil {
 		return nil, err
 	}
-	return parseAdmission(reply)
+	members, err := parseAdmission(reply)
+	var answer joinAnswer
+	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level < topology.StandbyLevel {
+		err = fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
+	}
+	return members, err
 }
 
 // parseAdmission returns the members in the answer to a join request.
@@ -159,7 +163,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	}
 	if err != nil {
 		m.Logger.Warn("a broker was not let into the cluster", "request", string(request), "err", err)
-		answer.Refusal = err.Error()
+		answer.Refusal, answer.Level = err.Error(), topology.FormatLevel
 	}
 	reply, _ := json.Marshal(answer) // A joinAnswer always encodes.
 	return reply

@@ -13,7 +13,7 @@ import (
 )
 
 // takeoverInterval is how often a broker asks the standbys that it isn't connected to.
-const takeoverInterval = time.Second
+const takeoverInterval = 2 * time.Second
 
 // watchTakeover stops this broker once a standby of its cluster has been promoted. That standby has left the backbone,
 // so it seems to be away. Only a question from outside still reaches it.
@@ -48,7 +48,7 @@ func (m *Member) absentStandbys() (addresses []string) {
 
 // endLost stops this broker, because another cluster has succeeded its own. Release 0.5.0 doesn't send the members.
 func (m *Member) endLost(successor *topology.Members) {
-	if successor != nil && successor.Takeover != nil && successor.Takeover.From == m.Layout.Members().Cluster {
+	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {
 		m.OnTakeover(successor)
 	} else {
 		m.Life.Fail(cluster.ErrLost)

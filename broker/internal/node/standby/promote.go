@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -56,8 +57,8 @@ func (p *pledge) give(to string) error {
 }
 
 // Promote makes this standby a cluster of its own. The broker then ends with NewRole. A dry run only checks.
-func (s *Site) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, error) {
-	if err := s.checkPromotion(); err != nil {
+func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
+	if err := s.checkPromotion(request.Force); err != nil {
 		return nil, err
 	}
 	members, err := s.Layout.Survivor("")
@@ -65,8 +66,9 @@ func (s *Site) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, err
 	if err != nil || cut == nil {
 		return nil, cmp.Or(err, errOver)
 	}
-	takeover := &entry.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: s.Layout.Members().Cluster, Cut: *cut}
-	if isDryRun {
+	former := s.Layout.Members()
+	takeover := &entry.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, Cut: *cut, Earlier: former.Takeover}
+	if request.DryRun {
 		return takeover, nil
 	}
 	for _, b := range s.Describe().Standbys { // All ask in the same order, so one of two rivals succeeds.
@@ -88,9 +90,11 @@ func (s *Site) Promote(ctx context.Context, isDryRun bool) (*entry.Takeover, err
 	return takeover, err
 }
 
-func (s *Site) checkPromotion() error {
+func (s *Site) checkPromotion(isForced bool) error {
 	own := s.describe(s.Layout.Self())
 	switch {
+	case !s.Layout.StandsBy() && s.Layout.Members().IsSwitching():
+		return fmt.Errorf("%s has a vote, because a switch is under way: if the other site is lost for good, use mirrormq recover", own.Name)
 	case !s.Layout.StandsBy():
 		return fmt.Errorf("%s is no standby", own.Name)
 	case own.CompleteUpTo.IsZero():
@@ -101,6 +105,8 @@ func (s *Site) checkPromotion() error {
 	for _, b := range s.Describe().Standbys {
 		ahead := b.CompleteUpTo.Sub(own.CompleteUpTo)
 		switch {
+		case !b.Running && !isForced:
+			return fmt.Errorf("the standby %s can't be reached, and may have more, or be promoted already: start it, or make sure that it is down and give --force", b.Name)
 		case !b.Running:
 		case b.ReachesActive:
 			return fmt.Errorf("%s still reaches a majority of the active site: run mirrormq standby switch there, which loses nothing", b.Name)
@@ -124,8 +130,8 @@ func (s *Site) conclude(change func(Record) Record) error {
 
 // OnTakeover implements membership.Config.OnTakeover.
 func (s *Site) OnTakeover(successor *topology.Members) {
-	takeover := successor.Takeover
-	if !s.Layout.StandsBy() {
+	takeover := successor.Takeover.Of(s.Layout.Members().Cluster)
+	if !s.Layout.StandsBy() || takeover != successor.Takeover { // After a later promotion, another site is the active one.
 		s.Life.Fail(Superseded{takeover})
 		s.mu.Lock()
 		defer s.mu.Unlock()

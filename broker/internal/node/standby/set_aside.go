@@ -27,7 +27,7 @@ func SetAside(data cluster.Directory, r Record, logger *slog.Logger) error {
 	if err := data.Files.SyncDirectory(data.Path); err != nil {
 		return err
 	}
-	logger.Warn("this broker has set its standby's data aside: delete them once the promoted site has all its replicas", "directory", aside)
+	logger.Warn("this broker has set its standby's data aside: they may have more than the promoted standby had, so run mirrormq salvage before you delete them", "directory", aside)
 	r.Rejoin.IsSetAside = true
 	return r.Write(data)
 }

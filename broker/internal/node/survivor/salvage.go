@@ -172,6 +172,7 @@ func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error
 		if err != nil {
 			return err
 		}
+		m.Redelivered = true // The promoted site may have had the message in another place, or got it again from its publisher.
 		copies := []backupfile.Copy{bodies.CopyOf(m, time.Unix(0, r.state.Now()))}
 		encoded = backupfile.AppendMessage(encoded[:0], &backupfile.Message{Content: content, Copies: copies})
 		if err := out.Messages(encoded); err != nil {
