@@ -43,7 +43,8 @@ func (g *Group) reportFreed() {
 	if g.config.Node == nil { // The bodies were in memory too.
 		bytes += removed - g.freed.removedBefore
 	}
-	if bytes >= minReportedBytes && g.config.OnFreed != nil {
+	isHeld := g.config.Checkpoints != nil && g.config.Checkpoints.HoldsState()
+	if bytes >= minReportedBytes && !isHeld && g.config.OnFreed != nil {
 		g.freed = freedMemory{weight, removed}
 		g.config.OnFreed(bytes)
 	}

@@ -210,6 +210,9 @@ func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 	}
 }
 
+// HoldsState reports whether a captured state waits to be written, and so keeps its memory.
+func (k *Checkpointer) HoldsState() bool { return k.ready != nil || k.writing() }
+
 func (k *Checkpointer) writing() bool {
 	return k.written != nil && !base.IsClosed(k.written)
 }
