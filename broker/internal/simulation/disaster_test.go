@@ -209,9 +209,19 @@ func (d *disaster) drainUnseen() error {
 }
 
 // catchUpInPart lets some groups catch up, while the checkpoint of one leader never arrives. So no newer cut follows.
+// The new checkpoints lack most messages of the old cut, so that the log could compact those.
 func (d *disaster) catchUpInPart() error {
+	err := errors.Join(d.fill("ping", 600), d.fill("pong", 600), d.fill("pang", 600))
+	d.wait(3 * time.Second)
+	err = errors.Join(err, d.awaitStandbys())
 	d.eachLine(d.World.Cut)
 	d.wait(12 * time.Second)
+	for _, name := range circle {
+		err = errors.Join(err, d.Prepare(http.MethodDelete, "queues/%2F/"+name+"/contents", nil))
+	}
+	if err != nil {
+		return err
+	}
 	d.eachLine(d.World.Heal)
 	unlucky := d.active[2] // Its transfers take the longest.
 	d.background.Go(func() {

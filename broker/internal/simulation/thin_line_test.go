@@ -32,16 +32,18 @@ func TestAStandbysCatchUpKeepsItsLimitAndResumes(t *testing.T) {
 			}
 			return errors.New("BROKEN PROMISE: the catch-up begins anew after each cut")
 		}
-		fill := func() error { return d.fillUnseen(messages) }
+		fill := func() error {
+			d.eachLine(d.World.Cut)
+			return d.fill("moving", messages)
+		}
 		r.playPhases(r.prepare, d.declare, limit, d.startStandbys, fill, flap, d.loseSite, d.promote, d.judge)
 	})
 }
 
-func (d *disaster) fillUnseen(messages int) error {
-	d.eachLine(d.World.Cut)
+func (d *disaster) fill(queue string, messages int) error {
 	return d.withChannel(d.active[0], func(channel *amqp091.Channel) error {
 		for range messages {
-			if err := d.publishOne(channel, "moving"); err != nil {
+			if err := d.publishOne(channel, queue); err != nil {
 				return err
 			}
 		}
