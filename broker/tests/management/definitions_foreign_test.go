@@ -40,7 +40,8 @@ func TestAnImportWarnsOfDeadLettersThatPassADelayedExchange(t *testing.T) {
 "queues":[{"name":"a","arguments":{"x-dead-letter-exchange":"later"}},{"name":"b","arguments":{"x-dead-letter-exchange":"later"}},
   {"name":"c","arguments":{"x-dead-letter-exchange":"plain"}}]}`, 200))
 	const text = " in '/': dead letters pass the delayed exchange 'later' without a delay, " +
-		"so retries would not pause: use delayed retry (docs/messaging/retries.md)"
+		"so retries would not pause: use delayed retry, which mirrormq policy set turns on with --retry and --retry-min: " +
+		`see "Retries" in the manual`
 	if got, want := strings.Join(done.Warnings, "\n"), "queues[0] 'a'"+text+"\npolicies[0] 'p'"+text; got != want {
 		t.Errorf("the warnings are %q, want %q", got, want)
 	}

@@ -166,7 +166,7 @@ func changeMigration(c *cli.Context, m *apitypes.Migration) error {
 		if err := api.Call(c, method, path, nil, &apitypes.Migration{}); err != nil {
 			f := exit.Classify(err)
 			if flag == "finish" && apitypes.KindOf(err) == apitypes.KindLinkObstacle {
-				f.Hint = "follow " + linkSteps + "; --finish --force leaves that link and its messages behind"
+				f.Hint = linkSteps + "; --finish --force leaves that link and its messages behind"
 			} else if flag == "finish" && f.Code == exit.Refused && f.Hint == "" && m.Step != apitypes.StepMake {
 				f.Hint = "--drain requests the drain, and --finish --force leaves behind what remains"
 			}

@@ -26,8 +26,9 @@ var stepTitles = map[string]string{
 // clientsShown is how many clients a picture or a log line names.
 const clientsShown = 3
 
-// linkSteps names the advice for a link that makes the finish refuse.
-const linkSteps = `"Shovels and federation" in docs/from-rabbitmq/live-migration.md`
+// linkSteps is the advice for a link that makes the finish refuse.
+const linkSteps = `replace or move that link, delete it at the old broker once its queue is empty, and only then finish: ` +
+	`see "Shovels and federation" under "Live migration" in the manual`
 
 // migrationView formats the status of a migration.
 type migrationView struct{ *apitypes.Migration }
@@ -114,7 +115,7 @@ func (m migrationView) next() string {
 	case len(m.OldBroker.NodesDown) > 0:
 		return "start " + strings.Join(m.OldBroker.NodesDown, ", ") + "; the finish needs every node of the old broker"
 	case m.Step == apitypes.StepReady && m.waitsForLink():
-		return "replace or move that link, and only then finish: see " + linkSteps
+		return linkSteps
 	case m.Step == apitypes.StepReady:
 		return command + " --finish (with the same --to or --url)"
 	case m.Step == apitypes.StepBridge && m.Live && m.ClientCount < 0:

@@ -116,8 +116,8 @@ func policyList(ctx context.Context, c *cli.Context, a *api.Client) error {
 			p.Operator = operator
 			all = append(all, p.policy)
 			if p.FormerRules {
-				ui.Say(c, `note: the %s %q in vhost %q keeps the rules of release 0.3.0: `+
-					`see "Policies from earlier releases" in docs/operating/upgrading.md`, p.kind(), p.Name, p.Vhost)
+				ui.Say(c, `note: the %s %q in vhost %q keeps the rules of release 0.3.0 until you change it, for example its priority: `+
+					`see "Policies from earlier releases" under "Upgrading" in the manual`, p.kind(), p.Name, p.Vhost)
 			}
 		}
 	}

@@ -101,7 +101,7 @@ func logError(err error) error {
 }
 
 const damagedHint = "keep this directory; if the broker has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; " +
-	`otherwise restore a copy of the directory, or see "The log is damaged" in the manual`
+	`otherwise restore a copy of the directory, or see "The log is damaged" under "Troubleshooting" in the manual`
 
 const damagedStreamHint = "delete the damaged files and start the broker: it rebuilds an index, and fetches a segment from a mirror. Without a mirror, or if mirrormq status shows a gap, keep a damaged segment, or restore a backup"
 

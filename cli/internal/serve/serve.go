@@ -195,7 +195,7 @@ func damageHint(err error) string {
 		return "--data is an old copy, or its disk has lost writes: start the broker with an empty --data directory and refill it with mirrormq replace"
 	case errors.Is(err, broker.ErrDiverged):
 		return "keep this --data directory, which may have the only copy of confirmed messages. Save them with mirrormq recover, backup and restore, " +
-			`as "A broker or its cluster has lost entries" in the manual says. Only then empty the directory, and refill it with mirrormq replace`
+			`as "A broker or its cluster has lost entries" under "Troubleshooting" in the manual says. Only then empty the directory, and refill it with mirrormq replace`
 	}
 	return ""
 }

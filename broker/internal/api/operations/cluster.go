@@ -214,7 +214,7 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasReplica(name, g) {
 			return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas first; "+
-				`if most of its replicas are lost, see "A majority is lost for good" in the manual`, g, name)
+				`if most of its replicas are lost, continue from a survivor with mirrormq recover: see "A majority is lost for good" under "Troubleshooting" in the manual`, g, name)
 		}
 	}
 	c.Replace(name, id)

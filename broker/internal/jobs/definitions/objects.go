@@ -257,7 +257,8 @@ func (p *plan) warnOfDelayedDeadLetters(d *File) error {
 		if x := leadsTo[key{at.Vhost, name}]; x != "" {
 			delete(leadsTo, key{at.Vhost, name})
 			p.warnings = append(p.warnings, fmt.Sprintf("%s: dead letters pass the delayed exchange '%s' without a delay, "+
-				"so retries would not pause: use delayed retry (docs/messaging/retries.md)", at, x))
+				"so retries would not pause: use delayed retry, which mirrormq policy set turns on with --retry and --retry-min: "+
+				`see "Retries" in the manual`, at, x))
 		}
 	}
 	for _, q := range d.Queues {

@@ -22,7 +22,8 @@ import (
 const listenInterval = 250 * time.Millisecond
 
 // recoveryHint tells the operator what to do if a former cluster can't admit this broker.
-const recoveryHint = `if most of its brokers have lost their data, see "A majority is lost for good" in the manual`
+const recoveryHint = `if most of its brokers have lost their data, continue from a survivor with mirrormq recover: ` +
+	`see "A majority is lost for good" under "Troubleshooting" in the manual`
 
 // sighting is what an empty broker has learned of a cluster that exists already. It never forgets that,
 // because the cluster's data outlasts a silence.

@@ -61,7 +61,7 @@ func (s survey) whyWait(missing []string) string {
 	if len(missing) == 0 {
 		return "this broker founds no cluster while other pods of its Service don't answer: " + strings.Join(s.unknown, ", ")
 	}
-	hint := cmp.Or(s.refusal, `if they run, see "Founding" in the manual`)
+	hint := cmp.Or(s.refusal, `if they run, check the network, and that all have the same list of brokers and the same secret: see "Founding" under "Clusters" in the manual`)
 	return "this broker has no data, and founds no cluster without " + strings.Join(missing, ", ") + "; " + hint
 }
 

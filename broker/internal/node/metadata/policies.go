@@ -49,7 +49,8 @@ func (m *Store) warnOfUnstored(queues []*topology.Queue) {
 func (r *replica) warnOfFormerRules() {
 	for _, p := range r.mu.state.Policies() {
 		if p.HasFormerRules() {
-			r.store.Logger.Warn("a policy keeps the rules of release 0.3.0 until you change it: see \"Policies from earlier releases\" in docs/operating/upgrading.md",
+			r.store.Logger.Warn("a policy keeps the rules of release 0.3.0 until you change it, for example its priority: "+
+				`see "Policies from earlier releases" under "Upgrading" in the manual`,
 				"policy", p.Name, "vhost", p.Vhost, "operator", p.Operator)
 		}
 	}
