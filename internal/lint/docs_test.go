@@ -60,9 +60,10 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 
 // A user knows releases, not commits. An id needs a digit and a letter here, to tell it from words and numbers.
 func TestOnlyThePageOfFormatsNamesCommits(t *testing.T) {
+	measuredBuild := regexp.MustCompile("run of the build `[^`]+`") // The benchmarks must name theirs exactly.
 	hex := regexp.MustCompile(`\b(?:[0-9a-f]{7,12}|[0-9a-f]{40})\b-?`)
 	for _, p := range markdownPages(t) {
-		for _, id := range hex.FindAllString(p.text, -1) {
+		for _, id := range hex.FindAllString(measuredBuild.ReplaceAllString(p.text, ""), -1) {
 			isWhole := !strings.HasSuffix(id, "-") // The id of a delayed message begins like a commit's.
 			if p.path != formatsPage && isWhole && strings.ContainsAny(id, "0123456789") && strings.ContainsAny(id, "abcdef") {
 				t.Errorf("%s names the commit %s: name a release, or link to %s", p.path, id, formatsPage)

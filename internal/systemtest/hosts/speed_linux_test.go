@@ -2,6 +2,7 @@ package hosts
 
 import (
 	"cmp"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench"
+	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -22,6 +24,8 @@ import (
 var (
 	measuresSpeed = flag.Bool("speed", false, "measure brokers on a slow network")
 	oldBuild      = flag.String("old", "", "the `PATH` of another build to measure")
+	historyFile   = flag.String("history", "", "write the figures of a slow network to this `FILE`, for bench/tables")
+	measuredBuild = flag.String("commit", "", "the build's `NAME` in that file")
 )
 
 // lightLoad is the rate of events at which the confirms are timed.
@@ -29,6 +33,9 @@ const lightLoad = 150
 
 // figure is one cell of the table.
 type figure struct{ name, value string }
+
+// savedFigures holds the figures of one broker for the flag -history.
+type savedFigures = map[string]report.Result
 
 func TestMeasureNetwork(t *testing.T) {
 	if !*measuresSpeed {
@@ -44,14 +51,23 @@ func TestMeasureNetwork(t *testing.T) {
 	if launch.Installed(launch.RabbitMQ{}) == nil {
 		programs = append(programs, launch.RabbitMQ{})
 	}
+	history := report.History{When: time.Now(), Commit: *measuredBuild, Machine: report.ThisMachine(), Results: map[string]map[string]savedFigures{}}
 	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 40 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			var columns [][]figure
+			history.Results[roundTrip.String()] = map[string]savedFigures{}
 			for _, program := range programs {
-				t.Run(program.Name(), func(t *testing.T) { columns = append(columns, measureApart(t, program, roundTrip)) })
+				saved := savedFigures{}
+				history.Results[roundTrip.String()][program.Name()] = saved
+				t.Run(program.Name(), func(t *testing.T) { columns = append(columns, measureApart(t, program, roundTrip, saved)) })
 			}
 			printTable(columns)
 		})
+	}
+	if *historyFile != "" {
+		text, err := json.Marshal(history)
+		testsupport.Must(t, err)
+		testsupport.Must(t, os.WriteFile(*historyFile, text, 0o644))
 	}
 }
 
@@ -70,7 +86,7 @@ func printTable(columns [][]figure) {
 	}
 }
 
-func measureApart(t *testing.T, program launch.Program, roundTrip time.Duration) []figure {
+func measureApart(t *testing.T, program launch.Program, roundTrip time.Duration, saved savedFigures) []figure {
 	delay, err := NewDelay(roundTrip)
 	testsupport.Must(t, err)
 	defer func() { testsupport.Must(t, delay.Close()) }()
@@ -81,10 +97,10 @@ func measureApart(t *testing.T, program launch.Program, roundTrip time.Duration)
 		testsupport.Must(t, delay.Spare(b.Config.AMQPPort))
 	}
 	head := []figure{{fmt.Sprint(roundTrip, " between the brokers; at the leader / elsewhere"), program.Name()}}
-	return slices.Concat(head, measureTypical(t, cluster), measureSteps(t, cluster, roundTrip))
+	return slices.Concat(head, measureTypical(t, cluster, saved), measureSteps(t, cluster, roundTrip, saved))
 }
 
-func measureTypical(t *testing.T, cluster *launch.Cluster) []figure {
+func measureTypical(t *testing.T, cluster *launch.Cluster, saved savedFigures) []figure {
 	all := bench.Scenarios()
 	s := all[slices.IndexFunc(all, func(s bench.Named) bool { return s.Name == "typical" })].Scenario
 	s.WarmUp, s.Duration = 3*time.Second, 5*time.Second
@@ -93,6 +109,8 @@ func measureTypical(t *testing.T, cluster *launch.Cluster) []figure {
 	s.Rate = lightLoad
 	light, err := bench.Run(t.Context(), bench.Target{URLs: cluster.URLs()}, s)
 	testsupport.Must(t, err)
+	saved["rate"] = report.Result{Value: full.Rate()}
+	saved["confirm_p50_ms"] = report.Result{Value: light.Confirm.P50.Seconds() * 1000}
 	return []figure{
 		{"typical: events/s", fmt.Sprintf("%.0f", full.Rate())},
 		{fmt.Sprintf("typical: confirm p50 at %d events/s, ms", lightLoad), fmt.Sprintf("%.1f", light.Confirm.P50.Seconds()*1000)},
@@ -100,7 +118,7 @@ func measureTypical(t *testing.T, cluster *launch.Cluster) []figure {
 }
 
 // measureSteps needs no API to find the queue's leader: it answers a redeclaration soonest.
-func measureSteps(t *testing.T, cluster *launch.Cluster, roundTrip time.Duration) (figures []figure) {
+func measureSteps(t *testing.T, cluster *launch.Cluster, roundTrip time.Duration, saved savedFigures) (figures []figure) {
 	var brokers []map[string]float64 // the round trips of each step
 	for _, url := range cluster.URLs() {
 		connection, err := amqp091.Dial(url)
@@ -119,6 +137,8 @@ func measureSteps(t *testing.T, cluster *launch.Cluster, roundTrip time.Duration
 	slices.SortFunc(brokers, func(a, b map[string]float64) int { return cmp.Compare(a[telling], b[telling]) })
 	for _, step := range trips.Steps {
 		leader, elsewhere := brokers[0][step.Name], max(brokers[1][step.Name], brokers[2][step.Name])
+		saved[step.Name+", at the leader"] = report.Result{Value: leader}
+		saved[step.Name+", elsewhere"] = report.Result{Value: elsewhere}
 		if n := float64(step.Messages); n > 0 {
 			figures = append(figures, figure{"messages in a round trip: " + step.Name, fmt.Sprintf("%.0f / %.0f", n/leader, n/elsewhere)})
 		} else {

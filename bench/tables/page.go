@@ -1,0 +1,195 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/bench/report"
+)
+
+const (
+	pagePath  = "docs/reference/benchmarks.md"
+	chartPath = "docs/benchmarks.svg"
+
+	ours      = "mirrormq"
+	rabbitMQ  = "rabbitmq"
+	jetStream = "jetstream"
+)
+
+// run holds the results of one build, by the names of their measurements.
+type run struct {
+	results map[string]report.History
+	missing error // names the figures that the pages need, and that the results lack
+}
+
+func readRun(root string) (*run, error) {
+	r := &run{results: map[string]report.History{}}
+	for _, m := range measurements {
+		text, err := os.ReadFile(m.file(root))
+		if errors.Is(err, fs.ErrNotExist) && m.isVariation {
+			continue
+		} else if err != nil {
+			return nil, fmt.Errorf("%w: run make benchmarks, as root on Linux", err)
+		}
+		var history report.History
+		if err := json.Unmarshal(text, &history); err != nil {
+			return nil, fmt.Errorf("%s: %w", m.file(root), err)
+		}
+		r.results[m.name] = history
+		if first := r.results[measurements[0].name].Commit; history.Commit != first {
+			return nil, fmt.Errorf("%s is from the build %s, and others are from %s: measure all on one build", m.name, history.Commit, first)
+		}
+	}
+	return r, nil
+}
+
+// source names a scenario in the results of a measurement.
+type source struct{ measurement, scenario string }
+
+func (r *run) value(s source, broker, key string) float64 {
+	result, known := r.results[s.measurement].Results[s.scenario][broker][key]
+	if !known {
+		r.missing = errors.Join(r.missing, fmt.Errorf("%s, %s: %s has no figure %q", s.measurement, s.scenario, broker, key))
+	}
+	return result.Value
+}
+
+// cells returns our figure, and each peer's with our ratio to it. A peer that is ahead is bold.
+func (r *run) cells(s source, key string, peers ...string) string {
+	own := r.value(s, ours, key)
+	cells := []string{number(own)}
+	for _, peer := range peers {
+		other := r.results[s.measurement].Results[s.scenario][peer][key].Value
+		if other == 0 {
+			cells = append(cells, "")
+			continue
+		}
+		isAhead := other < own
+		if strings.HasSuffix(key, "rate") {
+			isAhead = other > own
+		}
+		cells = append(cells, boldIf(isAhead, number(other)+": "+number(own/other)))
+	}
+	return strings.Join(cells, " | ")
+}
+
+func boldIf(isBold bool, text string) string {
+	if isBold {
+		return "**" + text + "**"
+	}
+	return text
+}
+
+func number(value float64) string {
+	switch {
+	case value < 2:
+		return fmt.Sprintf("%.2f", value)
+	case value < 20:
+		return fmt.Sprintf("%.1f", value)
+	}
+	text := fmt.Sprintf("%.0f", value)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+func (r *run) build() string {
+	h := r.results[peak]
+	return fmt.Sprintf("![%s](../benchmarks.svg)\n\nThe next two sections are from one run of the build `%s`, on %s, beside %s. "+
+		"Brokers and clients shared %d cores (%s) and %d GiB of memory.\n",
+		chartTitle, h.Commit, h.When.Format("2 January 2006"), h.Versions[rabbitMQ], h.Machine.Cores, h.Machine.CPU, (h.Machine.MemoryMiB+512)>>10)
+}
+
+func (r *run) typicalTable() string {
+	table := "| round trip between brokers | measure | MirrorMQ | RabbitMQ |\n| --- | --- | --- | --- |\n"
+	table += fmt.Sprintf("| loopback | events/s | %s |\n", r.cells(source{typical, typical}, rate.key, rabbitMQ))
+	for _, ms := range []string{"2", "40"} {
+		s := source{network, ms + "ms"}
+		table += fmt.Sprintf("| %s ms | events/s | %s |\n", ms, r.cells(s, rate.key, rabbitMQ))
+		table += fmt.Sprintf("| | confirm p50 at 150 events/s, ms | %s |\n", r.cells(s, p50.key, rabbitMQ))
+	}
+	return table
+}
+
+func (r *run) stepsTable() string {
+	table := "| step, with 40 ms | MirrorMQ | RabbitMQ |\n| --- | --- | --- |\n"
+	for _, step := range []string{
+		"confirm by name", "confirm through an exchange", "from a publish to its consumer",
+		"redeclare a quorum queue", "redeclare a binding", "declare an exclusive queue",
+	} {
+		cell := func(broker string) (string, float64) {
+			s := source{network, "40ms"}
+			leader, elsewhere := r.value(s, broker, step+", at the leader"), r.value(s, broker, step+", elsewhere")
+			return fmt.Sprintf("%.1f / %.1f", leader, elsewhere), leader + elsewhere
+		}
+		own, ownSum := cell(ours)
+		other, otherSum := cell(rabbitMQ)
+		table += fmt.Sprintf("| %s | %s | %s |\n", step, own, boldIf(otherSum < ownSum, other))
+	}
+	return table
+}
+
+func (r *run) peersTable() string {
+	table := "    mirrormq bench compare " + commonFlags + "\n\n" +
+		"| load and flags | measure | MirrorMQ | RabbitMQ | JetStream |\n| --- | --- | --- | --- | --- |\n"
+	for _, m := range measurements {
+		if _, measured := r.results[m.name]; !measured {
+			continue
+		}
+		load := fmt.Sprintf("%s: `%s`", m.what, m.ownFlags())
+		for _, row := range m.rows {
+			table += fmt.Sprintf("| %s | %s | %s |\n", load, row.label, r.cells(source{m.name, m.scenario}, row.key, rabbitMQ, jetStream))
+			load = ""
+		}
+	}
+	return table
+}
+
+// writePages changes no file unless it has every figure.
+func writePages(root string) error {
+	r, err := readRun(root)
+	if err != nil {
+		return err
+	}
+	page, pageErr := withParts(filepath.Join(root, pagePath), map[string]string{
+		"build": r.build(), "typical": r.typicalTable(), "steps": r.stepsTable(), "peers": r.peersTable(),
+	})
+	readme, readmeErr := withParts(filepath.Join(root, "README.md"), map[string]string{
+		"chart": fmt.Sprintf("![%s](%s)\n", chartTitle, chartPath),
+	})
+	files := map[string]string{pagePath: page, "README.md": readme, chartPath: r.chart()}
+	if err := errors.Join(pageErr, readmeErr, r.missing); err != nil {
+		return err
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withParts returns a file's text, with each named part put between its two marks.
+func withParts(path string, parts map[string]string) (string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	text := string(content)
+	for name, part := range parts {
+		begin, end := "<!-- make benchmarks: "+name+" -->", "<!-- end of "+name+" -->"
+		before, rest, _ := strings.Cut(text, begin)
+		_, after, found := strings.Cut(rest, end)
+		if !found {
+			return "", fmt.Errorf("%s lacks the marks %s and %s", path, begin, end)
+		}
+		text = before + begin + "\n\n" + part + "\n" + end + after
+	}
+	return text, nil
+}

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"encoding/json"
+	"encoding/xml"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/bench"
+	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/trips"
+)
+
+func read(t *testing.T, root, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name))
+	testsupport.Must(t, err)
+	return string(text)
+}
+
+// checkout returns a directory with the real pages and with results, in which each figure of ours is 4,000,
+// and each of RabbitMQ's is 1,000. The function may change those of the peak.
+func checkout(t *testing.T, change func(*report.History)) string {
+	root := t.TempDir()
+	write := func(path string, text []byte) {
+		testsupport.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		testsupport.Must(t, os.WriteFile(path, text, 0o600))
+	}
+	for _, name := range []string{pagePath, "README.md"} {
+		write(filepath.Join(root, name), []byte(read(t, "../..", name)))
+	}
+	all := func(value float64) map[string]report.Result {
+		figures := map[string]report.Result{}
+		for _, figure := range report.Figures {
+			figures[figure.Key] = report.Result{Value: value}
+		}
+		for _, step := range trips.Steps {
+			figures[step.Name+", at the leader"] = report.Result{Value: value}
+			figures[step.Name+", elsewhere"] = report.Result{Value: value}
+		}
+		return figures
+	}
+	for _, m := range measurements {
+		brokers := map[string]map[string]report.Result{launch.MirrorMQ{}.Name(): all(4000), launch.RabbitMQ{}.Name(): all(1000)}
+		history := report.History{Commit: "one", Results: map[string]map[string]map[string]report.Result{m.scenario: brokers, "2ms": brokers, "40ms": brokers}}
+		if m.name == peak {
+			change(&history)
+		}
+		text, err := json.Marshal(history)
+		testsupport.Must(t, err)
+		write(m.file(root), text)
+	}
+	return root
+}
+
+func TestResultsBecomeTablesAndAChart(t *testing.T) {
+	root := checkout(t, func(*report.History) {})
+	testsupport.Must(t, writePages(root))
+	page, chart := read(t, root, pagePath), read(t, root, chartPath)
+	for _, want := range []string{"the build `one`", "| 2 ms | events/s | 4,000 | 1,000: 4.0 |", "| confirm p99, ms | 4,000 | **1,000: 4.0** |  |", "## Not measured"} {
+		testsupport.ExpectText(t, "the page", page, want)
+	}
+	testsupport.ExpectText(t, "the README", read(t, root, "README.md"), "]("+chartPath+")")
+	testsupport.ExpectText(t, "RabbitMQ's bar", chart, "width='90'")
+	testsupport.Must(t, xml.Unmarshal([]byte(chart), new(struct{})))
+
+	testsupport.Must(t, writePages(root))
+	if read(t, root, pagePath) != page {
+		t.Error("want the same page from the same results")
+	}
+}
+
+func TestUnfitResultsChangeNoPage(t *testing.T) {
+	for want, change := range map[string]func(*report.History){
+		"measure all on one build": func(h *report.History) { h.Commit = "another" },
+		"rabbitmq has no figure":   func(h *report.History) { delete(h.Results["cluster"], rabbitMQ) },
+	} {
+		root := checkout(t, change)
+		err := writePages(root)
+		if err == nil || read(t, root, pagePath) != read(t, "../..", pagePath) {
+			t.Fatalf("got the error %v, want %q and an unchanged page", err, want)
+		}
+		testsupport.ExpectText(t, "the error", err.Error(), want)
+	}
+}
+
+func TestThePlanNamesScenariosThatExist(t *testing.T) {
+	for _, m := range measurements {
+		if m.name != network && !slices.ContainsFunc(bench.Scenarios(), func(s bench.Named) bool { return s.Name == m.scenario }) {
+			t.Errorf("%s needs the scenario %q", m.name, m.scenario)
+		}
+	}
+}
