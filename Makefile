@@ -25,6 +25,7 @@ RELEASE ?=
 KINDS ?= archives,deb,rpm,image,image-rabbitmq,sbom
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 # The build reads its version from the repository. Without a repository it uses VERSION.
 VERSION ?=
@@ -40,10 +41,10 @@ $(error MirrorMQ needs Go $(GO_NEEDED) or newer, and found $(GO_FOUND). Install 
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check lint generate stress suite measure sim histories upgrade released bench no-worse page packages clean
+.PHONY: help run build test check lint generate stress suite measure sim histories upgrade released bench no-worse page manual benchmarks benchmark-page packages release vulnerabilities clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…15674, data in data)
 	./$(BINARY) cluster --data $(DATA) $(ARGS)
@@ -87,7 +88,7 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	GOGC=400 $(GO) run $(STATICCHECK) ./...
 	$(GOTEST) -count=1 ./internal/lint/...
 
-lint: ## lint the nested Go modules, the scripts and the page; ARGS selects from: modules scripts page
+lint: ## lint the nested Go modules, the scripts, the page and the workflows; ARGS selects from: modules scripts page workflows
 	@STATICCHECK=$(STATICCHECK) .ci/lint $(ARGS)
 
 # make test runs the same tests without -update, and so fails if a page is stale.
@@ -122,6 +123,13 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
+benchmarks: build ## measure beside RabbitMQ, and write the manual's main tables and the chart (Linux, root); PLAY=short plays less
+	.ci/with-peer $(GO) run ./bench/tables $(if $(filter short,$(PLAY)),-short) -only '$(RUN)' \
+	-measure "$$(sed -n 's/^const Version = "\(.*\)"/\1/p' broker/version.go)+$$(git describe --always --dirty=.dirty --abbrev=12 --exclude '*')"
+
+benchmark-page: ## write those tables and the chart again, from the results in dist/benchmarks
+	$(GO) run ./bench/tables
+
 # All builds run from fresh copies, because the number of a binary's resident pages depends on the page cache.
 # The verdict shows those pages, but doesn't judge them. With five rounds, a build failed against its own copy.
 # Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
@@ -146,9 +154,21 @@ page: ## build the operators' page, which is committed (needs npm)
 	npm --prefix broker/internal/api/page/web run check
 	npm --prefix broker/internal/api/page/web run build
 
-packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
+manual: ## build the manual as a site with a search, into dist/manual (needs Node.js 20); BASE=/path/ if it is served below a path
+	npm --prefix packaging/manual ci --silent --prefer-offline
+	BASE='$(BASE)' npm --prefix packaging/manual run --silent build
+
+packages release: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 packages: ## build the release files into dist: archives, .deb, .rpm, container images
 	cd packaging && $(GO) run . -out ../dist -kinds $(KINDS) -platforms $(PLATFORMS) $(if $(VERSION),-version $(VERSION))
+
+# The GPL demands the sources of the image's tools beside the image.
+release: KINDS := $(KINDS),tool-sources
+release: ## build all files of the release whose tag is checked out, into dist/release; uploads nothing
+	@KINDS='$(KINDS)' PLATFORMS='$(PLATFORMS)' .ci/release
+
+vulnerabilities: ## look for known vulnerabilities in the code that the program and the SDK call (needs the internet)
+	$(GO) run $(GOVULNCHECK) ./...
 
 clean: ## remove the binary, the data of make run and the packages
 	rm -rf $(BINARY) data dist

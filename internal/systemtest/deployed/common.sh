@@ -12,17 +12,35 @@ unset "${!MIRRORMQ_@}" # The caller's variables may name another broker.
 say() { echo "$suite: $(date +%T) $*"; }
 fail() { echo "$suite: FAILED: $*" >&2; exit 1; }
 
-# prepare KIND: builds a kind of package from the tested program into $work/dist. If this machine can't run
+# prepare_work makes the directory $work. If this machine can't run
 # the suite, it skips the suite. After a failure, the script's function "explain" prints the logs.
-prepare() {
+prepare_work() {
     local why
     why=$("$kube" check) || { echo "$suite: skipped: $why"; exit 0; }
     work=$(mktemp -d)
     export work NAME=mq-$suite-$$
     trap 'rm -rf --one-file-system "$work"' EXIT
     "$kube" install
-    SOURCE_DATE_EPOCH=1700000000 "$GO" -C packaging run . -out "$work/dist" -kinds "$1" -platforms linux/amd64 -binary "$MIRRORMQ" >/dev/null
     trap '[ $? = 0 ] || explain || true; "$kube" down || true; rm -rf --one-file-system "$work"' EXIT
+}
+
+# prepare KIND: also builds a kind of package from the tested program into $work/dist.
+prepare() {
+    prepare_work
+    SOURCE_DATE_EPOCH=1700000000 "$GO" -C packaging run . -out "$work/dist" -kinds "$1" -platforms linux/amd64 -binary "$MIRRORMQ" >/dev/null
+}
+
+# make_debian ROOT: keeps a copy for later runs, because debootstrap takes a minute.
+make_debian() {
+    local root=$1 kept=${XDG_CACHE_HOME:-$HOME/.cache}/mirrormq-kube/bookworm.tar
+    mkdir -p "$root" "${kept%/*}"
+    if [ -e "$kept" ]; then
+        tar -C "$root" --numeric-owner -xf "$kept"
+        return
+    fi
+    unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,adduser,procps,init-system-helpers bookworm "$root" | tail -n 3
+    tar -C "$root" --numeric-owner -cf "$kept.$$" .
+    mv "$kept.$$" "$kept"
 }
 
 # prints PATTERN COMMAND…: the command must succeed, and a line of its output must match.
