@@ -24,7 +24,7 @@ leaders, the totals of messages and clients, and the client libraries. It sends 
 to the project. The user needs the tag monitoring or administrator.
 
 The report has no messages, passwords, definitions or configuration. It does have the
-brokers' names, addresses and directories, and an alarm can name a queue. So read it
+brokers' names, addresses and directories, and can name streams and queues. So read it
 before you publish it.
 
 If no broker answers, the report has this program's version and the error, and the exit

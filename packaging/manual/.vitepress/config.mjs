@@ -46,6 +46,7 @@ export default {
     linkify: false,
     config(md) {
       md.core.ruler.push("links", adaptLinks);
+      md.renderer.rules.code_block = (...parts) => md.renderer.rules.fence(...parts); // The theme styles only fenced code.
       md.renderer.rules.code_inline = (tokens, i) => `<code v-pre>${md.utils.escapeHtml(tokens[i].content)}</code>`;
     },
   },
