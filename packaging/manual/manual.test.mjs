@@ -88,7 +88,7 @@ for (const width of [1280, 390]) {
     await page.locator("h2#ack-quorums").waitFor();
     for (const path of ["index", "docs/reference/limits", "docs/operating/losses", "docs/reference/benchmarks"]) {
       await page.goto(`${origin}/${path}.html`);
-      await page.locator("main table").first().scrollIntoViewIfNeeded();
+      await page.locator("main :is(table, img)").first().scrollIntoViewIfNeeded();
       await shoot(page, `${width}-${basename(path)}`);
       assert.ok((await page.evaluate(() => document.documentElement.scrollWidth)) <= width, `${path} should not scroll sideways`);
     }
