@@ -179,15 +179,17 @@ func (c *connection) noteStored() (settled uint64) {
 	return settled
 }
 
-// release handles PUBREL.
+// release handles PUBREL. A persistent session repeats it if its connection has ended before PUBCOMP. That gets no
+// error, because mqtt.js would report the stored message as failed.
 func (c *connection) release(id uint16) {
-	reason := mqtt.UnknownID
-	if _, found := c.inbound.sequences[id]; found {
-		reason = mqtt.Success
-		if c.persistent {
-			c.batch.parts |= mqttstate.FlightsPart
-		}
-		delete(c.inbound.sequences, id)
+	_, found := c.inbound.sequences[id]
+	delete(c.inbound.sequences, id)
+	if found && c.persistent {
+		c.batch.parts |= mqttstate.FlightsPart
+	}
+	reason := mqtt.Success
+	if !found && !c.persistent {
+		reason = mqtt.UnknownID
 	}
 	_ = c.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
 }

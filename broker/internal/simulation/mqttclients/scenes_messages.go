@@ -116,12 +116,13 @@ func clientLimits(v *visit) {
 
 func repeatedPackets(v *visit) {
 	app := v.connect("client=@app clean=1").subscribe("@/x:1")
-	device := v.connect("client=@device " + stage.Pick(v.Actor, []string{"clean=1", "session-expiry=60"}))
+	session := stage.Pick(v.Actor, []struct{ options, repeated string }{{"clean=1", "0x92"}, {"session-expiry=60", "0x0"}})
+	device := v.connect("client=@device " + session.options)
 	for _, dup := range []string{"0", "1"} {
 		device.send("PUBLISH id=1 qos=2 topic=@/x payload=once dup=" + dup)
 		device.expect("PUBREC id=1 reason=0x0")
 	}
-	for _, reason := range []string{"0x0", "0x92"} {
+	for _, reason := range []string{"0x0", session.repeated} {
 		device.send("PUBREL id=1")
 		device.expect("PUBCOMP id=1 reason=" + reason)
 	}
