@@ -202,6 +202,7 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 	s1.do("standby", "switch", "--yes", "--timeout", "1m")
 	b1.awaitStandbys(1)
 
+	isConsumed := s.consumeAtBoth("ready")
 	s.line.LossPercent.Store(100)
 	b1.do("publish", "orders", "never crossed")
 	b1.do("publish", "history", "never crossed")
@@ -212,6 +213,8 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 	s1.do("publish", "orders", "after the disaster")
 
 	s.line.LossPercent.Store(0)
+	s1.do("publish", "ready", "for the SDK")
+	testsupport.Must(t, isConsumed())
 	s.startActive()
 	s.awaitFence()
 	rest := filepath.Join(t.TempDir(), "rest.backup")
@@ -244,4 +247,19 @@ func (s *twoSites) awaitFence() {
 			return nil
 		})
 	}
+}
+
+// consumeAtBoth starts a consumer of the Go SDK with the addresses of both sites. The result waits for its one message.
+func (s *twoSites) consumeAtBoth(queue string) (wait func() error) {
+	b1 := s.active[0]
+	consumer := b1.command("consume", queue, "--count", "1", "--timeout", "2m", "--url", s.standby.url()+","+b1.url())
+	testsupport.Must(s.t, consumer.Start())
+	s.t.Cleanup(func() { _ = consumer.Process.Kill() }) // It has usually ended.
+	eventually(s.t, time.Minute, func() error {
+		if list, err := b1.try("consumer", "list"); !strings.Contains(list, queue) {
+			return fmt.Errorf("the consumers are %q (error: %v), want one of %s", list, err, queue)
+		}
+		return nil
+	})
+	return consumer.Wait
 }
