@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -23,7 +24,7 @@ type NewRole = standby.NewRole
 type Superseded = standby.Superseded
 
 // Takeover describes the promotion of a standby.
-type Takeover = entry.Takeover
+type Takeover = apitypes.Takeover
 
 // Salvaged describes the result of Salvage.
 type Salvaged = survivor.Salvaged

@@ -16,7 +16,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // disaster loses the active site under load, and promotes a standby.
@@ -27,7 +26,7 @@ type disaster struct {
 	*sites
 	ledger   siteLedger
 	isOver   atomic.Bool
-	takeover entry.Takeover
+	takeover apitypes.Takeover
 }
 
 var circle = []string{"ping", "pong", "pang"}
@@ -381,7 +380,7 @@ func (d *disaster) judge() error {
 			err = errors.Join(err, consuming)
 			found = append(found, untilSilent(deliveries)...)
 		}
-		return cmp.Or(err, d.ledger.judge(found, d.takeover.Cut.At))
+		return cmp.Or(err, d.ledger.judge(found, d.takeover.CompleteUpTo))
 	})
 }
 

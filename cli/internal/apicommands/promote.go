@@ -15,7 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // promotePoll is how often the command asks whether the promoted broker serves clients.
@@ -56,7 +55,7 @@ func withoutArguments(action cli.ActionFunc) cli.ActionFunc {
 
 func promote(c *cli.Context) error {
 	var standby *api.Client // All further requests must go to the broker that was shown.
-	var t entry.Takeover
+	var t apitypes.Takeover
 	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		standby = a
 		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true, Force: c.Bool("force")}, &t)
@@ -65,7 +64,7 @@ func promote(c *cli.Context) error {
 		return err
 	}
 	outlook := fmt.Sprintf("%s is complete up to %s, %s ago. Messages that were confirmed later will be missing, and later acks too",
-		t.Broker, exactTime(t.Cut.At), ago(t.At, t.Cut.At))
+		t.Broker, exactTime(t.CompleteUpTo), ago(t.At, t.CompleteUpTo))
 	if c.Bool("dry-run") {
 		return ui.Report(c, t, "%s", outlook)
 	}
@@ -84,7 +83,7 @@ func promote(c *cli.Context) error {
 		}
 	}
 	return ui.Report(c, t, "%s serves clients now, with all that was confirmed before %s. Once the former site is down for sure, run mirrormq standby start-links",
-		t.Broker, exactTime(t.Cut.At))
+		t.Broker, exactTime(t.CompleteUpTo))
 }
 
 func servesClients(ctx context.Context, a *api.Client) bool {

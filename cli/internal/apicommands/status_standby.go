@@ -29,8 +29,9 @@ func printSites(p *ui.Lines, s ui.Style, v *apitypes.Sites) {
 	if len(v.Switching) > 0 {
 		p.Line("Switching    these have yet to change their role: %s", strings.Join(v.Switching, ", "))
 	}
-	if t := v.Takeover; t != nil {
-		p.Line("Takeover     the standby %s was promoted at %s, complete up to %s", t.Broker, exactTime(t.At), exactTime(t.Cut.At))
+	if len(v.Takeovers) > 0 {
+		t := &v.Takeovers[0]
+		p.Line("Takeover     the standby %s was promoted at %s, complete up to %s", t.Broker, exactTime(t.At), exactTime(t.CompleteUpTo))
 	}
 	if v.LinksStopped {
 		p.Line("             %s", s.Alarm("Shovels, federation and moves are stopped until you run mirrormq standby start-links"))

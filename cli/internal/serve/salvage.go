@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -74,7 +75,7 @@ func salvage(c *cli.Context, path string) error {
 		ui.Say(c, "the stream %s has the last messages of its original, with their offsets", ui.VisibleCell(stream))
 	}
 	ui.Say(c, "The backup has no bindings and no retained messages. Messages that have changed their queue or group since %s will come twice.",
-		takeover.Cut.At.Local().Format(time.DateTime))
+		takeover.CompleteUpTo.Local().Format(time.DateTime))
 	return ui.Report(c, found, "%s: %s in %s; add them once, with mirrormq restore --append", path, ui.Plural(found.Messages, "message"), ui.Plural(found.Queues, "queue"))
 }
 
@@ -88,9 +89,9 @@ func findTakeover(c *cli.Context, survivors []*broker.Survivor) (*broker.Takeove
 	if err := api.Call(c, http.MethodGet, "cluster", nil, &promoted); err != nil {
 		return nil, fmt.Errorf("asking the promoted site how much it has: %w", err)
 	}
-	t := promoted.Takeover.Of(survivors[0].ID)
-	if t == nil {
+	i := slices.IndexFunc(promoted.Takeovers, func(t broker.Takeover) bool { return t.From == survivors[0].ID })
+	if i < 0 {
 		return nil, exit.Errorf(exit.Refused, "name the promoted site with --url", "the cluster of %s has not taken over from the cluster of %s", promoted.Name, survivors[0].Broker)
 	}
-	return t, nil
+	return &promoted.Takeovers[i], nil
 }

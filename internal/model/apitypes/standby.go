@@ -1,10 +1,6 @@
 package apitypes
 
-import (
-	"time"
-
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-)
+import "time"
 
 // Sites describes a cluster's standby site. It is zero for a cluster that has never had one.
 type Sites struct {
@@ -13,9 +9,9 @@ type Sites struct {
 	StandbyRate int64 `json:"standby_rate,omitempty"`
 	// Switching lists the brokers whose role a planned switch has yet to change.
 	Switching []string `json:"switching,omitempty"`
-	// Takeover describes the latest promotion of a standby.
-	Takeover     *entry.Takeover `json:"takeover,omitempty"`
-	LinksStopped bool            `json:"links_stopped,omitempty"`
+	// Takeovers lists the promotions of standbys, the latest first.
+	Takeovers    []Takeover `json:"takeovers,omitempty"`
+	LinksStopped bool       `json:"links_stopped,omitempty"`
 }
 
 // Standby describes a broker of the standby site. If it is not running, the fields are from its last report.
@@ -39,6 +35,16 @@ func (s *Standby) Lags(bound time.Duration) bool { return s.Lag == nil || *s.Lag
 
 // AlarmingLag is the lag from which a standby needs an operator's attention.
 const AlarmingLag = time.Minute
+
+// Takeover describes the promotion of a standby.
+type Takeover struct {
+	Broker       string    `json:"broker"`
+	At           time.Time `json:"at"`
+	CompleteUpTo time.Time `json:"complete_up_to"`
+	// From is the id of the former cluster. Indexes has the last entry that the standby took of each of its groups.
+	From    uint64            `json:"from_cluster,string"`
+	Indexes map[uint32]uint64 `json:"indexes"`
+}
 
 // PromoteRequest is the body of POST /api/cluster/promote.
 type PromoteRequest struct {

@@ -215,10 +215,14 @@ func TestADrillADisasterAndTheWayBack(t *testing.T) {
 	s.line.LossPercent.Store(0)
 	s1.do("publish", "ready", "for the SDK")
 	testsupport.Must(t, isConsumed())
+	rest := filepath.Join(t.TempDir(), "rest.backup")
+	salvage := []string{"salvage", "--data", b1.data, "--data", s.active[1].data, rest}
+	asked := s1.do(salvage...)
 	s.startActive()
 	s.awaitFence()
-	rest := filepath.Join(t.TempDir(), "rest.backup")
-	b1.do("salvage", "--data", b1.data, "--data", s.active[1].data, rest)
+	if known := b1.do(salvage...); known != asked {
+		t.Errorf("salvage says %q with the brokers' own record, want %q as with the promoted site's", known, asked)
+	}
 	s1.do("restore", "--append", rest)
 	if got := s1.do("consume", "history.salvaged", "--offset", "first", "--count", "1", "--timeout", "10s"); got != "never crossed\n" {
 		t.Errorf("the salvaged stream has %q, want the message that never crossed", got)

@@ -5,12 +5,11 @@ import (
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 type standbySource interface {
 	// Promote makes this standby a cluster of its own, or only checks that. The broker then starts again.
-	Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error)
+	Promote(ctx context.Context, request apitypes.PromoteRequest) (*apitypes.Takeover, error)
 	// SwitchSites begins to exchange the roles of the active site and the standby site.
 	SwitchSites(context.Context) error
 	// LimitStandbys sets how many bytes a second each broker sends to each standby. 0 means no limit.

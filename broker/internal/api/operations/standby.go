@@ -5,18 +5,18 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Promote implements httpserver.Source, as do the other methods in this file.
-func (s *Source) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
+func (s *Source) Promote(ctx context.Context, request apitypes.PromoteRequest) (*apitypes.Takeover, error) {
 	takeover, err := s.Site.Promote(ctx, request)
 	if err != nil {
 		return nil, apitypes.Refused("%w", err)
 	}
-	return takeover, nil
+	return standby.DescribeTakeover(takeover), nil
 }
 
 func (s *Source) SwitchSites(ctx context.Context) error {

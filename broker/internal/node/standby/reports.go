@@ -43,7 +43,10 @@ func (s *Site) ownReport() apitypes.Standby {
 // Describe returns what this broker knows of the standby site.
 func (s *Site) Describe() apitypes.Sites {
 	members := s.Layout.Members()
-	v := apitypes.Sites{StandbyRate: members.StandbyRate, Takeover: members.Takeover, LinksStopped: members.LinksStopped}
+	v := apitypes.Sites{StandbyRate: members.StandbyRate, LinksStopped: members.LinksStopped}
+	for t := members.Takeover; t != nil; t = t.Earlier {
+		v.Takeovers = append(v.Takeovers, *DescribeTakeover(t))
+	}
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
 		if b.State == topology.Standby {
@@ -68,6 +71,15 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 	if !v.CompleteUpTo.IsZero() {
 		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()
 		v.Lag = &lag
+	}
+	return v
+}
+
+// DescribeTakeover returns a takeover as the API shows it.
+func DescribeTakeover(t *entry.Takeover) *apitypes.Takeover {
+	v := &apitypes.Takeover{Broker: t.Broker, At: t.At, CompleteUpTo: t.Cut.At, From: t.From, Indexes: make(map[uint32]uint64)}
+	for g, position := range t.Cut.Positions {
+		v.Indexes[uint32(g)] = position.Index
 	}
 	return v
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -31,9 +32,12 @@ type Salvaged struct {
 }
 
 // Takeover returns the promotion that has stopped this broker, or nil if it has never heard of one.
-func (s *Survivor) Takeover() (*entry.Takeover, error) {
+func (s *Survivor) Takeover() (*apitypes.Takeover, error) {
 	r, err := standby.ReadRecord(cluster.RealDirectory(s.data))
-	return r.Takeover, err
+	if err != nil || r.Takeover == nil {
+		return nil, err
+	}
+	return standby.DescribeTakeover(r.Takeover), nil
 }
 
 // remnant is the most complete replica of a queue group.
@@ -47,7 +51,7 @@ type remnant struct {
 
 // Salvage writes a backup of the messages that wait in the queues of a lost site, and were stored after the cut. It
 // takes each group from the survivor that has most of it.
-func Salvage(survivors []*Survivor, t *entry.Takeover, version string, w io.Writer) (Salvaged, error) {
+func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.Writer) (Salvaged, error) {
 	found := Salvaged{Streams: []string{}, Unread: []uint32{}}
 	for _, s := range survivors {
 		if s.ID != t.From {
@@ -59,7 +63,7 @@ func Salvage(survivors []*Survivor, t *entry.Takeover, version string, w io.Writ
 	var remnants []remnant
 	var streams []*topology.Queue
 	for g := range newest.layout.QueueGroups() {
-		r, err := mostComplete(survivors, g).readRemnant(g, t.Cut.Of(g).Index)
+		r, err := mostComplete(survivors, g).readRemnant(g, t.Indexes[uint32(g)])
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
@@ -67,7 +71,7 @@ func Salvage(survivors []*Survivor, t *entry.Takeover, version string, w io.Writ
 			found.Unread = append(found.Unread, uint32(g))
 		}
 		defer r.streams.Files.Close()
-		later, err := r.selectStreams(newest.topology, t.Cut.At, &head)
+		later, err := r.selectStreams(newest.topology, t.CompleteUpTo, &head)
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
