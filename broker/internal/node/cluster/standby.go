@@ -65,7 +65,8 @@ func JoinStandby(m *topology.Members, name, address string, identity uint64) (*t
 	}
 	next, err := Join(&before, name, address, identity)
 	if next != nil {
-		next.Named(name).State, next.Groups[0] = topology.Standby, m.Groups[0]
+		next.Named(name).State = topology.Standby
+		next.Groups[0] = m.Groups[0] // It gets no vote in the topology.
 	}
 	return next, err
 }

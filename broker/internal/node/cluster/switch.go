@@ -87,7 +87,9 @@ func placeAtNewSite(m *topology.Members, up func(number uint64) bool) (moves boo
 	isMarked := func(number uint64) bool { return m.Member(number).Switches }
 	for g := 1; g < len(m.Groups); g++ {
 		if p := &m.Groups[g]; slices.ContainsFunc(p.Brokers, isMarked) {
-			p.Before, p.Brokers, p.Fixed = p.Brokers, slices.DeleteFunc(newGroup(m, up).Brokers, isMarked), false
+			target := slices.DeleteFunc(newGroup(m, up).Brokers, isMarked)
+			p.Before, p.Brokers = p.Brokers, target
+			p.Fixed = false
 			moves = true
 		}
 	}

@@ -75,7 +75,8 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
-		remnants, streams = append(remnants, r), append(streams, later...)
+		remnants = append(remnants, r)
+		streams = append(streams, later...)
 	}
 	for _, q := range streams {
 		found.Streams = append(found.Streams, q.Name+" in "+q.Vhost)
