@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -59,6 +60,14 @@ func TestThreeStandbysBecomeAClusterAndStopTheOldSite(t *testing.T) {
 	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
 		playDisaster(t, seed, 3, func(d *disaster) []func() error {
 			return []func() error{d.checkRefusal, d.cutOffSite, d.checkUnasked, d.promote, d.awaitReplicas, d.meetOldSite, d.losePromoted, d.judge}
+		})
+	})
+}
+
+func TestTwoStandbysAreNotPromotedAtOnce(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playDisaster(t, seed, 2, func(d *disaster) []func() error {
+			return []func() error{d.loseSite, d.promoteRivals, d.promote, d.judge}
 		})
 	})
 }
@@ -292,6 +301,31 @@ func (d *disaster) checkUnasked() error {
 	d.standby[1].stayDown(6 * time.Second)
 	d.standby[1].kill()
 	return d.checkRefusal()
+}
+
+// promoteRivals lets the questions of two standbys cross on their way, so each must refuse the other.
+func (d *disaster) promoteRivals() error {
+	a, b := d.standby[0], d.standby[1]
+	d.World.SetDistance(a.Host, b.Host, 100*time.Millisecond)
+	d.World.SetDistance(b.Host, a.Host, 100*time.Millisecond)
+	for _, h := range d.standby {
+		err := d.await("a dry run", func() error {
+			return d.APIAt(h.Broker, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true}, nil)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	refusals := make([]error, len(d.standby))
+	var operators sync.WaitGroup
+	for i, h := range d.standby {
+		operators.Go(func() { refusals[i] = d.APIAt(h.Broker, http.MethodPost, "cluster/promote", stage.Object{}, nil) })
+	}
+	operators.Wait()
+	if slices.Contains(refusals, nil) {
+		return fmt.Errorf("BROKEN PROMISE: a standby was promoted beside a rival: %v", refusals)
+	}
+	return nil
 }
 
 func (d *disaster) loseSite() error {

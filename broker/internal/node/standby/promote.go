@@ -3,8 +3,8 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
@@ -32,29 +32,10 @@ func (e Superseded) Error() string {
 // Unwrap returns the error of any broker whose cluster has gone on without it.
 func (Superseded) Unwrap() error { return cluster.ErrLost }
 
-const (
-	// maxArrears is how much older than another standby's cut the promoted one may be.
-	maxArrears = 5 * time.Second
-	// pledgeTime outlasts the restart of a promoted broker.
-	pledgeTime = time.Minute
-)
+// maxArrears is how much older than another standby's cut the promoted one may be.
+const maxArrears = 5 * time.Second
 
-// pledge keeps two operators from promoting two standbys of one site at once.
-type pledge struct {
-	mu    sync.Mutex
-	to    string
-	until time.Time
-}
-
-func (p *pledge) give(to string) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if to != p.to && time.Now().Before(p.until) {
-		return fmt.Errorf("%s is being promoted: if that has failed, try again in %v", p.to, time.Until(p.until).Round(time.Second))
-	}
-	p.to, p.until = to, time.Now().Add(pledgeTime)
-	return nil
-}
+var errPromoting = errors.New("its own promotion has begun")
 
 // Promote makes this standby a cluster of its own. The broker then ends with NewRole. A dry run only checks.
 func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
@@ -71,23 +52,37 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 	if request.DryRun {
 		return takeover, nil
 	}
-	for _, b := range s.Describe().Standbys { // All ask in the same order, so one of two rivals succeeds.
-		if !b.Running {
-			continue
-		}
-		if _, err := s.ask(ctx, b.Name, question{Yield: true}); err != nil {
-			return nil, fmt.Errorf("the standby %s has not agreed: %w", b.Name, err)
-		}
+	if err := s.excludeRivals(ctx, request.Force); err != nil {
+		return nil, err
 	}
 	members.Takeover, members.LinksStopped = takeover, true
 	err = s.conclude(func(r Record) Record {
-		takeover.Cut, r.Promoted = *r.Cut, members
+		takeover.Cut = *r.Cut
+		r.Promoted = members
 		return r
 	})
 	if err == nil {
 		s.Life.Fail(NewRole("this standby was promoted"))
 	}
 	return takeover, err
+}
+
+// excludeRivals keeps two operators from promoting two standbys at once. Each standby marks itself before it asks the
+// others, so at least one of two rivals sees the other's mark, however long either is paused.
+func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
+	if !s.isPromoting.CompareAndSwap(false, true) {
+		return errOver
+	}
+	for _, name := range s.Layout.Standbys() {
+		if name == s.Layout.Self() || (isForced && !s.cluster.Trusted(name)) {
+			continue
+		}
+		if _, err := s.ask(ctx, name, question{Yield: true}); err != nil {
+			s.isPromoting.Store(false)
+			return fmt.Errorf("the standby %s has not agreed: %w", name, err)
+		}
+	}
+	return nil
 }
 
 func (s *Site) checkPromotion(isForced bool) error {

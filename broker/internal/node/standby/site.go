@@ -41,7 +41,8 @@ type Site struct {
 
 	cutter  cutter
 	reports base.Table[string, *apitypes.Standby] // the latest of each other standby
-	pledge  pledge
+	// isPromoting is true from the beginning of a promotion, until another standby refuses it.
+	isPromoting atomic.Bool
 	// hasListened is true once the active site has had the time to connect to this standby.
 	hasListened atomic.Bool
 
@@ -128,7 +129,9 @@ func (s *Site) Answer(from string, request []byte) []byte {
 	case q.Report != nil:
 		s.reports.Put(from, q.Report)
 	case q.Yield:
-		err = s.pledge.give(from)
+		if s.isPromoting.Load() {
+			err = errPromoting
+		}
 	default:
 		err = errors.New("this release doesn't know the question")
 	}
