@@ -265,6 +265,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
 		return entry.Content{}, log.ErrNotFound
 	}
+	d.redelivered = d.redelivered || content.IsInherited
 	if err == nil && d.annotations != "" {
 		content = queue.Annotated(content, d.annotations)
 	}

@@ -72,6 +72,14 @@ func TestTwoStandbysAreNotPromotedAtOnce(t *testing.T) {
 	})
 }
 
+func TestAStandbysMessageKeepsItsFlagInOtherQueues(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playDisaster(t, seed, 1, func(d *disaster) []func() error {
+			return []func() error{d.drainUnseen, d.loseSite, d.promote, d.passOn, d.judge}
+		})
+	})
+}
+
 func TestTheActiveSiteNeverWaitsForItsStandby(t *testing.T) {
 	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
 		playDisaster(t, seed, 1, func(d *disaster) []func() error {
@@ -359,6 +367,23 @@ func (d *disaster) promote() error {
 	d.wait(time.Second)
 	disk.After(1, nil)
 	return d.await("the promoted broker", func() error { return d.APIAt(h.Broker, http.MethodPost, "cluster/start-links", stage.Object{}, nil) })
+}
+
+// passOn moves the messages of "moving" to a queue from which they return as dead letters.
+func (d *disaster) passOn() error {
+	promoted := d.standby[0].Broker
+	arguments := stage.Object{"x-message-ttl": 2000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "moving"}
+	if err := d.APIAt(promoted, http.MethodPut, "queues/%2F/detour", stage.Object{"durable": true, "arguments": arguments}, nil); err != nil {
+		return err
+	}
+	return d.await("the move", func() error {
+		var result apitypes.Moved
+		err := d.APIAt(promoted, http.MethodPost, "queues/%2F/moving/messages/move", apitypes.MoveRequest{To: "detour"}, &result)
+		if err == nil && result.Moved == 0 {
+			return errors.New("no message has moved")
+		}
+		return err
+	})
 }
 
 func (d *disaster) awaitReplicas() error {

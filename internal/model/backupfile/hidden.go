@@ -16,11 +16,15 @@ type hidden [len(hiddenKinds)][]byte
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
 // cutHidden removes the hidden parts from the message's content, and returns them. It also drops the
-// content's origin, which a restored message doesn't need.
+// content's origin, which a restored message doesn't need. An inherited message's mark becomes the redelivered flag.
 func (m *Message) cutHidden() (parts hidden, found bool) {
 	c, err := entry.ParseContent(m.Content)
-	if err != nil || (len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{})) {
+	if err != nil || (len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) && !c.IsInherited) {
 		return parts, false
+	}
+	if c.IsInherited {
+		m.MarkRedelivered()
+		c.IsInherited = false
 	}
 	parts, c.BCC, c.Sections = hidden{c.BCC, c.Sections}, nil, nil
 	m.Content = c.Append(nil)

@@ -110,3 +110,10 @@ func cutMessage(b []byte, m *Message) (rest []byte, err error) {
 	m.Content = b[:size]
 	return b[size:], nil
 }
+
+// MarkRedelivered sets the redelivered flag in all of the message's queues.
+func (m *Message) MarkRedelivered() {
+	for i := range m.Copies {
+		m.Copies[i].Redelivered = true
+	}
+}

@@ -23,6 +23,10 @@ import (
 //
 //	0x00 0x03 | sections length | sections | properties
 //
+// From format level 6 on, the field of an inherited message's copy begins with a mark:
+//
+//	0x00 0x07 | field
+//
 // From format level 5 on, the whole field of a relocated message may follow its origin:
 //
 //	0x00 0x05 | group (4 bytes) | session (8 bytes) | field
@@ -39,6 +43,9 @@ type Content struct {
 	Sections []byte
 	// Origin is valid only in the message's own queue. So Field and Append leave it out.
 	Origin Origin
+	// IsInherited says that the message comes from a lost site, which may have delivered it from any queue on its way.
+	// So it keeps the redelivered flag, also as a dead letter or after a move.
+	IsInherited bool
 }
 
 // ErrContent is returned for bytes that are not an encoded Content.
@@ -62,8 +69,10 @@ func (c *Content) Append(dst []byte) []byte {
 	return append(AppendContentHead(dst, c.Exchange, c.RoutingKey, c.Field()), c.Body...)
 }
 
-// Field returns the properties with the BCC keys and the sections, as the encoding has them.
-func (c *Content) Field() []byte { return WithBCC(WithSections(c.Properties, c.Sections), c.BCC) }
+// Field returns the properties with their hidden parts, as the encoding has them.
+func (c *Content) Field() []byte {
+	return withInherited(WithBCC(WithSections(c.Properties, c.Sections), c.BCC), c.IsInherited)
+}
 
 // ParseContent decodes b without copying: the result aliases b.
 func ParseContent(b []byte) (Content, error) {
@@ -79,6 +88,7 @@ func ParseContent(b []byte) (Content, error) {
 		return Content{}, fmt.Errorf("%w: properties", ErrContent)
 	}
 	c.Properties, c.Origin = cutOrigin(c.Properties)
+	c.Properties, c.IsInherited = cutInherited(c.Properties)
 	if hasBCC(c.Properties) {
 		if c.Properties, c.BCC = CutBCC(c.Properties); len(c.BCC) == 0 {
 			return Content{}, fmt.Errorf("%w: BCC keys", ErrContent)

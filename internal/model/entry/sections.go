@@ -26,8 +26,9 @@ func cutSections(field []byte) (properties, sections []byte) {
 	return properties, sections
 }
 
-// Visible returns the properties in a content's properties field, without BCC keys and sections.
+// Visible returns the properties in a content's properties field, without their hidden parts.
 func Visible(field []byte) []byte {
+	field, _ = cutInherited(field)
 	field, _ = CutBCC(field)
 	properties, _ := cutSections(field)
 	return properties

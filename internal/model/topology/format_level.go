@@ -97,7 +97,7 @@ import (
 //	    thin entries, in the log and in a transfer (ThinLevel)
 //	    the call gateway.MsgChanges (ChangesLevel)
 //	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left (ObservationLevel)
-//	    standbys and takeovers in Members, and gateway.MsgSite (StandbyLevel)
+//	    standbys and takeovers in Members, gateway.MsgSite, and entry.Content.IsInherited (StandbyLevel)
 const FormatLevel = 6
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.

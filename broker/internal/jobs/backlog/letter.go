@@ -36,7 +36,7 @@ type letter struct {
 // queue from which the message was last dead-lettered. letterTo returns nil if the message can't be
 // moved to the target.
 func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
-	l := &letter{to: to, exchange: c.Exchange, key: c.RoutingKey, properties: c.Properties, body: c.Body}
+	l := &letter{to: to, exchange: c.Exchange, key: c.RoutingKey, body: c.Body}
 	var p amqp.Properties
 	if amqp.RawProperties(c.Properties).Flags()&amqp.FlagHeaders != 0 {
 		if err := p.Parse(c.Properties); err != nil {
@@ -59,9 +59,9 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	}
 	if p.Headers != nil {
 		queueargs.MarkDeaths(p.Headers) // A move counts as a new publish, so dead-lettering the message again is not a cycle.
-		l.properties = p.Append(nil)
+		c.Properties = p.Append(nil)
 	}
-	l.properties = entry.WithBCC(entry.WithSections(l.properties, c.Sections), c.BCC)
+	l.properties = c.Field()
 	return l
 }
 

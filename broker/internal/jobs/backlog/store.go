@@ -171,6 +171,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 				return part, err
 			}
 			content = queue.Annotated(content, m.Annotations)
+			m.Redelivered = m.Redelivered || content.IsInherited
 			if (matcher.matches(&content) && !fn(m, &content)) || time.Now().After(until) {
 				return part, nil
 			}

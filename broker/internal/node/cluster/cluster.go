@@ -196,7 +196,10 @@ func New(config Config) (*Cluster, error) {
 	c.missed.mu.routes = make(map[brokenRoute]heardOf)
 	c.missed.silentAt = make(map[string]time.Time)
 	throttle := snapshot.NewThrottle(time.Now, c)
-	c.bodies = bodies.New(bodies.Config{Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Asker: c.asker, Throttle: throttle})
+	c.bodies = bodies.New(bodies.Config{
+		Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: c, Asker: c.asker, Throttle: throttle,
+		Inherited: func(g entry.GroupID) uint64 { return c.Layout.Members().Inherited(g) },
+	})
 	var err error
 	if c.peers, err = newPeers(c.Layout, c.Data, c.Logger); err != nil {
 		return nil, err

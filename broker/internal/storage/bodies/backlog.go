@@ -188,6 +188,9 @@ func (b *localBacklog) take() error {
 		b.message.Copies = append(b.message.Copies, CopyOf(one, b.taken))
 		b.more = b.Capture.Next(one)
 	}
+	if b.source.isInherited(b.id, ref) {
+		b.message.MarkRedelivered()
+	}
 	return nil
 }
 

@@ -59,9 +59,19 @@ func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this bro
 // Errors: entry.ErrContent; log.ErrNotFound if the message's queue was deleted meanwhile; other
 // errors of the log; gateway.ErrBodyUnavailable if the local replica lags, or no broker with the body is reachable.
 func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
+	encoded, err := r.readEncoded(g, ref)
+	if err != nil {
+		return entry.Content{}, err
+	}
+	content, err := entry.ParseContent(encoded)
+	content.IsInherited = content.IsInherited || r.source.isInherited(g, ref)
+	return content, err
+}
+
+func (r *Reader) readEncoded(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	if w := r.source.Gateways.Get(g); w != nil {
 		if b, ok := w.TakeBody(ref); ok {
-			return entry.ParseContent(b)
+			return b, nil
 		}
 	}
 	read := r.readRemote
@@ -70,12 +80,9 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 	}
 	b, err := read(g, ref)
 	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteReplica)) { // The local replica is being dropped, or is gone.
-		b, err = r.readRemote(g, ref)
+		return r.readRemote(g, ref)
 	}
-	if err != nil {
-		return entry.Content{}, err
-	}
-	return entry.ParseContent(b)
+	return b, err
 }
 
 // has reports whether bodies are read from this broker's replica of a group.

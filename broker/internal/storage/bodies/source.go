@@ -31,6 +31,8 @@ type Config struct {
 	// Groups holds this broker's replicas of groups. Gateways holds this broker's gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	// Inherited returns the last index of a group that a lost site has written, or 0. It may be nil.
+	Inherited func(entry.GroupID) uint64
 	// Peers, Asker and Throttle are nil for a single broker.
 	Peers    Peers
 	Asker    *gateway.Asker
@@ -73,4 +75,9 @@ func New(config Config) *Source {
 // When ctx ends, the reader stops waiting for other brokers.
 func (s *Source) Reader(ctx context.Context, slot *slots.Slot) *Reader {
 	return &Reader{source: s, context: ctx, slot: slot}
+}
+
+// isInherited reports whether a lost site has written a message's entry.
+func (s *Source) isInherited(g entry.GroupID, ref entry.Ref) bool {
+	return s.Inherited != nil && ref.Index <= s.Inherited(g)
 }

@@ -115,7 +115,9 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)
 	} else {
-		d.append(m, exchange, key, entry.WithBCC(entry.WithSections(p.Append(nil), content.Sections), bcc), content.Body)
+		content.Properties = p.Append(nil)
+		content.BCC = bcc
+		d.append(m, exchange, key, content.Field(), content.Body)
 	}
 	switch {
 	case d.keeps: // The targets' answers decide.
