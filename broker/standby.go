@@ -89,6 +89,9 @@ func (b *Broker) awaitRole(ctx context.Context) error {
 	if b.beganAsStandby {
 		b.life.SetStandby()
 		b.logger.Info("this broker is a standby", "name", b.config.Name, "active site", b.layout.Names())
+		if b.config.Fsync != "always" { // After a planned switch.
+			b.logger.Warn("restart this standby with --fsync always, or a loss of power could leave it nothing to promote")
+		}
 		b.refuseOnce.Do(b.closePorts)
 		b.life.Spawn(b.watchLog)
 		b.life.Run(b.keepSessionKey)

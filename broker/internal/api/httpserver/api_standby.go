@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -37,7 +38,7 @@ func (s *clusterHandlers) limitStandbys(w http.ResponseWriter, r *http.Request, 
 		return
 	}
 	if request.Rate == nil || (*request.Rate != 0 && *request.Rate < apitypes.LeastStandbyRate) {
-		badRequest(w, `want {"rate": BYTES_PER_SECOND}, at least 65536, or 0 for no limit`)
+		badRequest(w, fmt.Sprintf(`want {"rate": BYTES_PER_SECOND}, at least %d, or 0 for no limit`, apitypes.LeastStandbyRate))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
