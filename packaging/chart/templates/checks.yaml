@@ -41,6 +41,6 @@ With no replicas the whole cluster stops, which costs nothing.
 To keep these brokers, set replicas=%d, or upgrade with --reuse-values.
 To shrink the cluster, first run this for each of them:
   kubectl exec %s-0 -- mirrormq remove POD
-  kubectl wait --for condition=Ready=false pod/POD
+  kubectl wait --for condition=Ready=false pod/POD --timeout 5m
   kubectl delete --wait=false pvc/data-POD` $replicas (join ", " $members) $needed $name) }}
 {{- end }}
