@@ -62,6 +62,8 @@ type bugReport struct {
 	Overview *apitypes.Overview `json:"overview,omitempty"`
 	Nodes    []apitypes.Node    `json:"nodes,omitempty"`
 	Cluster  *apitypes.Cluster  `json:"cluster,omitempty"`
+	// LinksDown counts by kind. The reasons are left out, because they can quote another broker.
+	LinksDown map[string]int `json:"links_down,omitempty"`
 	// Clients counts the connections by protocol, library and version.
 	Clients map[string]int `json:"clients,omitempty"`
 }
@@ -72,6 +74,10 @@ func (r *bugReport) collect(ctx context.Context, a *api.Client) error {
 		return err
 	}
 	r.Overview, r.Nodes, r.Cluster = &view.overview, view.nodes, view.cluster
+	r.LinksDown = map[string]int{}
+	for _, link := range view.raw.LinksDown {
+		r.LinksDown[link.Kind]++
+	}
 
 	var connections []struct {
 		Protocol   string

@@ -39,6 +39,7 @@ func TestShovelCommandsSayWhetherAShovelRuns(t *testing.T) {
 	run("", "shovel add wrong --from-queue a --to-queue b --vhost none", exit.NotFound, `no vhost "none"`)
 	run("", "shovel list", exit.OK, "running", "shovel 'bad' in vhost '/' is down: ")
 	run("", "status", exit.OK, "shovel 'bad' in vhost '/' is down: ")
+	run("", "bug-report", exit.OK, "links_down", `"shovel":`)
 	run("", "shovel restart good", exit.OK, "was restarted, and runs")
 	run("", "shovel restart bad", exit.Failure, "does not run")
 	run("", "shovel delete bad", exit.OK, "was deleted")

@@ -61,7 +61,7 @@ var schemePorts = map[string]int{"amqp": 5672, "amqps": 5671, "http": 80, "https
 var tlsParameters = []string{"cacertfile", "certfile", "keyfile", "server_name_indication"}
 
 // errUnreadable replaces the errors of net/url, which quote the password.
-var errUnreadable = errors.New("it can't be read; in a password write %2F for a /, %40 for an @, %23 for a #, %2C for a comma")
+var errUnreadable = errors.New("it can't be read; in a password write %2F for a /, %40 for an @, %23 for a #, %2C for a comma, and likewise for other special characters")
 
 // Parse reads a URL with the scheme amqp, amqps, http or https, or HOST[:PORT] with an optional login,
 // vhost and query. Its errors never quote a password.
