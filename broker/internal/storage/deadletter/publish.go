@@ -119,15 +119,20 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 		content.BCC = bcc
 		d.append(m, exchange, key, content.Field(), content.Body)
 	}
-	switch {
-	case d.keeps: // The targets' answers decide.
-	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }):
-		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)
-	default:
-		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
-	}
+	d.planSettle(m.ID, queues)
 	d.size += 16
 	return nil, nil
+}
+
+// planSettle notes when the source may remove a message whose dead letter goes to the given queues.
+func (d *deadLetters) planSettle(id entry.MessageID, queues []*topology.Queue) {
+	switch {
+	case d.keeps: // The targets' answers decide.
+	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != d.job.Source.ID() }):
+		d.settleAfter = entry.AppendID(d.settleAfter, id)
+	default:
+		d.settleAtOnce = entry.AppendID(d.settleAtOnce, id)
+	}
 }
 
 // address records, for each group, which of its queues will receive the next message.
