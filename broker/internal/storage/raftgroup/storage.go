@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
@@ -37,6 +38,9 @@ func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]entry.Ent
 	var entries []entry.Entry
 	var size uint64
 	err := s.Log.ReadRange(group, lo, hi-1, func(e entry.Entry) error {
+		if entry.IsThin(e.Payload) {
+			return s.refuseThin(group, e.Index)
+		}
 		size += uint64(len(e.Payload))
 		if len(entries) > 0 && size > maxBytes {
 			return errEnough
@@ -53,4 +57,13 @@ func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]entry.Ent
 
 func (s Storage) HardState(group entry.GroupID) (entry.HardState, bool) {
 	return s.Log.HardState(group)
+}
+
+// refuseThin returns the error for a thin entry, which nobody may apply or replicate. Only entries up to a checkpoint
+// are thinned. So above the floor, such an entry proves that a checkpoint is lost, although no entry is missing.
+func (s Storage) refuseThin(group entry.GroupID, index uint64) error {
+	if index <= s.Log.Floor(group).Index {
+		return log.ErrNotFound
+	}
+	return fmt.Errorf("%w: the checkpoint of group %d is damaged or missing, and entry %d is compacted", log.ErrDamaged, group, index)
 }
