@@ -126,7 +126,9 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	if c.persistent {
 		c.batch.parts |= mqttstate.SubscriptionsPart
 		c.sender.add(s)
-		err = c.bind(ctx, s)
+		if err = c.bind(ctx, s); err != nil {
+			c.relist(old, s)
+		}
 	} else {
 		c.WaitFor(func() { err = c.joinHub(ctx, s) })
 	}
@@ -134,6 +136,14 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 		err = c.unbind(ctx, old)
 	}
 	return err
+}
+
+// relist takes back a subscription that has failed, because the connection saves its list when it ends. old may be nil.
+func (c *connection) relist(old, failed *subscription) {
+	c.unlist(failed)
+	if old != nil {
+		c.list(old)
+	}
 }
 
 func (c *connection) unlist(s *subscription) {
