@@ -17,25 +17,39 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 	if q.IsStream() {
 		return notForStreams("basic.get", q)
 	}
+	ch.withoutAcks = ch.withoutAcks || noAck
+	ch.run(ctx, func(ctx context.Context) error { return ch.getFrom(ctx, q, noAck) })
+	return nil
+}
+
+// getFrom asks the queue's group for a message. A group that the queue has left finds none, so the request
+// then follows the queue.
+func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) error {
 	c := ch.conn
 	b := c.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)
 	}
-	ch.withoutAcks = ch.withoutAcks || noAck
 	s := &consumer{channel: ch, queue: q, channelQueue: ch.getterQueue(q, b), noAck: noAck, get: true}
-	ch.run(ctx, func(ctx context.Context) error {
-		answered := make(chan gateway.GetReply, 1)
-		b.group.Get(q.ID, ch.id, noAck, func(r gateway.GetReply) { answered <- r })
-		select {
-		case r := <-answered:
-			if r.Err == nil {
-				c.outbox.answerGet(s, r)
-			}
-			return orNoSuchQueue(r.Err, q)
-		case <-ctx.Done(): // If a message arrives later, it is requeued when the channel closes.
-			return ctx.Err()
+	answered := make(chan gateway.GetReply, 1)
+	b.group.Get(q.ID, ch.id, noAck, func(r gateway.GetReply) { answered <- r })
+	var reply gateway.GetReply
+	select {
+	case reply = <-answered:
+	case <-ctx.Done(): // If a message arrives later, it is requeued when the channel closes.
+		return ctx.Err()
+	}
+	if !reply.Found {
+		now, err := c.service.locate(ctx, q)
+		if err != nil {
+			return err
 		}
-	})
-	return nil
+		if now.Group != q.Group {
+			return ch.getFrom(ctx, now, noAck)
+		}
+	}
+	if reply.Err == nil {
+		c.outbox.answerGet(s, reply)
+	}
+	return orNoSuchQueue(reply.Err, q)
 }

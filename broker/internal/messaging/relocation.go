@@ -74,6 +74,16 @@ func (s *Service) currentRecord(q *topology.Queue) *topology.Queue {
 	return q
 }
 
+// locate is like currentRecord, but misses no switch of groups that came before the call. A queue switches only
+// after every broker has seen its hold, so only a held queue costs a refresh.
+func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
+	if now := s.currentRecord(q); now.Next == 0 {
+		return now, nil
+	}
+	err := s.metadata.Refresh(ctx)
+	return s.currentRecord(q), err
+}
+
 // followQueue detaches a consumer from its queue's former group, and attaches a replacement with
 // the same tag to the new group. The client notices nothing.
 func (s *consumer) followQueue() {

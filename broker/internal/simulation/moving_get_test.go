@@ -11,7 +11,7 @@ import (
 )
 
 // A distant broker learns late of a move, so its basic.get may reach the queue's former group.
-func TestAGetDuringAMoveLosesNothing(t *testing.T) {
+func TestAGetFollowsItsMovingQueue(t *testing.T) {
 	for after := time.Duration(0); after < 900*time.Millisecond; after += 60 * time.Millisecond {
 		t.Run(after.String(), func(t *testing.T) {
 			playLate(t, 2, func(r *run) error { return r.getDuringMove("classic", after) })
@@ -47,8 +47,8 @@ func (r *run) getDuringMove(queue string, after time.Duration) error {
 	}
 	r.wait(time.Second)
 	_, foundAfter, err := channel.Get(queue, true)
-	if err == nil && foundDuring == foundAfter {
-		return fmt.Errorf("the message came during the move: %t, and after it: %t; want it once", foundDuring, foundAfter)
+	if err == nil && (!foundDuring || foundAfter) {
+		return fmt.Errorf("the message came during the move: %t, and after it: %t; want it only during the move", foundDuring, foundAfter)
 	}
 	return err
 }
