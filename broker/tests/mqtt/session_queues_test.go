@@ -124,11 +124,15 @@ func TestAGroupWithALineBreakHasItsOwnQueueUntilItsEnd(t *testing.T) {
 
 // Regression: the session kept the subscription, and its missing queue counted as deleted.
 func TestAFailedSubscribeLeavesTheSessionAsItWas(t *testing.T) {
-	b := start(t)
-	s := b.connect(persistent + "c").Subscribe("jobs:1")
-	b.put("vhost-limits/%2f/max-queues", `{"value":1}`)
-	s.Send("SUBSCRIBE id=2 filter=jobs:0") // QoS 0 needs a second queue.
-	s.ExpectClosed("0x97")
-	b.clean().Publish("qos=1 topic=jobs payload=kept")
-	b.expectOnly(b.connect(persistent+"c", "present=1"), "jobs", "kept")
+	for _, filter := range []string{"jobs:0", "$share/workers/tasks:1"} { // Each needs a second queue.
+		t.Run(filter, func(t *testing.T) {
+			b := start(t)
+			s := b.connect(persistent + "c").Subscribe("jobs:1")
+			b.put("vhost-limits/%2f/max-queues", `{"value":1}`)
+			s.Send("SUBSCRIBE id=2 filter=" + filter)
+			s.ExpectClosed("0x97")
+			b.clean().Publish("qos=1 topic=jobs payload=kept")
+			b.expectOnly(b.connect(persistent+"c", "present=1"), "jobs", "kept")
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package mqttserver
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -50,11 +51,17 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 		}
 	}
 	c.divideSharedIDs()
-	if err = c.commit(ctx); err == nil {
-		c.WaitFor(func() { err = c.server.Sessions.DeleteQueues(ctx, c.vhost, nil, sharedQueues(ended)) })
-	}
-	if err == nil {
+	if err = c.commitEnded(ctx, ended...); err == nil {
 		c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindUnsubAck, id, results) })
+	}
+	return err
+}
+
+// commitEnded saves the session without some subscriptions, and deletes the shared queues that have lost their last member.
+func (c *connection) commitEnded(ctx context.Context, ended ...*subscription) error {
+	err := c.commit(ctx)
+	if err == nil {
+		c.WaitFor(func() { err = c.server.Sessions.DeleteQueues(ctx, c.vhost, nil, sharedQueues(ended)) })
 	}
 	return err
 }
@@ -113,14 +120,8 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 		return err
 	}
 	c.list(s)
-	if s.isShared { // Save it first: the last member of a shared subscription deletes its queue.
-		c.batch.parts |= mqttstate.SubscriptionsPart
-		if old == nil {
-			if err := c.commit(ctx); err != nil {
-				return err
-			}
-		}
-		return c.bind(ctx, s)
+	if s.isShared {
+		return c.share(ctx, old, s)
 	}
 	var err error
 	if c.persistent {
@@ -136,6 +137,23 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 		err = c.unbind(ctx, old)
 	}
 	return err
+}
+
+// share starts a shared subscription. It saves a new one first, because the last member that leaves deletes the queue.
+func (c *connection) share(ctx context.Context, old, s *subscription) error {
+	c.batch.parts |= mqttstate.SubscriptionsPart
+	if old == nil {
+		if err := c.commit(ctx); err != nil {
+			return err
+		}
+	}
+	failure := c.bind(ctx, s)
+	if failure == nil {
+		return nil
+	}
+	c.relist(old, s)
+	c.batch.parts |= mqttstate.SubscriptionsPart
+	return cmp.Or(c.commitEnded(ctx, s), failure)
 }
 
 // relist takes back a subscription that has failed, because the connection saves its list when it ends. old may be nil.
