@@ -49,9 +49,9 @@ func terms(t *testing.T, b *launch.Broker) (sum int) {
 	return sum
 }
 
+// This test runs alone, because the others would take from the brokers' quarter of a core, and stall their disk.
 func TestManyQueuesOnAQuarterOfACore(t *testing.T) {
 	systemtest.Suite(t)
-	t.Parallel()
 	group, err := systemtest.NewControlGroup(t, "cpu")
 	if err != nil {
 		systemtest.Impossible(t, "a control group needs root: "+err.Error())
