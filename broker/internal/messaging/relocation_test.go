@@ -29,12 +29,17 @@ type servingGroup struct {
 	recordingGroup
 	consumer queue.Consumer
 	receiver *gateway.Receiver
+	getReply gateway.GetReply
 }
 
 func (g *servingGroup) Attach(c queue.Consumer, to *gateway.Receiver, done func(error)) {
 	g.consumer = c
 	g.receiver = to
 	done(nil)
+}
+
+func (g *servingGroup) Get(_ entry.QueueID, _ queue.ChannelID, _ bool, done func(gateway.GetReply)) {
+	done(g.getReply)
 }
 
 func (*servingGroup) Leave(_ queue.ConsumerID, done func())       { done() }
@@ -235,4 +240,22 @@ func TestATransactionKeepsItsDelayedAndMandatoryPublishesWhenItsQueueMoves(t *te
 			t.Error("BROKEN PROMISE: the commit has succeeded although its mandatory message has found no queue")
 		}
 	})
+}
+
+func TestAGetFindsAQueueThatHasSwitchedUnnoticed(t *testing.T) {
+	for name, former := range map[string]gateway.GetReply{"departed": {}, "dropped": {Err: queue.ErrNoQueue}} {
+		t.Run(name, func(t *testing.T) {
+			u := newMovingQueue(t)
+			u.groups[1].getReply = former
+			u.groups[2].getReply = gateway.GetReply{Found: true}
+			u.hold(func() error {
+				u.step(topology.Home{Group: 2, Former: 1})
+				return nil
+			})
+			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
+			if counts := u.ch.out.counts; counts.Get != 1 || counts.GetEmpty != 0 {
+				t.Errorf("got %d messages and %d empty answers, want the new group's message", counts.Get, counts.GetEmpty)
+			}
+		})
+	}
 }
