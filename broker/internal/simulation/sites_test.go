@@ -120,7 +120,11 @@ func (s *sites) switchWithFault() error {
 func (s *sites) cutLine() {
 	s.Fault("the line between the sites is cut")
 	s.eachLine(s.World.Cut)
-	s.Rest(3*time.Second, 5*time.Second)
+	const longest = 5 * time.Second
+	for _, h := range s.hosts { // During a switch, both sites have clients and leaders.
+		s.Ledger.Partitioned(h.Name, s.World.Now()+longest)
+	}
+	s.Rest(3*time.Second, longest)
 	s.eachLine(s.World.Heal)
 }
 
