@@ -267,6 +267,9 @@ func (d *disaster) catchUpSlowly() error {
 
 // troubleStandby demands quick confirms and changes of the topology during each trouble.
 func (d *disaster) troubleStandby() error {
+	const shortestRoundTrip = 40 * time.Millisecond // between the sites
+	d.World.EndStalls()
+	d.wait(time.Second) // The stalled messages arrive.
 	h := d.standby[0]
 	disk, _ := h.now()
 	troubles := []struct {
@@ -289,7 +292,7 @@ func (d *disaster) troubleStandby() error {
 		if err := errors.Join(err, d.awaitStandbys()); err != nil {
 			return fmt.Errorf("with %s: %w", trouble.name, err)
 		}
-		if took = max(took, d.ledger.takeLongest()); took > 200*time.Millisecond {
+		if took = max(took, d.ledger.takeLongest()); took >= shortestRoundTrip {
 			return fmt.Errorf("BROKEN PROMISE: a client has waited %v for a standby with %s", took, trouble.name)
 		}
 	}

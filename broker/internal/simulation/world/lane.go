@@ -38,6 +38,13 @@ func (l *Lane) Clear() {
 	l.flight = nil
 }
 
+// EndStalls ends the rare delays of up to 200 ms, for a scene that judges how long clients wait.
+func (w *World) EndStalls() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.noStalls = true
+}
+
 // SetDistance adds a fixed time to the delay of all messages from one host to another.
 func (w *World) SetDistance(from, to string, oneWay time.Duration) {
 	w.mu.Lock()
@@ -61,7 +68,7 @@ func (l *Lane) send(do func()) {
 // delay returns how much later than the next turn a message arrives.
 func (w *World) delay() time.Duration {
 	switch n := w.random.IntN(5000); {
-	case n == 0:
+	case n == 0 && !w.noStalls:
 		return time.Duration(w.random.Int64N(int64(200 * time.Millisecond)))
 	case n < 100:
 		return time.Duration(w.random.Int64N(int64(5 * time.Millisecond)))

@@ -42,6 +42,7 @@ type World struct {
 	busy      []*Lane    // the lanes with messages in flight
 	cuts      map[[2]string]bool
 	distances map[[2]string]time.Duration // see SetDistance
+	noStalls  bool                        // see EndStalls
 	listeners map[string]*listener
 	ports     int
 }
