@@ -9,7 +9,7 @@ import { BrokerName, Silence, useSource } from "./source";
 import type { Cluster as ClusterInfo } from "./types";
 import { Empty } from "./ui";
 import { Admin, isAdmin } from "./views/admin";
-import { advice, Cluster } from "./views/cluster";
+import { advice, Cluster, hasMajority } from "./views/cluster";
 import { Connection, Connections } from "./views/connections";
 import { Devices } from "./views/devices/devices";
 import { Events } from "./views/events";
@@ -79,8 +79,7 @@ function Troubles() {
       {down.length > 0 && (
         <p class="trouble" role="alert">
           <b>{down.map((b) => b.name).join(", ")} can't be reached.</b>{" "}
-          {2 * down.length >= brokers.length &&
-            "There is no majority: nothing is confirmed until one of them is back. "}
+          {!hasMajority(brokers) && "There is no majority: nothing is confirmed until one of them is back. "}
           <a href={link(["cluster"])}>See the cluster</a>
         </p>
       )}

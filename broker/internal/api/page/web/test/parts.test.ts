@@ -7,7 +7,7 @@ import { change, duration, rate, size } from "../src/format";
 import { indent } from "../src/json";
 import { link, parse } from "../src/route";
 import type { Broker, Cluster, Node } from "../src/types";
-import { stateOf, uneven, upgrade } from "../src/views/cluster";
+import { hasMajority, replicas, stateOf, uneven, upgrade } from "../src/views/cluster";
 import { bytesOf, deathOf, hex } from "../src/views/messages";
 import { rates } from "../src/views/queue";
 
@@ -84,6 +84,16 @@ test("a broker's state says what to do", () => {
   const empty: Broker = { ...broker, state: "draining", copies: 0, copies_ahead: 0, leads: 0 };
   assert.match(stateOf(empty)[2], /Don't stop it yet: too many of the others are drained/);
   assert.match(stateOf({ ...empty, may_stop: true })[2], /may be stopped/);
+});
+
+test("a standby has all groups, and counts for no majority", () => {
+  const active = { state: "active", running: true, copies: 3, copies_ahead: 2 } as Broker;
+  const down = { ...active, running: false };
+  const standby: Broker = { ...active, state: "standby", copies: 0, copies_ahead: 0 };
+  assert.equal(replicas(active), "3 queue groups, 2 in the end");
+  assert.equal(replicas(standby), "all queue groups");
+  assert.equal(hasMajority([active, active, down, standby]), true);
+  assert.equal(hasMajority([active, down, standby]), false);
 });
 
 test("uneven groups are noticed", () => {

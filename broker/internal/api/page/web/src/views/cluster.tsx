@@ -76,6 +76,19 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
   return ["running", "good", ""];
 }
 
+/** replicas says which queue groups a broker has. The API counts only the replicas of the active site. */
+export function replicas(b: Broker): string {
+  if (b.state === "standby") return "all queue groups";
+  const now = plural(b.copies, "queue group");
+  return b.copies_ahead === b.copies ? now : `${now}, ${count(b.copies_ahead)} in the end`;
+}
+
+/** hasMajority reports whether most brokers of the active site run. */
+export function hasMajority(brokers: Broker[]): boolean {
+  const active = brokers.filter((b) => b.state !== "standby");
+  return 2 * active.filter((b) => b.running).length > active.length;
+}
+
 /** upgrade returns a notice if the brokers run different versions, else "". */
 export function upgrade(nodes: Node[]): string {
   const versions = new Map<string, string[]>();
@@ -202,10 +215,7 @@ function BrokerCard({
             duration(n?.running && n.uptime ? n.uptime : Date.now() - Date.parse(b.since)),
           ],
           ["Leads", plural(b.leads, "group")],
-          [
-            "Has replicas of",
-            `${plural(b.copies, "queue group")}${b.copies_ahead !== b.copies ? `, ${count(b.copies_ahead)} in the end` : ""}`,
-          ],
+          ["Has replicas of", replicas(b)],
           ["Memory", n?.mem_used !== undefined && <Meter used={n.mem_used} of={n.mem_limit} />],
           ["Disk free", n?.disk_free !== undefined && `${size(n.disk_free)} (alarm below ${size(n.disk_free_limit)})`],
           ["Log", n?.log && `${size(n.log.disk_bytes)}, ${size(n.log.live_bytes)} of it needed`],
