@@ -18,8 +18,9 @@ const patience = 40 * time.Second
 type trip struct {
 	*program
 	prefix      string
-	faults      int  // the stage's count at the scene's start
-	healthy     bool // no earlier fault lasts into the scene
+	faults      int   // the stage's count at the scene's start
+	cutWrites   int64 // the actor's count at the scene's start
+	healthy     bool  // no earlier fault lasts into the scene
 	names       int
 	connections []*connection
 	removals    []amqp.Method
@@ -84,7 +85,12 @@ func (t *trip) end() (result error) {
 
 // metFault reports whether a fault has begun during the scene, or whether one of its brokers may have missed
 // the changes of another. A broker that was partitioned learns of them only after it has reconnected.
+//
+// The client's own hang-up counts as a fault. Its reader misses that hang-up if connection.close has come first.
 func (t *trip) metFault() bool {
+	if t.CutWrites() > t.cutWrites {
+		return true
+	}
 	spans := slices.ContainsFunc(t.connections, func(c *connection) bool { return c.broker != t.connections[0].broker })
 	return t.Faults() > t.faults || (spans && !t.healthy)
 }

@@ -56,7 +56,10 @@ func playTourist(p *program) {
 // visit plays one scene. The prefix makes the names of its objects unique.
 func (p *program) visit(s scene, prefix string) {
 	p.Tell("begins the scene: %s", s.name)
-	shared := &trip{program: p, prefix: prefix, faults: p.Faults(), healthy: p.Faults() == 0 || p.Phase() >= stage.Calm}
+	shared := &trip{
+		program: p, prefix: prefix, faults: p.Faults(), cutWrites: p.CutWrites(),
+		healthy: p.Faults() == 0 || p.Phase() >= stage.Calm,
+	}
 	t := shared.enter(shared.tourist("guest"))
 	if shared.goesWell() {
 		s.play(t)

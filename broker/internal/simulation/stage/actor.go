@@ -14,6 +14,7 @@ type Actor struct {
 	Name string
 
 	progressed, returned atomic.Bool
+	cutWrites            atomic.Int64
 
 	dice   sync.Mutex
 	random *rand.Rand
@@ -41,6 +42,9 @@ func (a *Actor) Chance(n int) bool { return a.IntN(n) == 0 }
 
 // Misbehaves is like Chance, but only in the phase Stormy.
 func (a *Actor) Misbehaves(n int) bool { return a.Phase() == Stormy && a.Chance(n) }
+
+// CutWrites returns how often one of the actor's sockets has hung up in the middle of a write.
+func (a *Actor) CutWrites() int64 { return a.cutWrites.Load() }
 
 // Between returns a random duration from low to high.
 func (a *Actor) Between(low, high time.Duration) time.Duration {

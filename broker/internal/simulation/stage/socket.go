@@ -74,6 +74,7 @@ func (s *Socket) Write(b []byte) (int, error) {
 		return s.Conn.Write(b)
 	}
 	s.actor.Reach(hungUpInAFrame)
+	s.actor.cutWrites.Add(1)
 	n, _ := s.Conn.Write(b[:1+s.actor.IntN(len(b)-1)])
 	s.HangUp()
 	return n, errHungUp
