@@ -9,44 +9,55 @@ import "sync"
 // Mutex is slower than sync.Mutex. Goroutines get it in the order in which they ask, so a loop that
 // unlocks and locks again can't starve the others. The zero value is unlocked.
 type Mutex struct {
-	mu    sync.Mutex
-	freed sync.Cond
-	// Each call of Lock draws a ticket. The mutex is free if serving == drawn.
-	drawn, serving uint64
+	mu   sync.Mutex
+	held bool
+	// Each waiter has a channel of its own, so Unlock wakes only one of them. With a shared wake-up,
+	// n waiters would cost n² switches. Invariant: waiters is empty unless held is set.
+	waiters []chan struct{}
 }
 
 // Lock waits until the mutex is free, and takes it.
 func (m *Mutex) Lock() {
+	if handedOver := m.takeOrQueue(); handedOver != nil {
+		<-handedOver
+	}
+}
+
+// takeOrQueue takes a free mutex, and returns nil. Otherwise it returns a channel that is closed once
+// the caller holds the mutex.
+func (m *Mutex) takeOrQueue() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.freed.L == nil {
-		m.freed.L = &m.mu
+	if !m.held {
+		m.held = true
+		return nil
 	}
-	ticket := m.drawn
-	m.drawn++
-	for m.serving != ticket {
-		m.freed.Wait()
-	}
+	handedOver := make(chan struct{})
+	m.waiters = append(m.waiters, handedOver)
+	return handedOver
 }
 
 // TryLock takes the mutex if it is free, and reports whether it did.
 func (m *Mutex) TryLock() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.serving != m.drawn {
-		return false
-	}
-	m.drawn++
-	return true
+	wasFree := !m.held
+	m.held = true
+	return wasFree
 }
 
-// Unlock frees the mutex. REQUIRES: it is held.
+// Unlock frees the mutex, or hands it to the first waiter. REQUIRES: it is held.
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.serving == m.drawn {
+	if !m.held {
 		panic("longlock: Unlock of a free mutex")
 	}
-	m.serving++
-	m.freed.Broadcast()
+	if len(m.waiters) == 0 {
+		m.held = false
+		m.waiters = nil // This frees the array of a past crowd.
+		return
+	}
+	close(m.waiters[0])
+	m.waiters = m.waiters[1:]
 }
