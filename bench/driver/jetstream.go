@@ -33,6 +33,9 @@ const (
 	// jetStreamTimeout is the timeout of each call. It also bounds the wait for a new cluster to
 	// accept streams.
 	jetStreamTimeout = 20 * time.Second
+	// jetStreamAnswerWait is how long a request waits for its answer before it is sent again. A cluster
+	// doesn't answer for a stream or a consumer that has no leader yet.
+	jetStreamAnswerWait = 5 * time.Second
 	// jetStreamAckWait is how long a publish waits for its ack before it is sent
 	// again. By default nats.go waits forever.
 	jetStreamAckWait = 2 * time.Second
@@ -134,7 +137,7 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 		if t.QueueType == "stream" {
 			config.Retention, consumers = jetstream.LimitsPolicy, nil
 		}
-		err := retried(ctx, func() error {
+		err := retried(ctx, jetStreamAnswerWait, func(ctx context.Context) error {
 			_, err := a.js.CreateOrUpdateStream(ctx, config)
 			return err
 		})
@@ -142,7 +145,7 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 			return fmt.Errorf("driver: declare stream %s: %w", stream, err)
 		}
 		for _, name := range consumers {
-			err := retried(ctx, func() error {
+			err := retried(ctx, jetStreamAnswerWait, func(ctx context.Context) error {
 				_, err := a.js.CreateOrUpdateConsumer(ctx, stream, jetstream.ConsumerConfig{
 					Durable: name, AckPolicy: jetstream.AckExplicitPolicy, AckWait: a.redeliver, MaxAckPending: max(t.MaxUnacked, 1),
 				})
@@ -156,12 +159,15 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 	return nil
 }
 
-// retried runs the callback until it succeeds or ctx ends, and returns the last error.
-func retried(ctx context.Context, do func() error) error {
+// retried runs the callback until it succeeds or ctx ends, and returns the last error. Each attempt's
+// context ends after the given time.
+func retried(ctx context.Context, each time.Duration, do func(context.Context) error) error {
 	poll := time.NewTicker(100 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		err := do()
+		attempt, cancel := context.WithTimeout(ctx, each)
+		err := do(attempt)
+		cancel()
 		if err == nil {
 			return nil
 		}
@@ -230,7 +236,7 @@ const notExpected = 10060
 func (c *natsConn) awaitStream(stream string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
-	err := retried(ctx, func() error {
+	err := retried(ctx, jetStreamAnswerWait, func(ctx context.Context) error {
 		_, err := c.js.Publish(ctx, stream, nil, jetstream.WithExpectStream(stream+"-other"))
 		if refused, is := errors.AsType[*jetstream.APIError](err); is && refused.ErrorCode == notExpected {
 			return nil
@@ -270,10 +276,8 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
-	return retried(ctx, func() error {
-		once, cancel := context.WithTimeout(ctx, p.ackWait)
-		defer cancel()
-		_, err := p.js.Publish(once, m.Subject, m.Data)
+	return retried(ctx, p.ackWait, func(ctx context.Context) error {
+		_, err := p.js.Publish(ctx, m.Subject, m.Data)
 		return err
 	}) == nil
 }
@@ -321,7 +325,11 @@ func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver fu
 	if from.Start != nil {
 		return c.read(ctx, from.Queue, prefetch, deliver)
 	}
-	durable, err := c.js.Consumer(ctx, from.stream(), from.Queue)
+	var durable jetstream.Consumer
+	err = retried(ctx, jetStreamAnswerWait, func(ctx context.Context) (err error) {
+		durable, err = c.js.Consumer(ctx, from.stream(), from.Queue)
+		return err
+	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
 	}
@@ -342,7 +350,7 @@ type jetStreamReader struct{ jetStreamConsumer }
 func (c *natsConn) read(ctx context.Context, stream string, prefetch int, deliver func(Delivery)) (Consumer, error) {
 	r := &jetStreamReader{jetStreamConsumer{natsConn: c}}
 	var ordered jetstream.Consumer
-	err := retried(ctx, func() (err error) { // This server may not know the stream yet.
+	err := retried(ctx, jetStreamAnswerWait, func(ctx context.Context) (err error) { // This server may not know the stream yet.
 		ordered, err = c.js.OrderedConsumer(ctx, stream, jetstream.OrderedConsumerConfig{})
 		return err
 	})
