@@ -98,7 +98,8 @@ import (
 //	    the call gateway.MsgChanges (ChangesLevel)
 //	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left (ObservationLevel)
 //	    standbys and takeovers in Members, gateway.MsgSite, and entry.Content.IsInherited (StandbyLevel)
-const FormatLevel = 6
+//	7   release 0.7.0
+const FormatLevel = 7
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.
 //
