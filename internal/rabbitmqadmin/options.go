@@ -51,6 +51,19 @@ var Options = []Option{
 	{"help", "-h", "--help", On, "", "print this text"},
 }
 
+// Variables maps the key of an option to the environment variable that sets it, as in rabbitmqadmin v2. A variable
+// overrides the configuration file, and the command line overrides the variable.
+var Variables = map[string]string{
+	"config": "RABBITMQADMIN_CONFIG_FILE_PATH", "node": "RABBITMQADMIN_NODE_ALIAS",
+	"hostname": "RABBITMQADMIN_TARGET_HOST", "port": "RABBITMQADMIN_TARGET_PORT", "vhost": "RABBITMQADMIN_TARGET_VHOST",
+	"base_uri": "RABBITMQADMIN_BASE_URI", "path_prefix": "RABBITMQADMIN_API_PATH_PREFIX", "ssl": "RABBITMQADMIN_USE_TLS",
+	"username": "RABBITMQADMIN_USERNAME", "password": "RABBITMQADMIN_PASSWORD",
+}
+
+// NeverEmpty lists the keys of the options that choose the broker or the vhost. An empty value is refused, because an
+// unset shell variable must not select the default.
+var NeverEmpty = []string{"config", "node", "hostname", "base_uri", "vhost"}
+
 // Notices returns the output of the switches that only print a text. The map's key is Option.Key.
 func Notices() map[string]string {
 	words := "list show declare delete close purge publish get export import help"
@@ -114,6 +127,8 @@ var script string
 // Script returns the Python front end, with the options and help texts filled in.
 var Script = sync.OnceValue(func() string {
 	// JSON that holds only strings, lists and objects is also a Python literal. Encoding can't fail.
-	tables, _ := json.MarshalIndent(map[string]any{"options": Options, "notices": Notices(), "help": helpTexts()}, "", " ")
+	tables, _ := json.MarshalIndent(map[string]any{
+		"options": Options, "variables": Variables, "never_empty": NeverEmpty, "notices": Notices(), "help": helpTexts(),
+	}, "", " ")
 	return strings.Replace(script, "TABLES = {}", "TABLES = "+string(tables), 1)
 })

@@ -51,7 +51,10 @@ def parse_command_line():
 def read_config(given):
     """Returns the chosen section of the configuration file."""
     path = given.get("config", os.path.expanduser("~/.rabbitmqadmin.conf"))
+    section = given.get("node", "default")
     if "config" not in given and not os.path.isfile(path):
+        if section != "default":
+            refuse("there is no configuration file with a section [%s]: name the file with --config" % section)
         return {}
     config = configparser.ConfigParser(interpolation=None, strict=False)
     try:
@@ -64,35 +67,53 @@ def read_config(given):
     except configparser.ParsingError as error:  # Its text quotes the line, which may hold a password.
         line = getattr(error, "lineno", None) or error.errors[0][0]
         refuse("%s:%d: expected [section], or key = value below a section" % (path, line))
-    section = given.get("node", "default")
     if config.has_section(section):
+        for key in ("virtual_host", "tls"):
+            if config.get(section, key, fallback=""):
+                refuse("%s: %s is a key of rabbitmqadmin v2: see rabbitmqadmin help config" % (path, key))
         return {key: value.replace("%%", "%") for key, value in config.items(section)}
-    if section != "default":
+    # A file that the user has named chooses the broker, unless another option does.
+    chooses = "config" in given and (config.sections() or config.defaults()) and not given.keys() & {"hostname", "base_uri"}
+    if section != "default" or chooses:
         refuse("%s has no section [%s]" % (path, section))
     return {}
 
 
-def complete(given):
-    """Merges the defaults, the configuration file, the command line and --base-uri, in that order."""
+def parts_of(base_uri):
+    """Returns the options that a value of --base-uri holds."""
+    if not base_uri:
+        return {}
+    try:
+        url = urllib.parse.urlsplit(base_uri)
+        parts = {key: getattr(url, key) for key in ("hostname", "port", "username", "password")}
+    except ValueError:
+        url = None
+    if not url or not url.hostname or url.scheme not in ("http", "https"):
+        refuse("--base-uri must look like http://HOST:15672")
+    options = {key: urllib.parse.unquote(str(part)) for key, part in parts.items() if part is not None}
+    if url.scheme == "https":
+        options["ssl"] = "True"
+    return options
+
+
+def complete(typed):
+    """Merges the defaults, the configuration file, the variables and the command line, in that order."""
+    variables = {key: os.environ[name] for key, name in TABLES["variables"].items() if name in os.environ}
+    given = {**variables, **typed}
+    for o in TABLES["options"]:
+        if o["key"] in TABLES["never_empty"] and given.get(o["key"]) == "":
+            refuse("%s is empty" % (o["long"] if o["key"] in typed else TABLES["variables"][o["key"]]))
     options = {o["key"]: o["default"] for o in TABLES["options"]}
-    options.update(read_config(given))
-    options.update(given)
+    for source in (read_config(given), variables, typed):
+        options.update(source)
+        options.update(parts_of(source.get("base_uri")))
+    if not options["hostname"]:
+        refuse("hostname in the configuration file is empty")
     for key in (o["key"] for o in TABLES["options"] if o["sets"] and options[o["key"]]):
         on = configparser.ConfigParser.BOOLEAN_STATES.get(options[key].lower())
         if on is None:  # If "ssl = True # comment" counted as off, the password would travel without TLS.
-            refuse("%s in the configuration file must be True or False, with nothing after it" % key)
+            refuse("%s in the configuration file must be True or False, with nothing after it; so must its variable" % key)
         options[key] = str(on)
-    if options["base_uri"]:
-        try:
-            url = urllib.parse.urlsplit(options["base_uri"])
-            parts = {key: getattr(url, key) for key in ("hostname", "port", "username", "password")}
-        except ValueError:
-            url = None
-        if not url or not url.hostname or url.scheme not in ("http", "https"):
-            refuse("--base-uri must look like http://HOST:15672")
-        options.update({key: urllib.parse.unquote(str(part)) for key, part in parts.items() if part is not None})
-        if url.scheme == "https":
-            options["ssl"] = "True"
     for key in ("port", "request_timeout"):
         if not options[key].isdecimal() or not 0 < int(options[key]) < 65536:
             refuse('%s must be a number from 1 to 65535, not "%s"' % (key, options[key]))

@@ -11,9 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/host/places"
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
 )
 
@@ -54,7 +56,10 @@ func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin
 			return rabbitmqadmin.Result{Output: rabbitmqadmin.Notices()[key]}, nil
 		}
 	}
-	o, err := complete(given)
+	o, isChosen, err := complete(given)
+	if err == nil && !isChosen && len(words) > 0 && words[0] != "help" {
+		err = checkDefault(ctx)
+	}
 	if err != nil {
 		return result, err
 	}
@@ -80,6 +85,18 @@ func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin
 		_, err := w.Write(result.File)
 		return err
 	})
+}
+
+// checkDefault returns an error if mirrormq's own variables name another cluster than the one at the default address.
+func checkDefault(ctx context.Context) error {
+	variable := brokerurl.APIVariable
+	if os.Getenv(variable) == "" {
+		variable = brokerurl.URLVariable
+	}
+	if brokerurl.LeadsElsewhere(ctx, variable, places.Local.API) {
+		return rabbitmqadmin.Usagef("%s does not lead to the broker at the default address, and this tool doesn't use it: name the broker with -H and -P", variable)
+	}
+	return nil
 }
 
 // readInput returns a command's input. The command "import" reads a file. The command "publish" reads

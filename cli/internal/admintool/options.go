@@ -36,7 +36,7 @@ func (o options) normalizeSwitches() error {
 		case "false", "no", "off", "0":
 			o[option.Key] = rabbitmqadmin.Off
 		default:
-			return rabbitmqadmin.Usagef("%s in the configuration file must be True or False, with nothing after it", option.Key)
+			return rabbitmqadmin.Usagef("%s in the configuration file must be True or False, with nothing after it; so must its variable", option.Key)
 		}
 	}
 	return nil
@@ -113,37 +113,80 @@ func parseCommandLine(args []string) (given options, words []string, err error) 
 	return given, append(words, args...), nil
 }
 
-// complete merges the defaults, the configuration file, the command line and --base-uri. Each of
-// these sources overrides the ones before it.
-func complete(given options) (options, error) {
-	o := options{}
-	for _, option := range rabbitmqadmin.Options {
-		o[option.Key] = option.Default
+// complete merges the defaults, the configuration file, the variables and the command line. Each of these sources
+// overrides the ones before it. isChosen reports whether any source but the defaults names a host or a port.
+func complete(typed options) (o options, isChosen bool, _ error) {
+	if err := refuseEmpty(typed); err != nil {
+		return nil, false, err
 	}
+	variables := options{}
+	for key, variable := range rabbitmqadmin.Variables {
+		if value, isSet := os.LookupEnv(variable); isSet {
+			variables[key] = value
+		}
+	}
+	given := maps.Clone(variables)
+	maps.Copy(given, typed)
 	section, err := readConfig(given)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	maps.Copy(o, section)
-	maps.Copy(o, given)
-	if err := o.normalizeSwitches(); err != nil {
-		return nil, err
+	o = options{}
+	for _, source := range []options{section, variables, typed} {
+		maps.Copy(o, source)
+		if err := o.useBaseURI(source["base_uri"]); err != nil {
+			return nil, false, err
+		}
 	}
-	if o["base_uri"] == "" {
-		return o, nil
+	isChosen = o["hostname"] != "" || o["port"] != ""
+	for _, option := range rabbitmqadmin.Options {
+		if _, isSet := o[option.Key]; !isSet {
+			o[option.Key] = option.Default
+		}
 	}
-	u, err := url.Parse(o["base_uri"])
+	if o["hostname"] == "" {
+		return nil, false, rabbitmqadmin.Usagef("hostname in the configuration file is empty")
+	}
+	return o, isChosen, o.normalizeSwitches()
+}
+
+// useBaseURI sets the options that a value of --base-uri holds.
+func (o options) useBaseURI(text string) error {
+	if text == "" {
+		return nil
+	}
+	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
-		return nil, rabbitmqadmin.Usagef("--base-uri must look like http://HOST:15672")
+		return rabbitmqadmin.Usagef("--base-uri must look like http://HOST:15672")
 	}
-	o["hostname"], o["port"], o["username"] = u.Hostname(), cmp.Or(u.Port(), o["port"]), cmp.Or(u.User.Username(), o["username"])
+	for key, value := range map[string]string{"hostname": u.Hostname(), "port": u.Port(), "username": u.User.Username()} {
+		if value != "" {
+			o[key] = value
+		}
+	}
 	if password, set := u.User.Password(); set {
 		o["password"] = password
 	}
 	if u.Scheme == "https" {
 		o["ssl"] = rabbitmqadmin.On
 	}
-	return o, nil
+	return nil
+}
+
+// refuseEmpty returns an error if an option or a variable that chooses the broker or the vhost is empty.
+func refuseEmpty(typed options) error {
+	for _, option := range rabbitmqadmin.Options {
+		name := option.Long
+		value, isSet := typed[option.Key]
+		if !isSet {
+			name = rabbitmqadmin.Variables[option.Key]
+			value, isSet = os.LookupEnv(name)
+		}
+		if isSet && value == "" && slices.Contains(rabbitmqadmin.NeverEmpty, option.Key) {
+			return rabbitmqadmin.Usagef("%s is empty", name)
+		}
+	}
+	return nil
 }
 
 // maxConfig is the maximum size of the configuration file, in bytes.
@@ -151,16 +194,13 @@ const maxConfig = 1 << 20
 
 // readConfig returns the chosen section of the configuration file.
 func readConfig(given options) (options, error) {
-	path, named := given["config"]
-	if !named {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return nil, nil // A user without a home has no configuration file.
-		}
-		path = filepath.Join(home, ".rabbitmqadmin.conf")
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-			return nil, nil
-		}
+	name := cmp.Or(given["node"], "default")
+	path := cmp.Or(given["config"], usualConfig())
+	switch {
+	case path == "" && name == "default":
+		return nil, nil
+	case path == "":
+		return nil, rabbitmqadmin.Usagef("there is no configuration file with a section [%s]: name the file with --config", name)
 	}
 	text, err := savedtext.ReadFile(path, maxConfig)
 	if err == nil {
@@ -173,9 +213,9 @@ func readConfig(given options) (options, error) {
 	if err != nil {
 		return nil, err
 	}
-	name := cmp.Or(given["node"], "default")
 	if sections[name] == nil {
-		if name == "default" {
+		// A file that the user has named chooses the broker, unless another option does.
+		if name == "default" && (given["config"] == "" || len(sections) == 0 || given["hostname"]+given["base_uri"] != "") {
 			return nil, nil
 		}
 		return nil, rabbitmqadmin.Usagef("%s has no section [%s]", path, name)
@@ -183,7 +223,25 @@ func readConfig(given options) (options, error) {
 	merged := options{}
 	maps.Copy(merged, sections["DEFAULT"]) // Every section inherits from this one.
 	maps.Copy(merged, sections[name])
+	for _, key := range []string{"virtual_host", "tls"} {
+		if merged[key] != "" {
+			return nil, rabbitmqadmin.Usagef("%s: %s is a key of rabbitmqadmin v2: see rabbitmqadmin help config", path, key)
+		}
+	}
 	return merged, nil
+}
+
+// usualConfig returns the path of ~/.rabbitmqadmin.conf, or "" if the user has no such file.
+func usualConfig() string {
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return ""
+	}
+	path := filepath.Join(home, ".rabbitmqadmin.conf")
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return ""
+	}
+	return path
 }
 
 // parseSections parses an INI file. An error doesn't quote the line, which may hold a password.

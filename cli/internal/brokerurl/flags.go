@@ -103,6 +103,12 @@ func Of(c *cli.Context) (*List, error) {
 	if len(typed) == 0 && c.IsSet(own) && c.String(own) == "" { // Nor must an empty variable.
 		return ParseList(variable, "")
 	}
+	if len(typed) == 0 && c.IsSet("url") && c.String("url")+os.Getenv(APIVariable) == "" {
+		return ParseList(URLVariable, "")
+	}
+	if flag, is := cmdline.FlagOf(c.Command, "vhost").(*cli.StringFlag); is && flag.Value != "" && c.String("vhost") == "" {
+		return nil, exit.Usagef("--vhost is empty")
+	}
 	l, err := Choose(ProtocolOf(c.Command), typed["url"], typed["api"])
 	if err == nil {
 		l = l.Settle(c.Context)

@@ -41,7 +41,8 @@ func (l *List) Settle(ctx context.Context) *List {
 	if l.named == nil {
 		return l
 	}
-	local, want := l.Addresses[0], l.named.clusterID(ctx, l.Addresses[0].Protocol)
+	local := l.Addresses[0]
+	want, _ := l.named.clusterID(ctx, local.Protocol)
 	if want == "" { // The named brokers are down, or they are RabbitMQ or release 0.2.0.
 		if slices.ContainsFunc(l.named.Addresses, Address.isDefault) {
 			return l
@@ -59,7 +60,7 @@ func (l *List) Settle(ctx context.Context) *List {
 
 // clusterID returns the id of the first broker that answers, or "". If a broker does not answer at its
 // address, clusterID tries the conventional port of the other protocol.
-func (l *List) clusterID(ctx context.Context, other Protocol) string {
+func (l *List) clusterID(ctx context.Context, other Protocol) (id string, answered bool) {
 	for _, named := range l.Addresses {
 		if named.Protocol == "" {
 			var err error
@@ -69,11 +70,11 @@ func (l *List) clusterID(ctx context.Context, other Protocol) string {
 		}
 		for _, a := range append([]Address{named}, named.byConvention(other)...) {
 			if g, err := within(ctx, a.greet); err == nil {
-				return g.Cluster
+				return g.Cluster, true
 			}
 		}
 	}
-	return ""
+	return "", false
 }
 
 // isDefault reports whether the address is on this machine, and has one of RabbitMQ's default ports.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
@@ -19,23 +20,19 @@ import (
 // startPoll is the retry interval while a command waits for the broker to start.
 const startPoll = 100 * time.Millisecond
 
-// connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
-// the last argument is true, connect waits for the local broker to start.
+// connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. It refuses
+// another broker than the user has chosen. If the last argument is true, connect waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
-	if list := os.Getenv("MIRRORMQ_API"); list != "" {
+	if list := os.Getenv(brokerurl.APIVariable); list != "" {
+		x.node = chooseNode(x.options["node"])
 		return x.connectToAny(ctx, strings.Split(list, ","))
 	}
 	for {
 		access, err := localAccess()
 		if err == nil {
-			x.close()
-			x.broker, x.pid = access.Broker, access.PID
-			if access.API == "" {
-				return fail(exitUnavailable, "%s serves HTTP only over TLS or not at all: set MIRRORMQ_API to its URL, with user and password", access.Broker)
-			}
-			if x.api, err = api.New(access.API); err == nil {
-				x.api.UseAccess(access)
-				return x.checkNode()
+			err = x.connectToLocal(ctx, access)
+			if !errors.Is(err, errNoBroker) {
+				return err
 			}
 		}
 		if !waits || base.Sleep(ctx, startPoll) != nil {
@@ -44,10 +41,54 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 	}
 }
 
+// connectToLocal connects to the broker that has written the access file.
+func (x *ctl) connectToLocal(ctx context.Context, access *localaccess.Access) (err error) {
+	x.close()
+	x.broker, x.pid = access.Broker, access.PID
+	if access.API == "" {
+		return fail(exitUnavailable, "%s serves HTTP only over TLS or not at all: set MIRRORMQ_API to its URL, with user and password", access.Broker)
+	}
+	if x.api, err = api.New(access.API); err != nil {
+		return err
+	}
+	x.api.UseAccess(access)
+	refusal := x.checkLocal(ctx, access)
+	switch {
+	case refusal == nil:
+		return nil
+	case !x.answers(ctx) && ctx.Err() == nil: // A crash has left the file, and the next broker may have another name.
+		return errors.Join(errNoBroker, refusal)
+	}
+	return errors.Join(errOtherBroker, refusal)
+}
+
+// checkLocal returns an error if the user has chosen another broker than the local one.
+func (x *ctl) checkLocal(ctx context.Context, access *localaccess.Access) (err error) {
+	if x.node, err = chooseLocalNode(x.options["node"]); err != nil {
+		return err
+	}
+	switch {
+	case x.node.name != access.Node && !x.node.allows(x.broker, true):
+		return x.refuseNode("the broker on this machine")
+	case x.node.source == nodeOption && x.node.names(x.broker): // An option overrides a variable.
+		return nil
+	case brokerurl.LeadsElsewhere(ctx, brokerurl.URLVariable, access.API):
+		return fail(exitUnavailable, "MIRRORMQ_URL does not lead to the cluster of %s, the broker on this machine: "+
+			"set MIRRORMQ_API to the URL of the other broker's API, or choose this one with --node %[1]s", x.broker)
+	}
+	return nil
+}
+
+// refuseNode returns the error for a chosen node that is not the connected broker.
+func (x *ctl) refuseNode(connected string) error {
+	return fail(exitUnavailable, "unable to perform an operation on node '%s': %s names it, but %s is %s. To act on that broker and its cluster, give --node %[4]s",
+		x.node.name, x.node.source, connected, x.broker)
+}
+
 // answerTime is how long one of several brokers may take to answer before the next one is asked.
 const answerTime = 5 * time.Second
 
-// connectToAny chooses the first broker that responds and matches --node. If none does, it chooses
+// connectToAny chooses the first broker that responds and is the chosen node. If none does, it chooses
 // the last broker, and the command reports that broker's error. The command itself is never
 // retried, because it may have taken effect.
 func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
@@ -67,37 +108,18 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 		cancel()
 		a.Close()
 		x.api, x.broker = a, cmp.Or(o.Node, a.Host())
-		if (err == nil || exit.Classify(err).Code == exit.Refused) && x.checkNode() == nil {
+		if (err == nil || exit.Classify(err).Code == exit.Refused) && x.node.allows(x.broker, false) {
 			break
 		}
 	}
-	return x.checkNode()
-}
-
-// checkNode returns an error if --node is not the name of the connected broker. It also accepts
-// RabbitMQ's default node name, rabbit@HOST.
-func (x *ctl) checkNode() error {
-	node := x.options["node"]
-	name, host, _ := strings.Cut(node, "@")
-	if node == "" || x.isNamed() || (name == "rabbit" && (host == "" || host == "localhost" || host == hostName())) {
-		return nil
+	if !x.node.allows(x.broker, false) {
+		return errors.Join(errOtherBroker, x.refuseNode("the broker at MIRRORMQ_API"))
 	}
-	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker on this machine is %s, and it manages the whole cluster", node, x.broker)
+	return nil
 }
 
-// isNamed reports whether the value of --node is the connected broker's name, or has that name before
-// or after an "@".
-func (x *ctl) isNamed() bool {
-	node := x.options["node"]
-	name, host, _ := strings.Cut(node, "@")
-	return node != "" && (node == x.broker || name == x.broker || host == x.broker)
-}
-
-func hostName() string {
-	name, _ := os.Hostname() // On an error the name is empty, so it matches no other host.
-	short, _, _ := strings.Cut(name, ".")
-	return short
-}
+// errOtherBroker is returned when the broker that the tool can reach may not be the one that the user has chosen.
+var errOtherBroker = errors.New("another broker")
 
 // errNoBroker is returned when no broker runs with the data directory.
 var errNoBroker = errors.New("no broker")

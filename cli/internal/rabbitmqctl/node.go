@@ -86,6 +86,9 @@ func (x *ctl) answers(ctx context.Context) bool {
 
 func stop(ctx context.Context, x *ctl, _ []string) error {
 	err := x.connect(ctx, false)
+	if errors.Is(err, errOtherBroker) {
+		return err
+	}
 	x.say("Stopping and halting node %s ...", x.broker)
 	if x.has("idempotent") && (errors.Is(err, errNoBroker) || (err == nil && !x.answers(ctx) && ctx.Err() == nil)) {
 		return x.value("Node " + x.broker + " is no longer running")
@@ -140,10 +143,10 @@ func (x *ctl) control(ctx context.Context, method, path string, body any) error 
 	return x.askBroker(ctx, method, path, body, nil)
 }
 
-// askBroker sends a request that concerns the connected broker alone. If there are several URLs, --node
+// askBroker sends a request that concerns the connected broker alone. If there are several URLs, the user
 // must name the broker. Otherwise a repeated "stop" would stop one broker after another.
 func (x *ctl) askBroker(ctx context.Context, method, path string, body, result any) error {
-	if strings.Contains(os.Getenv("MIRRORMQ_API"), ",") && !x.isNamed() {
+	if strings.Contains(os.Getenv("MIRRORMQ_API"), ",") && !x.node.names(x.broker) {
 		return unsupported("MIRRORMQ_API lists several brokers, and this command acts on one: name it, as in --node %s", x.broker)
 	}
 	err := x.api.Do(ctx, method, "broker/"+path, body, result)

@@ -2,6 +2,7 @@ package rabbitmqctl
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -73,7 +74,8 @@ func (x *ctl) plugins(ctx context.Context) (*pluginSet, error) {
 	}
 	p := &pluginSet{path: listed.Path, override: listed.Override, enabled: sortedSet(listed.Names), working: builtInPlugins}
 	if !x.has("offline") {
-		if err := p.ask(ctx, x); err != nil && x.has("online") {
+		err := p.ask(ctx, x)
+		if errors.Is(err, errOtherBroker) || (err != nil && x.has("online")) { // The file belongs to this machine's broker.
 			return nil, err
 		}
 	}

@@ -92,8 +92,9 @@ func asUnavailable(ctx context.Context, err error) error {
 
 // ctl holds the state of one invocation.
 type ctl struct {
-	name           string // the tool's name
-	broker         string // the broker's name
+	name           string     // the tool's name
+	broker         string     // the broker's name
+	node           chosenNode // connect sets it
 	api            *api.Client
 	in             io.Reader
 	out, err       io.Writer // both writers escape control characters
@@ -128,8 +129,10 @@ func Run(ctx context.Context, name string, args []string, in io.Reader, out, err
 	if problem := command.checkCount(rest[1:]); problem != "" {
 		return refuse(errOut, name, command, args, fail(exitUsage, "%s", problem))
 	}
-	if vhost, given := options["vhost"]; given && vhost == "" {
-		return refuse(errOut, name, command, args, fail(exitUsage, "--vhost is empty"))
+	for _, option := range []string{"node", "vhost"} { // An unset shell variable must not select the default.
+		if value, given := options[option]; given && value == "" {
+			return refuse(errOut, name, command, args, fail(exitUsage, "--%s is empty", option))
+		}
 	}
 	if options["dry-run"] != "" {
 		return exit.OK

@@ -31,6 +31,8 @@ type Access struct {
 	// Key is the secret with which the broker proves its identity. The key is never sent. Files from
 	// version 0.2.0 have no key.
 	Key string `json:"key"`
+	// Node is the name that RabbitMQ's configuration gives the broker, as it is written there, or "".
+	Node string `json:"node,omitempty"`
 }
 
 // New returns an Access with a new token and key. http is the address of the HTTP

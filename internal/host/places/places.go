@@ -5,9 +5,10 @@ package places
 
 // Places lists the directories and addresses.
 type Places struct {
-	Data         string // the data directory of this machine's broker
-	RabbitMQHome string // the home of the user that runs RabbitMQ, which holds the Erlang cookie
-	AMQP, API    string // the URLs of this machine's broker
+	Data           string // the data directory of this machine's broker
+	RabbitMQHome   string // the home of the user that runs RabbitMQ, which holds the Erlang cookie
+	RabbitMQConfig string // the directory in which RabbitMQ's tools look for rabbitmq-env.conf
+	AMQP, API      string // the URLs of this machine's broker
 }
 
 // The default URLs, which help texts and errors also show as examples.
@@ -17,4 +18,7 @@ const (
 )
 
 // Local holds the places of this machine. Only tests change it.
-var Local = Places{Data: "/var/lib/mirrormq", RabbitMQHome: "/var/lib/rabbitmq", AMQP: DefaultAMQP, API: DefaultAPI}
+var Local = Places{
+	Data: "/var/lib/mirrormq", RabbitMQHome: "/var/lib/rabbitmq", RabbitMQConfig: "/etc/rabbitmq",
+	AMQP: DefaultAMQP, API: DefaultAPI,
+}

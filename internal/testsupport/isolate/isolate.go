@@ -47,10 +47,11 @@ func init() {
 	}
 	time.Local = time.UTC
 	places.Local = places.Places{
-		Data:         nowhere + "/mirrormq",
-		RabbitMQHome: nowhere + "/rabbitmq",
-		AMQP:         "amqp://guest:guest@127.0.0.1:1/",
-		API:          "http://guest:guest@127.0.0.1:1",
+		Data:           nowhere + "/mirrormq",
+		RabbitMQHome:   nowhere + "/rabbitmq",
+		RabbitMQConfig: nowhere + "/rabbitmq-config",
+		AMQP:           "amqp://guest:guest@127.0.0.1:1/",
+		API:            "http://guest:guest@127.0.0.1:1",
 	}
 	if os.Getenv(doneVariable) == "" {
 		replaceVariables()

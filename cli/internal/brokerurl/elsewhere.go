@@ -1,0 +1,44 @@
+package brokerurl
+
+import (
+	"context"
+	"net"
+	"os"
+	"slices"
+)
+
+// LeadsElsewhere reports whether a variable, such as MIRRORMQ_URL, names brokers outside the cluster whose HTTP API
+// is at localAPI. It is for RabbitMQ's tools, which take no address from the variable, and must not act on the
+// local broker in place of the named one. It sends no login.
+//
+// If none of the named brokers answers, only an address on this machine counts as the local broker's. That broker
+// may be starting, or an operator may have closed its ports.
+func LeadsElsewhere(ctx context.Context, variable, localAPI string) bool {
+	value := os.Getenv(variable)
+	if value == "" {
+		return false
+	}
+	parse := ParseList
+	if variable == APIVariable {
+		parse = ParseAPIs
+	}
+	named, err := parse(variable, value)
+	if err != nil {
+		return true
+	}
+	want, answered := named.clusterID(ctx, HTTP)
+	if !answered {
+		return !slices.ContainsFunc(named.Addresses, Address.isLoopback)
+	}
+	local, err := ParseAPIs(APIVariable, localAPI)
+	if err != nil {
+		return true
+	}
+	own, _ := local.clusterID(ctx, HTTP)
+	if own == "" && want == "" { // RabbitMQ tells no id.
+		return !slices.ContainsFunc(named.Addresses, Address.isDefault)
+	}
+	return own != want
+}
+
+func (a Address) isLoopback() bool { return a.host == "localhost" || net.ParseIP(a.host).IsLoopback() }
