@@ -39,7 +39,7 @@ func (b *Broker) nameCluster(ctx context.Context) error {
 	}
 	if federates {
 		b.logger.Warn("the cluster keeps its name, because its queues at federation upstreams are named after it: "+
-			"let them empty, then run rabbitmqctl set_cluster_name", "name", name, "configured", wanted)
+			"let them empty, then run mirrormq rabbitmqctl set_cluster_name", "name", name, "configured", wanted)
 		return nil
 	}
 	_, err := b.metadata.Change(ctx, metadata.AppendClusterName(raftgroup.TakeOps(), wanted))

@@ -96,7 +96,7 @@ func (b *Broker) warnOfLateSeed() {
 			(cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.GuestHasDefaultPassword())
 	})
 	if late {
-		b.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use rabbitmqctl add_user or change_password",
+		b.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use mirrormq rabbitmqctl add_user or change_password",
 			"user", cmp.Or(c.AdminUser, topology.Guest))
 	}
 }

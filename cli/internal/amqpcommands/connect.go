@@ -164,7 +164,8 @@ func dialError(broker string, uri amqp091.URI, err error) error {
 	case reply.Code == amqp091.NotAllowed && client.KindOf(err) == client.KindNoPermission:
 		return exit.Errorf(exit.Refused, exit.PermitHint(uri.Username, uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
 	case reply.Code == amqp091.NotAllowed, errors.Is(err, amqp091.ErrVhost):
-		return exit.Errorf(exit.Refused, "name the vhost with --vhost, or as the path of --url; see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(uri.Vhost), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
+		return exit.Errorf(exit.Refused, "name the vhost with --vhost, or as the path of --url; see mirrormq vhost list, or create it: "+
+			ui.CommandLine("vhost add", "", []string{uri.Vhost}), "%s refused vhost %q: %s", broker, uri.Vhost, reply.Reason)
 	}
 	return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", broker, err)
 }

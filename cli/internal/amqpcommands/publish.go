@@ -114,6 +114,7 @@ func publish(c *cli.Context) error {
 func newPublisher(c *cli.Context) (*publisher, []string, error) {
 	args := c.Args().Slice()
 	p := &publisher{
+		vhost:    c.String("vhost"),
 		exchange: c.String("exchange"), key: c.String("routing-key"),
 		confirm: c.Bool("confirm"), window: c.Int("window"), rate: c.Float64("rate"), timeout: c.Duration("timeout"),
 		tell: ui.StatusPrinter(c.App.ErrWriter),

@@ -32,6 +32,7 @@ const stallTime = 1500 * time.Millisecond
 // It uses two goroutines: publisher.run publishes, and publisher.settle waits for the confirms in
 // order. A fatal error in publisher.settle cancels the publishing.
 type publisher struct {
+	vhost         string // the value of --vhost, for hints
 	exchange, key string
 	template      client.Message
 	confirm       bool
@@ -202,9 +203,9 @@ func (p *publisher) unroutableHint() string {
 	case ui.BlanksAround(r.RoutingKey) != "":
 		return ui.BlanksAround(r.RoutingKey)
 	case r.Exchange == "":
-		return "declare the queue: mirrormq queue declare " + ui.ShellWord(r.RoutingKey) + ", or publish with --declare"
+		return "declare the queue: " + ui.CommandLine("queue declare", p.vhost, []string{r.RoutingKey}) + ", or publish with --declare"
 	}
-	return "bind a queue: mirrormq bind " + ui.ShellWord(r.Exchange) + " QUEUE --routing-key " + ui.ShellWord(r.RoutingKey)
+	return "bind a queue: " + ui.CommandLine("bind", p.vhost, []string{r.Exchange, "QUEUE"}, "--routing-key", r.RoutingKey)
 }
 
 // outcome returns the most informative error. The order is: a failure while waiting for confirms,

@@ -41,8 +41,8 @@ func TestMistakesWithStreamsAreExplained(t *testing.T) {
 	c.Run(t, "", "queue", "declare", "s", "--type", "stream", "--max-age", "7d").Want(t, exit.Usage, "such as 7D")
 	c.Run(t, "", "queue", "declare", "s", "--type", "streams").Want(t, exit.Refused, "classic, quorum or stream")
 	c.Run(t, "", "queue", "declare", "s", "--type", "stream").Want(t, exit.OK)
-	c.Run(t, "", "get", "s").Want(t, exit.Failure, "consume --offset first")
-	c.Run(t, "", "purge", "s").Want(t, exit.Failure, "policy set --max-age")
+	c.Run(t, "", "get", "s").Want(t, exit.Failure, "consume s --offset first")
+	c.Run(t, "", "purge", "s").Want(t, exit.Failure, "policy set NAME '^s$' --max-age 7D")
 	for _, kind := range []string{"classic", "quorum"} {
 		c.Run(t, "", "queue", "declare", kind, "--type", kind).Want(t, exit.OK)
 		c.Run(t, "", "consume", kind, "--offset", "first").Want(t, exit.Usage, "is not a stream")

@@ -2,7 +2,6 @@ package amqpcommands
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -13,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
 func argFlag(of string) cli.Flag {
@@ -76,7 +74,7 @@ func declareQueue(c *cli.Context, name string) error {
 		}
 		q, err := declare(name, !c.Bool("transient"), c.Bool("auto-delete"), false, false, table)
 		if err != nil {
-			return withPolicyHint(err, name, table)
+			return withChangeHint(err, s.vhost, name, table)
 		}
 		if name == "" && !c.Bool("json") { // Print the name that the broker generated.
 			_, err := fmt.Fprintln(ui.Escaping(c.App.Writer), q.Name)
@@ -86,20 +84,6 @@ func declareQueue(c *cli.Context, name string) error {
 		return ui.Report(c, queueResult{q.Name, s.vhost, q.Messages, q.Consumers},
 			"queue %q: %s, %s", q.Name, ui.Plural(q.Messages, "message"), ui.Plural(q.Consumers, "consumer"))
 	})
-}
-
-// withPolicyHint points to "policy set" if an existing queue lacks a wanted argument that a policy can set.
-func withPolicyHint(err error, queue string, wanted amqp091.Table) error {
-	reply := exit.ReplyOf(err)
-	_, isWanted := wanted[reply.Argument]
-	argument := catalogue.Named(reply.Argument)
-	if reply.Kind != client.KindInequivalent || !isWanted || argument == nil || argument.PolicyKey == "" {
-		return err
-	}
-	f := exit.Classify(err)
-	pattern := ui.ShellWord("^" + regexp.QuoteMeta(queue) + "$")
-	f.Hint = "a declaration can't change a queue; give these flags to: mirrormq policy set NAME " + pattern
-	return f
 }
 
 func declareExchange(c *cli.Context, name string) error {

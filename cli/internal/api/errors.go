@@ -57,9 +57,9 @@ func (a *Client) StatusError(path string, answer *http.Response, body []byte) er
 func (a *Client) rightsHint(kind amqp.Kind) string {
 	switch kind {
 	case amqp.KindNoPermission:
-		return "an administrator can grant the permission: mirrormq user permit " + ui.ShellWord(a.User) + " --vhost VHOST"
+		return "an administrator can grant the permission: " + ui.CommandLine("user permit", "VHOST", []string{a.User})
 	case amqp.KindLimitReached:
 		return exit.LimitHint
 	}
-	return "an administrator can change a user's rights: mirrormq user tags " + ui.ShellWord(a.User) + " TAG"
+	return "an administrator can replace a user's tags: " + ui.CommandLine("user tags", "", []string{a.User, "TAG"})
 }

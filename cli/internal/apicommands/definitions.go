@@ -74,7 +74,7 @@ func definitionsPath(c *cli.Context) string {
 // withoutVhost rewords a not-found error so that it names the missing vhost.
 func withoutVhost(c *cli.Context, err error) error {
 	if vhost := c.String("vhost"); vhost != "" && exit.IsNotFound(err) {
-		return exit.Errorf(exit.NotFound, "see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(vhost), "there is no vhost %q", vhost)
+		return exit.Errorf(exit.NotFound, "see mirrormq vhost list, or create it: "+ui.CommandLine("vhost add", "", []string{vhost}), "there is no vhost %q", vhost)
 	}
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/precedence"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
@@ -30,7 +31,8 @@ func policySetCommand() *cli.Command {
 		Description: `The policy applies at once to the queues or exchanges whose names match the
 regular expression PATTERN. If several policies match, only the one with the
 highest priority applies. An operator policy adds its limits on top. If a length
-limit makes queues drop messages, the command says how many, and asks.
+limit makes queues drop messages, the command says how many, and asks. A policy
+can't raise a limit that a queue has declared: the command names such queues.
 
 Examples:
    mirrormq policy set short-lived '^tmp\.' --ttl 1m --expires 1h
@@ -126,6 +128,7 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 			done += ", and no longer has " + dropped
 		}
 	}
+	defer warnOfOverruling(ctx, c, a, p)
 	result := policyResult{policy: *p, Queues: []string{}, Exchanges: []string{}}
 	if err := result.findObjects(ctx, a); err != nil { // The policy is set, so the command has not failed.
 		ui.Say(c, "warning: cannot list the objects that the %s applies to: %v", p.kind(), err)
@@ -138,6 +141,17 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 		ui.Say(c, "it does not apply to %s: %s", firstFew(result.missed[reason]), reason)
 	}
 	return nil
+}
+
+// warnOfOverruling names the queues and exchanges that keep other values than the policy sets.
+func warnOfOverruling(ctx context.Context, c *cli.Context, a *api.Client, p *policy) {
+	lines, err := precedence.Warnings(ctx, a, precedence.Policy{Vhost: p.Vhost, Name: p.Name, Operator: p.Operator, Definition: p.Definition})
+	if err != nil {
+		ui.Say(c, "warning: cannot tell whether arguments overrule the %s: %v", p.kind(), err)
+	}
+	for _, line := range lines {
+		ui.Say(c, "warning: %s", line)
+	}
 }
 
 // droppedSettings returns, as flags, the settings that only the old policy has.

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/precedence"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -106,17 +106,17 @@ func (q *shownQueue) printState(out *ui.Lines) {
 }
 
 // overruled returns a remark if an argument, or a policy's key, loses against a different value from
-// the other source. It follows topology.Queue.Argument.
+// the other source.
 func (q *shownQueue) overruled(name string) string {
 	key, isArgument := strings.CutPrefix(name, "x-")
 	own, set := string(q.Arguments["x-"+key]), string(q.Effective[key])
 	if own == "" || own == "null" || set == "" || own == set {
 		return ""
 	}
-	m, ownErr := strconv.ParseInt(own, 10, 64)
-	n, setErr := strconv.ParseInt(set, 10, 64)
-	policyWins := (ownErr == nil && setErr == nil && n >= 0 && (n < m || m < 0)) ||
-		q.Type == "stream" || (key == "overflow" && q.OverflowByPolicy) || key == "delayed-retry-type"
+	policyWins := precedence.PolicyWins(q.Type, key, own, set)
+	if key == "overflow" { // A policy of an older release may still lose.
+		policyWins = q.OverflowByPolicy
+	}
 	switch {
 	case policyWins && isArgument:
 		return " (overruled by a policy)"

@@ -87,7 +87,7 @@ func retainedTree(ctx context.Context, c *cli.Context, a *api.Client, under stri
 func retainedShow(ctx context.Context, c *cli.Context, a *api.Client, topic string) error {
 	var m apitypes.MQTTMessage
 	if err := a.Get(ctx, mqttPath(c, "retained")+"/message?topic="+url.QueryEscape(topic), &m); err != nil {
-		return exit.IfNotFound(err, "see mirrormq retained list", "there is no retained message %q in vhost %q", topic, c.String("vhost"))
+		return exit.IfNotFound(err, "see "+ui.CommandLine("retained list", c.String("vhost"), nil), "there is no retained message %q in vhost %q", topic, c.String("vhost"))
 	}
 	if c.Bool("json") {
 		return ui.PrintJSON(c.App.Writer, m)
@@ -110,7 +110,7 @@ func retainedDelete(c *cli.Context, filter string) error {
 	case len(d.Targets) == 0 && d.Spared > 0:
 		return exit.Errorf(exit.Refused, "", "you may write none of the topics that match %q", filter)
 	case len(d.Targets) == 0 && !strings.ContainsAny(filter, "+#"):
-		return exit.Errorf(exit.NotFound, "see mirrormq retained list", "there is no retained message %q in vhost %q", filter, c.String("vhost"))
+		return exit.Errorf(exit.NotFound, "see "+ui.CommandLine("retained list", c.String("vhost"), nil), "there is no retained message %q in vhost %q", filter, c.String("vhost"))
 	}
 	return d.run()
 }

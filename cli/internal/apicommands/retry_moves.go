@@ -41,11 +41,7 @@ func outcomeOf(m *apitypes.Move) retried {
 
 // retryCommandLine returns the command that applies a flag to the moves of m's queue.
 func retryCommandLine(m *apitypes.Move, flag string) string {
-	line := "mirrormq retry " + ui.ShellWord(m.Queue)
-	if m.Vhost != "/" {
-		line += " --vhost " + ui.ShellWord(m.Vhost)
-	}
-	return line + " " + flag
+	return ui.CommandLine("retry", m.Vhost, []string{m.Queue}, flag)
 }
 
 // needsMoves adds a hint to the error that an older broker causes.

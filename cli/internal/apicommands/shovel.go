@@ -226,7 +226,7 @@ func reportStart(c *cli.Context, a *api.Client, before apitypes.Link, did string
 			return err
 		}
 	}
-	hint := "the shovel stays stored: see mirrormq shovel list, or run mirrormq shovel delete " + ui.ShellWord(l.Name) + " --vhost " + ui.ShellWord(l.Vhost)
+	hint := "the shovel stays stored: see mirrormq shovel list, or run " + ui.CommandLine("shovel delete", "", []string{l.Name}, "--vhost", l.Vhost)
 	if l.Static {
 		hint = "see mirrormq shovel list"
 	}

@@ -143,7 +143,7 @@ func shovelAdd(ctx context.Context, c *cli.Context, a *api.Client, name string, 
 	case err != nil:
 		return err
 	case there:
-		return exit.Errorf(exit.Refused, "to change it, delete it first: mirrormq shovel delete", "there is a shovel %q already", name)
+		return exit.Errorf(exit.Refused, "to change it, delete it first: "+ui.CommandLine("shovel delete", c.String("vhost"), []string{name}), "there is a shovel %q already", name)
 	}
 	before := apitypes.Link{Name: name, Source: missingQueue(ctx, c, a, "from"), Destination: missingQueue(ctx, c, a, "to")}
 	if err := a.Do(ctx, http.MethodPut, shovelPath(c, name), map[string]any{"value": value}, nil); err != nil {

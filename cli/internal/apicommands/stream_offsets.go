@@ -125,7 +125,7 @@ func deleteOffset(c *cli.Context) error {
 	}
 	path := api.QueuePath(c.String("vhost"), args[0]) + "/offsets?name=" + url.QueryEscape(args[1])
 	if err := api.Call(c, http.MethodDelete, path, nil, nil); err != nil {
-		return exit.IfNotFound(err, "see mirrormq stream offsets "+ui.ShellWord(args[0]), "there is no offset of %q in stream %q", args[1], args[0])
+		return exit.IfNotFound(err, "see "+ui.CommandLine("stream offsets", c.String("vhost"), args[:1]), "there is no offset of %q in stream %q", args[1], args[0])
 	}
 	return ui.Report(c, map[string]string{"name": args[1]}, "deleted the offset of reader %q", args[1])
 }

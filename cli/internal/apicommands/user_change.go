@@ -39,14 +39,14 @@ func (p *passwordSetter) addUser(ctx context.Context, c *cli.Context, a *api.Cli
 	case err != nil:
 		return err
 	case there:
-		return exit.Errorf(exit.Refused, "to change it: mirrormq user password, or user tags", "there is a user %q already", name)
+		return exit.Errorf(exit.Refused, "to change it: "+ui.CommandLine("user password", "", []string{name})+", or "+ui.CommandLine("user tags", "", []string{name, "TAG"}), "there is a user %q already", name)
 	}
 	if err := p.put(ctx, a, c, name, splitTags(c.String("tags"))); err != nil {
 		return err
 	}
 	ui.WarnOfBlanks(c, name)
 	return ui.Report(c, userResult{name, splitTags(c.String("tags"))},
-		"user %q was created; let it use a vhost with: mirrormq user permit %s", name, ui.ShellWord(name))
+		"user %q was created; let it use a vhost with: %s", name, ui.AsTyped(ui.CommandLine("user permit", "", []string{name})))
 }
 
 // put prompts for a password, and sets it together with the user's tags. --timeout starts

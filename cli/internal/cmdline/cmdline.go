@@ -157,12 +157,21 @@ func Positional(c *cli.Context, names ...string) ([]string, error) {
 			"%s needs %s", c.Command.HelpName, strings.Join(names[len(args):], " and "))
 	}
 	if len(args) == len(names)+1 && len(names) > 0 && args[0] == "queue" { // For example: mirrormq purge queue orders
-		return nil, exit.Usagef("unexpected argument %q; did you mean %s %s?", args[1], c.Command.HelpName, ui.ShellWord(args[1]))
+		return nil, exit.Usagef("unexpected argument %q; did you mean %s %s?%s", args[1], c.Command.HelpName, ui.ShellWord(args[1]), flagsReminder(c))
 	}
 	if len(args) > len(names) {
 		return nil, exit.Usagef("unexpected argument %q", args[len(names)])
 	}
 	return args, nil
+}
+
+// flagsReminder follows a suggested command, which lacks the user's flags. Without --url or --vhost it would act on
+// another object. The suggestion can't repeat the flags, because they may hold a password.
+func flagsReminder(c *cli.Context) string {
+	if slices.ContainsFunc(TypedArgs(c), func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		return " Give it your flags again."
+	}
+	return ""
 }
 
 // WithArgument returns the action of a command that takes exactly one argument. The parameter `what`

@@ -61,7 +61,7 @@ func noCommand(c *cli.Context, given string) error {
 		words = words[:flag]
 	}
 	if line := meant(c.App, words); line != "" {
-		return exit.Usagef("no command %q; did you mean %s?", given, line)
+		return exit.Usagef("no command %q; did you mean %s?%s", given, line, flagsReminder(c))
 	}
 	var names []string
 	for _, command := range c.Command.VisibleCommands() {

@@ -83,7 +83,7 @@ func missingVhost(c *cli.Context, brokers *brokerurl.List) *Cause {
 		}
 		cause := &Cause{
 			Text: fmt.Sprintf("there is no vhost %q that user %q may see", vhost, a.User), replaces: true,
-			Hint: "see mirrormq vhost list, or create it: mirrormq vhost add " + ui.ShellWord(vhost),
+			Hint: "see mirrormq vhost list, or create it: " + ui.CommandLine("vhost add", "", []string{vhost}),
 		}
 		if strings.TrimSpace(vhost) != vhost {
 			cause.Hint = ui.BlanksAround(vhost)

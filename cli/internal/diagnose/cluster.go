@@ -59,7 +59,7 @@ func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
 		if a.Get(ctx, api.QueuePath(vhost, queue), &q) != nil || q.Delayed == 0 {
 			return nil, true
 		}
-		return &Cause{Text: ui.Plural(q.Delayed, "delayed message"), Hint: "see mirrormq delayed list"}, true
+		return &Cause{Text: ui.Plural(q.Delayed, "delayed message"), Hint: "see " + ui.CommandLine("delayed list", vhost, []string{queue})}, true
 	})
 }
 

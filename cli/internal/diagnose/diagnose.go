@@ -34,7 +34,7 @@ func Wrap(commands []*cli.Command) []*cli.Command {
 	for _, command := range commands {
 		Wrap(command.Subcommands)
 		if do := command.Action; do != nil {
-			command.Action = func(c *cli.Context) error { return explain(c, do(c)) }
+			command.Action = func(c *cli.Context) error { return withSameBroker(c, explain(c, do(c))) }
 		}
 	}
 	return commands

@@ -10,13 +10,13 @@ import (
 // details finds the names in RabbitMQ's texts, which MirrorMQ sends too. AMQP has no fields for them. The SDK
 // has chosen the kind before, so a name that misleads a pattern can only spoil a hint.
 var details = map[client.Kind]func() *regexp.Regexp{
-	client.KindNoQueue:         base.LazyRegexp(`(?s)no queue '(?P<name>.*)' in vhost`),
-	client.KindNoExchange:      base.LazyRegexp(`(?s)no exchange '(?P<name>.*)' in vhost`),
+	client.KindNoQueue:         base.LazyRegexp(`(?s)no queue '(?P<name>.*)' in vhost(?: '(?P<vhost>.*)'$)?`),
+	client.KindNoExchange:      base.LazyRegexp(`(?s)no exchange '(?P<name>.*)' in vhost(?: '(?P<vhost>.*)'$)?`),
 	client.KindNoPermission:    base.LazyRegexp(`(?s)access to (?:queue|exchange) .* in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'`),
-	client.KindInequivalent:    base.LazyRegexp(`inequivalent arg '(?P<argument>[^']*)'`),
+	client.KindInequivalent:    base.LazyRegexp(`(?s)inequivalent arg '(?P<argument>[^']*)'(?:.* but current is (?:(?P<unset>none)|'(?P<current>.*)')$)?`),
 	client.KindInvalidArgument: base.LazyRegexp(`(?s)invalid arg '(?P<argument>[^']*)'(?:.*, got (?P<valueType>\w+)"$)?`),
 	client.KindWrongQueueType:  base.LazyRegexp(` of queue type rabbit_(?P<queueType>\w+)_queue$`),
-	client.KindIsStream:        base.LazyRegexp(`(?P<method>\S+) not supported by stream`),
+	client.KindIsStream:        base.LazyRegexp(`(?s)(?P<method>\S+) not supported by stream(?: queues queue '(?P<name>.*)' in vhost '(?P<vhost>.*)'$)?`),
 }
 
 // readDetails fills in the fields that the reply's text names.
@@ -33,6 +33,8 @@ func (r *Reply) readDetails() {
 	r.Vhost = found["vhost"]
 	r.User = found["user"]
 	r.Argument = found["argument"]
+	r.Current = found["current"]
+	r.IsUnset = found["unset"] != ""
 	r.ValueType = found["valueType"]
 	r.QueueType = found["queueType"]
 	r.Method = found["method"]

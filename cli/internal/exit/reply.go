@@ -1,7 +1,9 @@
 package exit
 
 import (
+	"cmp"
 	"errors"
+	"regexp"
 	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -17,12 +19,15 @@ type Reply struct {
 	text string
 
 	// The fields below are "" unless the text of this kind names them.
-	Name        string // a missing queue or exchange
-	Vhost, User string // a missing permission for a queue or an exchange
-	Argument    string // an argument that is invalid, or that differs from the existing one
-	ValueType   string // AMQP's type of a value that should be a number, such as "longstr"
-	QueueType   string // the type of a queue that does not take an argument, such as "classic"
-	Method      string // a request that a stream refuses, such as "basic.get"
+	Name      string // a missing queue or exchange, or a stream that refuses a request
+	Vhost     string // the vhost of Name, or of a missing permission
+	User      string // a user that lacks a permission for a queue or an exchange
+	Argument  string // an argument that is invalid, or that differs from the existing one
+	Current   string // the existing value of Argument
+	IsUnset   bool   // the existing queue or exchange lacks Argument
+	ValueType string // AMQP's type of a value that should be a number, such as "longstr"
+	QueueType string // the type of a queue that does not take an argument, such as "classic"
+	Method    string // a request that a stream refuses, such as "basic.get"
 }
 
 func (r Reply) Error() string { return r.text }
@@ -71,13 +76,13 @@ func classifyReply(sent *amqp091.Error, err error) *Error {
 // hint says what the user can do about the reply, or is "".
 func (r Reply) hint() string {
 	switch {
-	case ui.BlanksAround(r.Name) != "":
+	case r.Kind != client.KindIsStream && ui.BlanksAround(r.Name) != "":
 		return ui.BlanksAround(r.Name)
 	case r.Kind == client.KindNoQueue && r.Name != "":
-		return "see mirrormq queue list, or create it: mirrormq queue declare " + ui.ShellWord(r.Name)
+		return "see mirrormq queue list, or create it: " + ui.CommandLine("queue declare", r.Vhost, []string{r.Name})
 	case r.Kind == client.KindNoExchange && r.Name != "":
 		return "see mirrormq exchange list, or create it with the type that you need: " +
-			"mirrormq exchange declare " + ui.ShellWord(r.Name) + " --type topic"
+			ui.CommandLine("exchange declare", r.Vhost, []string{r.Name}, "--type", "topic")
 	case r.Kind == client.KindNoPermission && r.User != "":
 		return PermitHint(r.User, r.Vhost)
 	case r.Kind == client.KindLimitReached && r.Code == amqp091.NotAllowed:
@@ -93,16 +98,17 @@ func (r Reply) hint() string {
 	case r.Kind == client.KindWrongQueueType && r.QueueType == "classic":
 		return "only quorum queues take this argument: add --type quorum"
 	case r.Kind == client.KindIsStream && r.Method == "basic.get":
-		return "read a stream with mirrormq consume --offset first"
+		return "read a stream with: " + ui.CommandLine("consume", r.Vhost, []string{cmp.Or(r.Name, "STREAM")}, "--offset", "first")
 	case r.Kind == client.KindIsStream && r.Method == "queue.purge":
-		return "limit a stream with mirrormq policy set --max-age, or delete it"
+		pattern := "^" + regexp.QuoteMeta(cmp.Or(r.Name, "STREAM")) + "$"
+		return "delete the stream, or limit it: " + ui.CommandLine("policy set", r.Vhost, []string{"NAME", pattern}, "--max-age", "7D")
 	}
 	return ""
 }
 
 // PermitHint returns the hint for a user that lacks a permission in a vhost.
 func PermitHint(user, vhost string) string {
-	return "an administrator can grant it: mirrormq user permit " + ui.ShellWord(user) + " --vhost " + ui.ShellWord(vhost) +
+	return "an administrator can grant it: " + ui.CommandLine("user permit", "", []string{user}, "--vhost", vhost) +
 		" (see its --help for narrower rights)"
 }
 

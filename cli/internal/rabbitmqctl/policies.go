@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"strconv"
+
+	"github.com/mirrormq/mirrormq/cli/internal/precedence"
 )
 
 const policyArguments = "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>"
@@ -49,7 +52,21 @@ func (k policyKind) set(ctx context.Context, x *ctl, args []string) error {
 	err = x.put(ctx, x.pathOf(k.path, args[0]), object{
 		"pattern": args[1], "definition": json.RawMessage(args[2]), "priority": n, "apply-to": cmp.Or(x.options["apply-to"], "all"),
 	})
+	if err == nil {
+		x.warnOfOverruling(ctx, precedence.Policy{Vhost: x.vhost(), Name: args[0], Operator: k == operatorPolicies, Definition: json.RawMessage(args[2])})
+	}
 	return asInvalid(ifNotFound(err, exitUnavailable, "Virtual host %s does not exist", x.vhost()))
+}
+
+// warnOfOverruling names the queues and exchanges that keep other values than a policy sets. With --silent it prints nothing.
+func (x *ctl) warnOfOverruling(ctx context.Context, p precedence.Policy) {
+	if x.has("silent") {
+		return
+	}
+	lines, _ := precedence.Warnings(ctx, x.api, p) // The policy is set, so the command has not failed.
+	for _, line := range lines {
+		fmt.Fprintln(x.err, "Warning:", line)
+	}
 }
 
 func (k policyKind) clear(ctx context.Context, x *ctl, args []string) error {

@@ -7,7 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
+
+	"github.com/mirrormq/mirrormq/internal/text/shell"
 )
 
 // BlanksAround returns a warning about the first name that begins or ends with white space, or ""
@@ -85,26 +86,8 @@ func PrintableName(name string) string {
 	return quoted
 }
 
-// ShellWord quotes s, if necessary, so that it is safe to print and a shell reads it as one word.
-func ShellWord(s string) string {
-	plain := func(r rune) bool {
-		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("._-/:@%+,=", r)
-	}
-	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) < 0 {
-		return s
-	}
-	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
-		quoted := strconv.Quote(s)
-		return "$'" + strings.ReplaceAll(quoted[1:len(quoted)-1], "'", `\'`) + "'"
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+// ShellWord quotes a word for a shell.
+func ShellWord(s string) string { return shell.Word(s) }
 
-// ShellLine quotes each word with ShellWord, and joins the words with spaces.
-func ShellLine(words []string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		quoted[i] = ShellWord(word)
-	}
-	return strings.Join(quoted, " ")
-}
+// ShellLine quotes each word for a shell, and joins the words with spaces.
+func ShellLine(words []string) string { return shell.Line(words) }

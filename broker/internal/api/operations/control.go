@@ -11,7 +11,7 @@ import (
 )
 
 var errClientsStopped = apitypes.WithKind(apitypes.KindClientsStopped,
-	errors.New("an operator has stopped the broker's clients: run rabbitmqctl start_app"))
+	errors.New("an operator has stopped the broker's clients: run mirrormq rabbitmqctl start_app"))
 
 // Clients implements httpserver.Control. So do the other exported methods in this file.
 func (s *Source) Clients() apitypes.Clients {

@@ -30,7 +30,7 @@ func (p *plan) planUsers(d *File) error {
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
 			if (u.Password == nil && !existing.SameHash(wanted)) || (u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password)) {
-				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run rabbitmqctl change_password")
+				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run mirrormq user password")
 			}
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
 		case u.Password != nil && existing != nil && p.now.User(u.Name) == existing && p.now.VerifyPassword(u.Name, *u.Password):

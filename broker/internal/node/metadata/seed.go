@@ -72,7 +72,7 @@ func (m *Store) DropLockedGuest(ctx context.Context) (err error) {
 	var locked, alone bool
 	m.View(func(t *topology.State) { locked, alone = t.GuestIsLocked(), len(t.Users()) == 1 })
 	if locked && alone {
-		m.Logger.Warn("no user can log in: add users to the definitions, or run rabbitmqctl add_user on this machine")
+		m.Logger.Warn("no user can log in: add users to the definitions, or run mirrormq rabbitmqctl add_user on this machine")
 	} else if locked {
 		_, err = m.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest))
 	}

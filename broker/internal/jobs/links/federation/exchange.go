@@ -142,7 +142,7 @@ func (l *federationLink) declareUpstreamQueue(a *link.Attempt, e *pumps.End, nam
 	}
 	_, err := e.Channel.QueueDeclare(name, true, false, false, false, arguments)
 	if refusal := e.ReopenAfter(err, amqp091.PreconditionFailed); refusal != nil && pumps.TextOtherArguments.IsIn(refusal.Reason) {
-		a.Config.Logger.Warn("the upstream queue of a federation link keeps its old arguments; set the new ones with a policy at the upstream",
+		a.Config.Logger.Warn("the upstream queue of a federation link keeps its old arguments; a policy at the upstream can add or lower a limit, but can't raise one",
 			"vhost", l.id.Vhost, "exchange", l.id.Name, "upstream", l.id.Upstream, "queue", name, "reason", refusal.Reason)
 		return nil
 	}

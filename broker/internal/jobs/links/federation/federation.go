@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/text/shell"
 )
 
 // purposeArgument marks the queues and exchanges that a link declares for its own use. A policy never
@@ -159,7 +159,7 @@ func (l *federationLink) checkTrust(a *link.Attempt) (err error) {
 				return
 			}
 			err = fmt.Errorf("%w. Run: mirrormq rabbitmqctl set_user_tags %s", err,
-				strings.Join(slices.Concat([]string{a.Owner}, u.Tags, []string{"impersonator"}), " "))
+				shell.Line(slices.Concat([]string{a.Owner}, u.Tags, []string{"impersonator"})))
 		}
 	})
 	return err

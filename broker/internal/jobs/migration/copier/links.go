@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/text/shell"
 )
 
 // Link is a shovel or a federation upstream of the old broker.
@@ -211,7 +212,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 		// An upstream names its queue after this name. Two clusters with one name would share that queue's messages.
 		if slices.ContainsFunc(held, func(l Link) bool { return l.runsThere && l.IsUpstream() }) {
 			warnings = slices.Insert(warnings, 0, "once the old broker's federation has stopped, take over its name and its queues at the upstreams: "+
-				"mirrormq rabbitmqctl set_cluster_name "+name.Value)
+				"mirrormq rabbitmqctl set_cluster_name "+shell.Word(name.Value))
 		} else {
 			unowned = append(unowned, name)
 		}
