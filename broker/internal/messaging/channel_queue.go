@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -16,8 +17,8 @@ import (
 const maxChannelQueues = 1024
 
 // channelQueue is a channel's state for one consumer, or for Get from one queue. It holds the
-// messages that the client has settled since the last submission to the queue's group. Owned by the
-// connection's reader.
+// messages that the client has settled since the last submission to the queue's group. It belongs to
+// the owner of the channel.
 type channelQueue struct {
 	buffer  *groupBuffer // the connection's buffer for the queue's group
 	queue   *topology.Queue
@@ -169,8 +170,8 @@ func (s *channelQueue) empty() bool {
 }
 
 // appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
-// op: they go to the dead-letter worker.
-func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) ([]byte, []gateway.Settlement) {
+// op: they go to the dead-letter worker. The slot and the tally must belong to the calling goroutine.
+func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, slot *slots.Slot, counted *tally) ([]byte, []gateway.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
@@ -178,14 +179,14 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 			s.stream.grant(int(n))
 		}
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
-		s.channel.conn.tally.of(s.channel).Ack += n
+		counted.of(s.channel).Ack += n
 		s.acked = s.acked[:0]
 		return s.stream.Bookmark.AppendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
-		s.channel.conn.tally.of(s.channel).Ack += entry.Count(s.acked)
+		counted.of(s.channel).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)
@@ -204,7 +205,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.released, Requeued: true})
 	}
 	if s.rejected {
-		s.channel.rejections.handOver()
+		s.channel.rejections.handOver(slot)
 	}
 	s.lastAcked = len(s.acked)
 	// The group owns the ranges now.

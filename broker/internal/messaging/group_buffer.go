@@ -111,7 +111,7 @@ func (b *groupBuffer) flush() {
 			b.ops = raftgroup.TakeOps()
 		}
 		relocated = s.appendRelocated(relocated)
-		b.ops, settlements = s.appendOps(b.ops, settlements)
+		b.ops, settlements = s.appendOps(b.ops, settlements, &b.submitter.cpu.slot, b.submitter.tally)
 	}
 	clear(b.settled)
 	b.settled = b.settled[:0]

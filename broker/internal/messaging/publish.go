@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 const (
@@ -157,6 +158,9 @@ func (ch *Channel) takeProperties(properties amqp.RawProperties, sections []byte
 	options, err := c.service.quorums.Load().ParseHeaders(properties)
 	if err != nil {
 		return err
+	}
+	if c.isLink { // A link acks its source after the confirm.
+		options.MinQuorum = c.service.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
 	in.keepOptions(options)
 	if options.Sequence > 0 {

@@ -1,11 +1,14 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
 // order per queue. Each group keeps its own messages in order. That is not enough after a queue is
 // relocated, because a channel can then hold the queue's messages from two groups. Only the
-// connection's reader uses this type.
+// channel's owner uses this type.
 type rejections struct {
 	pending []*rejection                 // rejections not yet sent to their groups, in order
 	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
@@ -30,14 +33,15 @@ func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last.messages = entry.AppendID(last.messages, message)
 }
 
-// handOver hands the pending rejections to their groups.
-func (r *rejections) handOver() {
+// handOver hands the pending rejections to their groups. The slot must belong to the calling goroutine.
+func (r *rejections) handOver(slot *slots.Slot) {
 	for _, p := range r.pending {
 		if p.waits {
-			p.from.buffer.submitter.awaitDeadLetters()
+			c := p.from.channel.conn
+			c.stalls.wait(slot, c.outbox.awaitDeadLetters)
 		}
 		p.from.buffer.submitAnnotations()
-		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
+		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages, slot)
 		p.messages = nil
 	}
 	r.pending = nil

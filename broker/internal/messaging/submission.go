@@ -148,13 +148,13 @@ const deadLetterBytes = 1 << 10
 // deadLetter hands rejected messages to the group's dead-letter worker. It blocks while too many of
 // the connection's messages wait to be dead-lettered. This throttles a client that rejects faster
 // than the worker publishes.
-func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entry.Range) {
+func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entry.Range, slot *slots.Slot) {
 	size := 0
 	for _, r := range messages {
 		size += int(r.Len()) * deadLetterBytes
 	}
 	out := b.submitter.outbox
-	b.submitter.cpu.wait(func() { out.beginDeadLetters(ch, size) })
+	b.submitter.cpu.stalls.wait(slot, func() { out.beginDeadLetters(ch, size) })
 	b.group.DeadLetter(ch.id, q, messages, func() {
 		b.submitter.service.forwardRejections(q, messages, func(err error) { out.endDeadLetters(ch, size, err != nil) })
 	})

@@ -107,9 +107,6 @@ func (s *submitter) waitFor(f func()) {
 	s.cpu.waitIdle(f)
 }
 
-// awaitDeadLetters waits until the rejected messages so far are dead-lettered. It runs within a flush.
-func (s *submitter) awaitDeadLetters() { s.cpu.wait(s.outbox.awaitDeadLetters) }
-
 // awaitConfirms implements Connection.AwaitConfirms.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -24,7 +25,8 @@ const (
 
 // transaction buffers a channel's publishes and settlements until Commit. Each group then gets
 // its part of the transaction as one submission, which is applied atomically. A very large part is
-// split into several submissions. Only the goroutine that owns the channel uses a transaction.
+// split into several submissions. The settlements often wait for the publishes, and then form parts of
+// their own: see tx_order.go. Only the goroutine that owns the channel uses a transaction.
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
@@ -32,6 +34,8 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
+	numbered    bool   // true if some publish has an idempotent producer's sequence number
+	precedes    bool   // see Channel.PrecedeAcks
 	unproved    unprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed: see refresh.go. The commit then rolls the transaction back.
@@ -54,7 +58,7 @@ type txPart struct {
 	full   [][]byte // earlier ops, in chunks of txEntryBytes or a little more
 	ops    []byte
 	// quorum is the strongest ack quorum among the part's publishes. If the part has settlements,
-	// the quorum is at least a majority.
+	// or acks wait for it, the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
 	relocated   []relocatedAcks
@@ -91,6 +95,7 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	}
 	tx.unproved.add(ch.incoming.unproved)
 	tx.fansOut = tx.fansOut || r.movable > 1
+	tx.numbered = tx.numbered || o.Sequence > 0
 	switch {
 	case !ch.incoming.unrefreshed:
 	case len(r.targets) == 0:
@@ -158,15 +163,19 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.beginTransaction()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
-	tx.appendSettled()
+	later := tx.takeDependent(ch.conn.service)
+	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
 	ch.conn.submitter.beginCommit()
-	ch.freePrefetch()
 	within := func(ctx context.Context) (context.Context, context.CancelFunc) {
-		return context.WithTimeout(ctx, time.Duration(max(tx.entries(), 1))*gateway.CallTimeout)
+		limit := time.Duration(max(tx.entries(), 1)) * gateway.CallTimeout
+		if later != nil {
+			return outlastClient(ctx, limit+gateway.CallTimeout)
+		}
+		return context.WithTimeout(ctx, limit)
 	}
 	ch.runWithin(ctx, within, func(ctx context.Context) error {
 		defer ch.conn.Hold(-tx.bytes)
-		switch err := ch.traceCommit(tx, tx.commit(ctx, ch.conn)); {
+		switch err := tx.commitBefore(ctx, ch, later); {
 		case err == errRefused:
 			return partialCompletion()
 		case err == errOutdated:
@@ -184,8 +193,9 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 // partialCompletion has RabbitMQ's text for a transaction with a refused publish.
 func partialCompletion() error { return amqp.PreconditionFailed("partial tx completion") }
 
-// appendSettled appends the settlements to the parts of their groups.
-func (tx *transaction) appendSettled() {
+// appendSettled appends the settlements to the parts of their groups. The slot and the tally must belong to the
+// calling goroutine.
+func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tally) {
 	var channelQueues []*channelQueue
 	for _, s := range tx.settled {
 		from := s.delivery.channelQueue
@@ -196,10 +206,16 @@ func (tx *transaction) appendSettled() {
 	}
 	for _, s := range channelQueues {
 		p := tx.part(s.buffer)
-		p.quorum = s.channel.conn.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
+		p.requireMajority()
 		p.relocated = s.appendRelocated(p.relocated)
-		p.ops, p.settlements = s.appendOps(p.ops, p.settlements)
+		p.ops, p.settlements = s.appendOps(p.ops, p.settlements, slot, counted)
 	}
+	ch.freePrefetch()
+}
+
+// requireMajority makes the part complete only when no election can undo it.
+func (p *txPart) requireMajority() {
+	p.quorum = p.buffer.submitter.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
 }
 
 // entries returns how many submissions the transaction needs.
@@ -210,7 +226,7 @@ func (tx *transaction) entries() (n int) {
 	return n
 }
 
-// commit submits every part and waits for all results.
+// commit submits every part and waits for all results. REQUIRES: submitter.beginCommit was called.
 func (tx *transaction) commit(ctx context.Context, c *Connection) error {
 	entries := tx.entries()
 	results := make(chan error, entries)

@@ -91,6 +91,9 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 	if slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.of != nil && !d.of.IsOpen() }) {
 		return refuse("Subscription not found", "The transaction is aborted: it settles a message whose subscription has ended")
 	}
+	if slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.of != nil }) {
+		tx.PrecedeAcks()
+	}
 	// A client that commits and leaves still wants its acks to count.
 	if err := tx.finish(tx.Commit(context.WithoutCancel(ctx), func() {})); err != nil {
 		return err

@@ -1,0 +1,217 @@
+package messaging
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// worker has taken a message from the queue in group 1. Its results go to the queue with the id 2.
+type worker struct {
+	*movingQueue
+	tag uint64
+}
+
+func newWorker(t *testing.T) worker {
+	u := newMovingQueue(t)
+	u.ch.conn.service.held.SetLimits(1 << 30)
+	testsupport.Must(t, u.ch.EnableTransactions())
+	testsupport.Must(t, u.ch.Consume(t.Context(), ConsumerSpec{Queue: "q", Tag: "c"}, func(string) {}))
+	u.ch.Await()
+	return worker{u, u.deliver(1).Tag}
+}
+
+// publish adds a result whose queue has the weakest ack quorum.
+func (w worker) publish(to entry.GroupID, size int, sequence uint64) {
+	r := &route{
+		relocations: w.state.Applied(),
+		targets:     []target{{buffer: w.ch.conn.submitter.buffer(to), queues: []entry.QueueID{2}, quorum: replicate.QuorumLeader}},
+	}
+	w.ch.incoming = incoming{options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}
+	if sequence > 0 {
+		w.ch.incoming.options.Producer, w.ch.incoming.options.Sequence = []byte("p"), sequence
+	}
+	testsupport.Must(w.t, w.ch.tx.publish(w.ch, r, []byte{0, 0}, make([]byte, size)))
+}
+
+func (w worker) commit(ctx context.Context, to Outcome) {
+	testsupport.Must(w.t, w.ch.Settle(w.tag, false, to))
+	testsupport.Must(w.t, w.ch.Commit(ctx, func() { w.committed = true }))
+	synctest.Wait()
+}
+
+// take returns the submissions since the last call, and demands that none of them settles a message, or that all do.
+func (w worker) take(want int, settle bool) []*gateway.Submission {
+	w.t.Helper()
+	taken := append(w.groups[1].taken, w.groups[2].taken...)
+	w.groups[1].taken, w.groups[2].taken = nil, nil
+	for _, s := range taken {
+		if len(s.Settlements) > 0 && !settle {
+			w.t.Fatal("BROKEN PROMISE: a message is settled before the publishes of its transaction are stored")
+		}
+		if len(s.Settlements) == 0 && settle {
+			w.t.Fatal("a submission settles nothing, want only settlements")
+		}
+	}
+	if len(taken) != want || w.committed {
+		w.t.Fatalf("got %d submissions (committed: %t), want %d and no answer yet", len(taken), w.committed, want)
+	}
+	return taken
+}
+
+func (w worker) store(submissions ...*gateway.Submission) {
+	for _, s := range submissions {
+		s.Done(raftgroup.Outcome{Index: 1})
+	}
+	synctest.Wait()
+}
+
+func TestTheAcksOfATransactionWaitForAllItsPublishes(t *testing.T) {
+	for _, to := range []Outcome{Acked, Rejected} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorker(t)
+			w.publish(1, 0, 0)
+			w.publish(2, txEntryBytes, 0)
+			w.publish(2, 0, 0) // This one needs another entry.
+			w.commit(t.Context(), to)
+			publishes := w.take(3, false)
+			for _, s := range publishes {
+				if s.Quorum != replicate.QuorumMajority {
+					t.Errorf("BROKEN PROMISE: an ack waits only for the quorum %v of its result, want the majority", s.Quorum)
+				}
+				w.take(0, false)
+				w.store(s)
+			}
+			w.store(w.take(1, true)...)
+			w.expectEnd(true)
+		})
+	}
+}
+
+func TestAFailedPublishLeavesTheDeliveriesOfItsTransactionUnsettled(t *testing.T) {
+	for name, outcome := range map[string]raftgroup.Outcome{
+		"timeout": {Err: raftgroup.ErrPublishTimeout},
+		"full":    {Index: 1, Ops: []queue.OpResult{{Kind: queue.Enqueue, Code: queue.Full}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorker(t)
+				w.publish(2, 0, 0)
+				w.commit(t.Context(), Acked)
+				w.take(1, false)[0].Done(outcome)
+				synctest.Wait()
+				w.take(0, false)
+				w.expectEnd(false)
+				if counts, _, _ := w.ch.conn.outbox.figuresOf(w.ch); counts.Ack > 0 {
+					t.Errorf("the channel counts %d acks, want 0", counts.Ack)
+				}
+			})
+		})
+	}
+}
+
+func TestOneGroupGetsATransactionAtOnceUnlessItMayRefuseAPublish(t *testing.T) {
+	for name, c := range map[string]struct {
+		arguments amqp.Table
+		sequence  uint64
+		atOnce    bool
+	}{
+		"plain":          {atOnce: true},
+		"drop-head":      {arguments: amqp.Table{"x-max-length": int64(1)}, atOnce: true},
+		"reject-publish": {arguments: amqp.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"}},
+		"numbered":       {sequence: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorker(t)
+				ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 2, Group: 1, Vhost: "/", Name: "out", Durable: true, Arguments: c.arguments})
+				testsupport.Must(t, err)
+				w.change(ops)
+				w.publish(1, 0, c.sequence)
+				w.commit(t.Context(), Acked)
+				if !c.atOnce {
+					w.store(w.take(1, false)...)
+				}
+				w.store(w.take(1, true)...)
+				w.expectEnd(true)
+			})
+		})
+	}
+}
+
+func TestARequeueDoesNotWaitForThePublishesOfItsTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorker(t)
+		w.publish(2, 0, 0)
+		w.commit(t.Context(), Requeued)
+		if requeues, publishes := len(w.groups[1].taken), len(w.groups[2].taken); requeues != 1 || publishes != 1 {
+			t.Fatalf("the groups have %d and %d submissions, want one each", requeues, publishes)
+		}
+		w.store(w.groups[1].taken[0], w.groups[2].taken[0])
+		w.ch.Await()
+	})
+}
+
+func TestTheAcksOfATransactionFollowAQueueThatMovesDuringItsCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorker(t)
+		w.publish(2, 0, 0)
+		w.commit(t.Context(), Acked)
+		publishes := w.take(1, false)
+		w.move()
+		w.store(publishes...)
+		w.complete(1, raftgroup.Outcome{Index: 1})
+		w.complete(2, raftgroup.Outcome{Index: 1})
+		w.expectEnd(true)
+	})
+}
+
+// The connection's end must not wait for a group without a leader.
+func TestACommitOutlastsItsClientOnlyBriefly(t *testing.T) {
+	for takes, acks := range map[time.Duration]int{100 * time.Millisecond: 1, 2 * time.Second: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorker(t)
+			request, hangUp := context.WithCancel(t.Context())
+			w.publish(2, 0, 0)
+			w.commit(request, Acked)
+			hangUp()
+			publishes := w.take(1, false)
+			<-time.After(takes)
+			if waits := w.ch.Busy(); waits != (acks > 0) {
+				t.Errorf("%v after the hangup, the commit waits: %t; want the opposite", takes, waits)
+			}
+			w.store(publishes...)
+			w.store(w.take(acks, true)...)
+			w.expectEnd(acks > 0)
+		})
+	}
+}
+
+// A link acks its source after the confirm.
+func TestTheConfirmOfALinkWaitsForAMajority(t *testing.T) {
+	for isLink, want := range map[bool]replicate.Quorum{false: replicate.QuorumLeader, true: replicate.QuorumMajority} {
+		u := newMovingQueue(t)
+		ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 2, Group: 2, Vhost: "/", Name: "weak", Durable: true, AckQuorum: "leader"})
+		testsupport.Must(t, err)
+		u.change(ops)
+		u.ch.conn.isLink = isLink
+		testsupport.Must(t, u.ch.EnableConfirms())
+		testsupport.Must(t, u.ch.BeginPublish(nil, []byte("weak"), false))
+		testsupport.Must(t, u.ch.SetProperties(amqp.RawProperties{0, 0}, 0))
+		u.ch.conn.Flush()
+		if got := u.groups[2].taken[0].Quorum; got != want {
+			t.Errorf("link: %t; the confirm waits for the quorum %v, want %v", isLink, got, want)
+		}
+	}
+}
