@@ -19,7 +19,7 @@ var siteSeeds = flag.Int("sim.sites", 0, "play this many seeds of each scene wit
 // eachSiteSeed plays the first seeds of a scene.
 func eachSiteSeed(t *testing.T, usual int, play func(t *testing.T, seed uint64)) {
 	if testing.Short() {
-		usual = 1
+		usual = min(usual, 1)
 	}
 	for seed := range uint64(cmp.Or(*siteSeeds, usual)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed) })
@@ -99,21 +99,43 @@ func TestAPlannedSwitchLosesNothing(t *testing.T) {
 	})
 }
 
-func (s *sites) switchWithFault() error {
+func (s *sites) beginSwitch() error {
 	s.Fault("the sites switch")
-	err := s.await("the switch to begin", func() error {
+	return s.await("the switch to begin", func() error {
 		return s.APIAt(s.active[0].Broker, http.MethodPost, "cluster/switch", stage.Object{}, nil)
 	})
-	if err != nil {
+}
+
+func (s *sites) swapRoles() {
+	s.active, s.standby = s.standby, s.active
+	for _, h := range s.hosts {
+		h.standsBy.Store(slices.Contains(s.standby, h))
+	}
+}
+
+// switchSites returns as soon as the new active site reports the switch's end.
+func (s *sites) switchSites() error {
+	if err := s.beginSwitch(); err != nil {
+		return err
+	}
+	s.swapRoles()
+	return s.await("the switch to end", func() error {
+		v, err := s.status(s.active[0])
+		if err != nil || len(v.Switching) > 0 || len(v.Standbys) == 0 || !slices.Contains(s.standby, s.hostNamed(v.Standbys[0].Name)) {
+			return fmt.Errorf("%s sees %+v (error: %v)", s.active[0].Name, v.Sites, err)
+		}
+		return nil
+	})
+}
+
+func (s *sites) switchWithFault() error {
+	if err := s.beginSwitch(); err != nil {
 		return err
 	}
 	s.Rest(0, 3*time.Second)
 	blow := s.blowAt(stage.Pick(s.Actor, s.hosts))
 	stage.Pick(s.Actor, []func(){blow.kill, blow.cutPower, blow.cutAllPower, blow.isolate, s.cutLine})()
-	s.active, s.standby = s.standby, s.active
-	for _, h := range s.hosts {
-		h.standsBy.Store(slices.Contains(s.standby, h))
-	}
+	s.swapRoles()
 	return errors.Join(s.awaitStandbys(), s.awaitHealth())
 }
 
