@@ -106,7 +106,8 @@ func TestAnUpgradeOfTheReleasedSubchart(t *testing.T) {
 	s := newReleasedSite(t, "orders")
 	s.wrap()
 	s.write("parent/values.yaml", "mirrormq: "+releasedValues)
-	s.run("helm install orders parent")
+	// The chart of 0.5.0 gave a subchart this name. An upgrade must keep it without the override.
+	s.run("helm install orders parent --set mirrormq.fullnameOverride=orders")
 	s.upgradeInPlace(func() {
 		s.wrap()
 		// The second upgrade finds a StatefulSet with the new labels.
