@@ -113,6 +113,7 @@ func (w *writer) orphanedWill(life string) {
 	c.ExpectEnd()
 	call(w.t, "DELETE", api, "/api/users/"+s.Client, nil, nil)
 	w.manifest.Devices.Orphans = append(w.manifest.Devices.Orphans, s.Client)
+	w.manifest.Devices.Departure = "the client sent DISCONNECT"
 }
 
 // compareLogins checks that every broker knows the user and the address of the orphaned sessions.
@@ -124,6 +125,9 @@ func (r *reader) compareLogins() {
 			call(r.t, "GET", api, "/api/mqtt/sessions/%2F/"+client, nil, &s)
 			if s.User != client || !strings.HasPrefix(s.Address, "127.0.0.1") || !s.HasWill {
 				r.t.Errorf(systemtest.BrokenPromise+"the session is %+v, want the user %s from 127.0.0.1, and a will", s, client)
+			}
+			if want := r.manifest.Devices.Departure; s.LeftBecause != want {
+				r.t.Errorf(systemtest.BrokenPromise+"the client %s has left because %q, want %q", client, s.LeftBecause, want)
 			}
 		}
 	}

@@ -36,6 +36,8 @@ type devices struct {
 	Brief []string `json:"brief"`
 	// Orphans lists the sessions with a waiting will whose user is deleted.
 	Orphans []string `json:"orphans,omitempty"`
+	// Departure is why the clients of those sessions have left.
+	Departure string `json:"departure,omitempty"`
 	// Restored lists the vhosts that a backup has restored, each with a session of the same name.
 	Restored []string `json:"restored,omitempty"`
 	// SwappedDots is set if the cluster has stored the setting swappedDots.

@@ -11,7 +11,7 @@
 // that it uses the new formats of that release. Then write the data sets with the released binary, and
 // commit them:
 //
-//	make released MIRRORMQ=/path/of/mirrormq RELEASE=912453ab
+//	make released MIRRORMQ=/path/of/mirrormq RELEASE=957cd180
 //
 // The manifest is derived from the publishes and confirms of the scenario's clients,
 // never from data that a broker read back. Only the choices of hash exchanges, the migration's
@@ -19,7 +19,7 @@
 // observed. A data set is kept only if the released binary can itself reopen it and match the manifest.
 //
 // From 0.3.0 on, an archive also has the directory remote/, with the broker at the other end of the
-// links and the migration (see links_test.go).
+// links and the migration (see links_test.go). From 0.6.0 on, one data set has a standby (see standby_test.go).
 //
 // The test sees brokers as clients do, and starts them only through broker.Start, so it does not
 // depend on the broker's internals.

@@ -76,6 +76,13 @@ type manifest struct {
 	Positioned []string `json:"positioned"`
 	// Configured is set if the brokers have zones, and the last one has a static shovel.
 	Configured bool `json:"configured,omitempty"`
+
+	// The data sets before MirrorMQ 0.6.0 have none of the following fields.
+	Stored []storedQueue `json:"stored"`
+	// Shadowed is set if the shadows of the brokers' small files count.
+	Shadowed bool `json:"shadowed,omitempty"`
+	// Sites is set if the archive also has a standby's directory.
+	Sites *sites `json:"sites,omitempty"`
 }
 
 // user returns the user of that name, or nil.
@@ -142,13 +149,15 @@ type route struct {
 // confirm but drop publishes with the numbers in producer.Had. It must enqueue those in producer.New,
 // and nack those in producer.TooOld.
 type producer struct {
-	User   string  `json:"user,omitempty"` // guest if empty
-	Vhost  string  `json:"vhost"`
-	Queue  string  `json:"queue"`
-	Name   string  `json:"name"`
-	Had    []int64 `json:"had"`
-	New    []int64 `json:"new"`
-	TooOld []int64 `json:"too_old,omitempty"`
+	User  string `json:"user,omitempty"` // guest if empty
+	Vhost string `json:"vhost"`
+	// Exchange routes the queue's name to the queue.
+	Exchange string  `json:"exchange,omitempty"`
+	Queue    string  `json:"queue"`
+	Name     string  `json:"name"`
+	Had      []int64 `json:"had"`
+	New      []int64 `json:"new"`
+	TooOld   []int64 `json:"too_old,omitempty"`
 }
 
 // message is a message in text form, so that differences are readable.

@@ -37,6 +37,9 @@ func (w *writer) configure() {
 
 // openWithoutLast opens a cluster's data without its last broker, and then lets that broker return.
 func openWithoutLast(t *testing.T, dir string, m *manifest) {
+	if m.Shadowed {
+		damageMembers(t, dir, m.Brokers[0])
+	}
 	c, stop := serveFirst(t, dir, m, m.Ended.Add(soon), len(m.Brokers)-1)
 	var status apitypes.Cluster
 	call(t, "GET", c.http[0], "/api/cluster", nil, &status)

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"reflect"
@@ -20,7 +21,7 @@ import (
 const year = 365 * 24 * time.Hour
 
 // events lets a user declare and delete a queue. It records their entries in the history of changes, and
-// that of the user's own creation. REQUIRES: writer.users has run.
+// those of the user's own creation and of a deleted vhost. REQUIRES: writer.users has run.
 func (w *writer) events(life string) {
 	author, name := w.manifest.user(life+"-root"), life+".journaled"
 	ch := connectAs(w.t, w.channelAddress(), "/", author.Name, author.Password)
@@ -28,14 +29,19 @@ func (w *writer) events(life string) {
 	must(w.t, err)
 	_, err = ch.QueueDelete(name, false, false, false)
 	must(w.t, err)
+	api, vhost := w.http(w.running[0]), life+"-deleted"
+	call(w.t, "PUT", api, "/api/vhosts/"+vhost, struct{}{}, nil)
+	call(w.t, "PUT", api, "/api/queues/"+vhost+"/q", object{"durable": true}, nil)
+	call(w.t, "DELETE", api, "/api/vhosts/"+vhost, nil, nil)
 	for _, want := range []apitypes.Event{
+		{Kind: "vhost.deleted", Name: vhost, User: "guest"},
 		{Kind: "user.created", Name: author.Name, User: "guest"},
 		{Kind: "queue.created", Name: name, User: author.Name},
 		{Kind: "queue.deleted", Name: name, User: author.Name},
 	} {
 		wait.For(w.t, "the event "+want.Kind, func() bool {
 			var found apitypes.Events
-			call(w.t, "GET", w.http(w.running[0]), "/api/events?search="+url.QueryEscape(want.Name), nil, &found)
+			call(w.t, "GET", api, "/api/events?search="+url.QueryEscape(want.Name), nil, &found)
 			i := slices.IndexFunc(found.Items, func(e apitypes.Event) bool { return e.Kind == want.Kind && e.Name == want.Name && e.User == want.User })
 			if i >= 0 {
 				w.manifest.Events = append(w.manifest.Events, found.Items[i])
@@ -79,7 +85,7 @@ func (t trace) check(get func(path string, answer any)) error {
 	get(t.path()+"/stories", &found)
 	var got []any
 	for _, story := range found.Stories {
-		got = append(got, story.MessageID, story.Payload, story.Headers)
+		got = append(got, cmp.Or(story.CorrelationID, story.MessageID), story.Payload, story.Headers)
 		for _, step := range story.Steps {
 			got = append(got, step.Kind, step.User, step.Queues)
 		}
@@ -91,23 +97,30 @@ func (t trace) check(get func(path string, answer any)) error {
 	return nil
 }
 
-// traces leaves a running trace with one story, and a vhost whose firehose is on.
-func (w *writer) traces(life string) {
+// trace leaves a running trace with the story of one message.
+func (w *writer) trace(name string, filter apitypes.TraceFilter, p amqp091.Publishing) {
 	seconds := int64(year.Seconds())
-	t := trace{Name: life + ".traced", Body: "followed", Request: apitypes.TraceRequest{
-		TraceFilter: apitypes.TraceFilter{MessageID: life + "-order"}, Bodies: true, ForSeconds: seconds, KeepSeconds: seconds, MaxBytes: 2 << 20,
+	t := trace{Name: name, Body: "followed", Request: apitypes.TraceRequest{
+		TraceFilter: filter, Bodies: true, ForSeconds: seconds, KeepSeconds: seconds, MaxBytes: 2 << 20,
 	}}
 	api := w.http(w.running[0])
 	w.declareApart(t.Name, nil)
 	call(w.t, "PUT", api, t.path(), t.Request, nil)
-	publish(w.t, w.on(w.running[0], "/"), "", t.Name, amqp091.Publishing{
-		MessageId: t.Request.MessageID, Headers: amqp091.Table{"customer": "17"}, Body: []byte(t.Body),
-	})
+	p.Headers, p.Body = amqp091.Table{"customer": "17"}, []byte(t.Body)
+	publish(w.t, w.on(w.running[0], "/"), "", t.Name, p)
 	wait.Until(w.t, "the trace's story", func() error {
 		return t.check(func(path string, answer any) { call(w.t, "GET", api, path, nil, answer) })
 	})
 	w.manifest.Traces = append(w.manifest.Traces, t)
+}
 
+// traces leaves a trace by a message id, one by any id, and a vhost whose firehose is on.
+func (w *writer) traces(life string) {
+	order, request := life+"-order", life+"-request"
+	w.trace(life+".traced", apitypes.TraceFilter{MessageID: order}, amqp091.Publishing{MessageId: order})
+	w.trace(life+".traced.any", apitypes.TraceFilter{MessageID: request, AnyID: true}, amqp091.Publishing{CorrelationId: request})
+
+	api := w.http(w.running[0])
 	vhost, all := life+"-firehose", permission{".*", ".*", ".*"}
 	w.set("/api/vhosts/"+vhost, object{"tracing": true})
 	call(w.t, "PUT", api, "/api/permissions/"+vhost+"/guest", all, nil)

@@ -183,11 +183,15 @@ func (r *reader) declareAgain() {
 	}
 	for _, name := range r.manifest.Gone {
 		_, err := r.channel(0, "/").QueueDeclarePassive(name, false, false, false, false, nil)
-		var refused *amqp091.Error
-		if !errors.As(err, &refused) || refused.Code != amqp091.NotFound {
+		if !isNotFound(err) {
 			r.t.Errorf("passive declare of queue %q returned %v, want NOT_FOUND", name, err)
 		}
 	}
+}
+
+func isNotFound(err error) bool {
+	var refused *amqp091.Error
+	return errors.As(err, &refused) && refused.Code == amqp091.NotFound
 }
 
 // logIn checks that each user can log in to exactly the permitted vhosts.
@@ -231,18 +235,18 @@ func (r *reader) retry() {
 	for i, p := range r.manifest.Producers {
 		ch, q := p.connect(r.t, r.manifest, r.amqp[i%len(r.amqp)]), r.queue(p.Vhost, p.Queue)
 		for _, sequence := range p.Had {
-			if !publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
+			if !publish(r.t, ch, p.Exchange, p.Queue, p.numbered(sequence)) {
 				r.t.Errorf("the duplicate sequence %d of %s was nacked, want a confirm", sequence, p.Name)
 			}
 		}
 		for _, sequence := range p.New {
-			if !publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
+			if !publish(r.t, ch, p.Exchange, p.Queue, p.numbered(sequence)) {
 				r.t.Errorf("the new sequence %d of %s was nacked, want a confirm", sequence, p.Name)
 			}
-			q.Messages = append(q.Messages, described("", p.Queue, p.numbered(sequence)))
+			q.Messages = append(q.Messages, described(p.Exchange, p.Queue, p.numbered(sequence)))
 		}
 		for _, sequence := range p.TooOld {
-			if publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
+			if publish(r.t, ch, p.Exchange, p.Queue, p.numbered(sequence)) {
 				r.t.Errorf("sequence %d of %s is too old but was confirmed, want a nack", sequence, p.Name)
 			}
 		}

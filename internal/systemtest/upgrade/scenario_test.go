@@ -64,6 +64,10 @@ func (w *writer) fill(life string) {
 	w.deliveredLetter(life)
 	w.restoredGap(life)
 	w.failedRestore(life + ".unrestored")
+	w.storedQueues(life)
+	w.routedProducer(life)
+	w.sharedEntry(life + ".thinned")
+	w.lateAck(life + ".acked-late")
 	if !w.manifest.Backup {
 		w.events(life)
 		w.traces(life)

@@ -27,14 +27,21 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 			t.Parallel()
 			m, err := readManifest(path)
 			must(t, err)
-			dir := t.TempDir()
-			must(t, unpack(name+".tar.gz", dir))
+			unpacked := func() string {
+				dir := t.TempDir()
+				must(t, unpack(name+".tar.gz", dir))
+				return dir
+			}
+			if m.Sites != nil {
+				promoteAsRecorded(t, unpacked(), m)
+				followAndPromote(t, unpacked(), m)
+				return
+			}
+			dir := unpacked()
 			serveRemote(t, dir, m)
 			openTwice(t, dir, m)
 			if len(m.Brokers) > 1 {
-				fresh := t.TempDir()
-				must(t, unpack(name+".tar.gz", fresh))
-				openWithoutLast(t, fresh, m)
+				openWithoutLast(t, unpacked(), m)
 			}
 		})
 	}
@@ -56,6 +63,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.subscribe()
 	r.compareRecords()
 	r.compareKept(m.Backup)
+	r.compareStored()
 	r.retry()
 	r.retryChecksums()
 	r.follow()
@@ -76,6 +84,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.logIn()
 	r.compareSettings()
 	r.compareRecords()
+	r.compareStored()
 	r.use()
 	r.purgeDelayed()
 	r.useLinks()
@@ -85,6 +94,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.endSessions()
 	r.endOrphans()
 	r.awaitKept()
+	r.endAutoDelete()
 	stop()
 }
 

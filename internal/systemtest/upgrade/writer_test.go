@@ -46,8 +46,9 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.start()
 		w.awaitGaps(damaged)
 		w.pass("more", 10)
+		w.awaitThinEntry()
 		w.stop(0)
-		w.mustHaveCheckpoints()
+		w.mustHaveCheckpoints("log/index/*") // A broker that runs on soon compacts its sealed segments.
 		w.keep("stopped", false)
 		w.start()
 		w.goOn()
@@ -70,6 +71,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.replace(2) // This broker gets checkpoints, because the other brokers have deleted their oldest log entries.
 		w.awaitGaps(damaged)
 		w.pass("much", 10)
+		w.awaitThinEntry()
 		w.stop(0, 1, 2)
 		w.start()
 		w.goOn()
@@ -92,6 +94,11 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.killWithDeadLetters()
 		w.keep("grown", true)
 	})
+	t.Run("standby", func(t *testing.T) {
+		w := newWriter(t, 1)
+		w.fillSites()
+		w.keep("standby", true)
+	})
 	t.Run("backup", func(t *testing.T) {
 		w := newWriter(t, 1)
 		w.manifest.Backup = true
@@ -112,6 +119,7 @@ type writer struct {
 	dir      string
 	brokers  *launch.Cluster
 	remote   *launch.Broker
+	standby  launch.Config // if manifest.Sites is set
 	running  []int
 	turn     int
 	channels map[string]*amqp091.Channel // by broker and vhost, in confirm mode
@@ -296,6 +304,9 @@ func (w *writer) keep(name string, killed bool) {
 			must(w.t, os.CopyFS(filepath.Join(data, w.manifest.Brokers[i]), os.DirFS(b.Config.DataDir())))
 		}
 	}
+	if w.manifest.Sites != nil {
+		must(w.t, os.CopyFS(filepath.Join(data, standbyName), os.DirFS(w.standby.DataDir())))
+	}
 	packed := filepath.Join(w.t.TempDir(), name+".tar.gz")
 	must(w.t, pack(packed, data))
 	info, err := os.Stat(packed)
@@ -305,6 +316,9 @@ func (w *writer) keep(name string, killed bool) {
 		w.t.Errorf("%s has %d bytes, want at most %d for the repository", name, info.Size(), maxArchive)
 	}
 	w.check(data)
+	if w.manifest.Sites != nil {
+		w.checkStandby()
+	}
 	if w.t.Failed() {
 		w.t.FailNow()
 	}
@@ -345,19 +359,20 @@ func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	return atFirst, changed
 }
 
-// mustHaveCheckpoints checks that a data set has the files that a restart reads.
-func (w *writer) mustHaveCheckpoints() {
+// mustHaveCheckpoints checks that a data set has the files that a restart reads, and those that match more patterns.
+func (w *writer) mustHaveCheckpoints(more ...string) {
 	w.t.Helper()
-	for _, pattern := range []string{
-		"log/incarnation", "log/wal/*", "log/index/*", "members",
+	for _, pattern := range append(more,
+		"log/incarnation", "log/wal/*", "log/synced", "members", "shadow/trusted",
 		"log/checkpoints/0000000000-*", "log/checkpoints/0000000001-*", // of the topology and of queues
-	} {
+	) {
 		for i, b := range w.manifest.Brokers {
 			if found, err := filepath.Glob(filepath.Join(w.brokers.Brokers[i].Config.DataDir(), pattern)); err != nil || len(found) == 0 {
 				w.t.Errorf("broker %s has no file that matches %s (error: %v), want at least one", b, pattern, err)
 			}
 		}
 	}
+	w.manifest.Shadowed = true
 }
 
 // check runs the released binary on the data set and compares the brokers' content with the
@@ -380,6 +395,7 @@ func (w *writer) check(data string) {
 	r.compare()
 	r.compareRecords()
 	r.compareKept(w.manifest.Backup)
+	r.compareStored()
 	r.retryChecksums()
 	r.compareProtocols()
 	r.usePositions()
