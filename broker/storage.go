@@ -54,7 +54,7 @@ func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, 
 
 // trustShadows lets the shadows of the data directory's small files count, once the format level allows it.
 func (b *Broker) trustShadows(ctx context.Context) {
-	if b.metadata.AwaitFormatLevel(ctx, topology.ShadowLevel) != nil {
+	if b.metadata.AwaitFormatLevel(ctx, topology.LowestLevel) != nil {
 		return // The broker stops.
 	}
 	if err := b.config.dataDirectory().TrustShadows(); err != nil {

@@ -26,7 +26,7 @@ func (ch *Channel) MayComeAgain(ctx context.Context, tag uint64, h Handout) bool
 }
 
 // mayHaveLeft reports whether a queue has left the group that q names. That group passes a message that it has
-// taken back on to the next one. An ack follows it only from format level 6 on, and may come too late.
+// taken back on to the next one. An ack follows it, but may come too late.
 //
 // A queue switches only after all brokers have seen it held. So only a held queue's record may be outdated.
 func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {

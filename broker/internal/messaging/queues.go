@@ -184,7 +184,7 @@ func (ch *Channel) checkNewQueue(s *topology.State, wanted *topology.Queue) *amq
 		return refusal
 	}
 	s.WithPolicies(wanted)
-	if wanted.WantsStorage(s.FormatLevel()) {
+	if wanted.WantsStorage() {
 		if refusal := topology.CheckAckQuorum(wanted, c.service.quorums.Load().Replicas()); refusal != nil {
 			return refusal
 		}

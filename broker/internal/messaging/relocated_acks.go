@@ -33,8 +33,6 @@ func (t *trail) advance() entry.GroupID {
 	switch {
 	case now.Arrival == t.queue.Arrival && (now.Next == 0 || now.Epoch == t.hold):
 		return 0
-	case t.service.metadata.FormatLevel() < topology.LateAckLevel:
-		return 0
 	case now.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs(): // The ids may name other messages now.
 		return 0
 	case now.Arrival != t.queue.Arrival:

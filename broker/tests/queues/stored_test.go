@@ -10,7 +10,6 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -25,14 +24,6 @@ func declareWith(c bt.Client, name string, durable, autoDelete bool) string {
 func holdAll(c bt.Client, queue string) {
 	c.T.Helper()
 	bt.Next(c.T, bt.ValueOf[<-chan amqp091.Delivery](c.T)(c.Consume(queue, "holder", false, false, false, false, nil)))
-}
-
-func startStoringCluster(t *testing.T, change ...func(*broker.Config)) *bt.Cluster {
-	c := bt.StartFormedCluster(t, 3, change...)
-	for _, name := range c.Names {
-		c.Eventually("the format level to rise", func() bool { return c.Status(name).FormatLevel >= topology.StorageLevel })
-	}
-	return c
 }
 
 func expectStored(t *testing.T, b *broker.Broker, want map[string]bool) {
@@ -66,7 +57,7 @@ func TestADurableAutoDeleteQueueSurvivesACrashAndAStop(t *testing.T) {
 
 func TestDurableAutoDeleteAndMirroredQueuesSurviveEachBroker(t *testing.T) {
 	t.Parallel()
-	c := startStoringCluster(t)
+	c := bt.StartFormedCluster(t, 3)
 	bt.Request(t, c.Brokers["b1"], bt.Guest, "PUT", "policies/%2F/ha", mirrorAll, http.StatusCreated)
 	client := bt.NewClient(t, c.Brokers["b1"])
 	queues := []string{declareWith(client, "auto-delete", true, true), declareWith(client, "mirrored", false, false)}
@@ -88,7 +79,7 @@ func TestDurableAutoDeleteAndMirroredQueuesSurviveEachBroker(t *testing.T) {
 
 func TestADurableAutoDeleteQueueMovesWithItsConsumer(t *testing.T) {
 	t.Parallel()
-	c := startStoringCluster(t, func(c *broker.Config) { c.Groups = 2 })
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	b := c.Brokers["b1"]
 	client := bt.NewClient(t, b)
 	deliveries := client.Subscribe(declareWith(client, "consumed", true, true))

@@ -11,9 +11,6 @@ import (
 // An admitted broker may route a publish before it knows that its topology is current. In return, no change is answered
 // until that broker has applied it, or until a later entry has ended the admission. Package freshness has the protocol.
 
-// AdmissionLevel is the format level from which brokers are admitted.
-const AdmissionLevel = 6
-
 // setAdmission replaces a broker's admission. The token 0 ends it.
 type setAdmission struct {
 	broker string

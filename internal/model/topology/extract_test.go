@@ -54,7 +54,7 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 	}
 	for i, q := range []Queue{{Name: "b", Durable: true, Arguments: amqp.Table{"x-expires": int32(5)}}, {Name: "a", Durable: true}, {Name: "gone", AutoDelete: true, Durable: true}, {Name: "mine", Exclusive: true, Owner: "c"}} {
 		q.ID, q.Vhost, q.Group, q.Broker = entry.QueueID(i+1), "/", 3, "b1"
-		if q.AutoDelete { // It is older than StorageLevel.
+		if q.AutoDelete { // It is older than format level 6.
 			q.Group = entry.Volatile
 		}
 		do(declareQueue{&q})

@@ -89,15 +89,15 @@ import (
 //	    the login in an MQTT session, and AppendDeleteRetained
 //	    gaps in streams: probes in gateway.MsgFetch, and lost chunks
 //	6   release 0.6.0:
-//	    shadows that overrule the small files of a data directory (ShadowLevel)
-//	    the op queue.SettleRelocated (LateAckLevel)
-//	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer (StorageLevel)
-//	    the history of terms in a checkpoint (TermHistoryLevel)
-//	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue (AdmissionLevel)
-//	    thin entries, in the log and in a transfer (ThinLevel)
-//	    the call gateway.MsgChanges (ChangesLevel)
-//	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left (ObservationLevel)
-//	    standbys and takeovers in Members, gateway.MsgSite, and entry.Content.IsInherited (StandbyLevel)
+//	    shadows that overrule the small files of a data directory
+//	    the op queue.SettleRelocated
+//	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer
+//	    the history of terms in a checkpoint
+//	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue
+//	    thin entries, in the log and in a transfer
+//	    the call gateway.MsgChanges
+//	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left
+//	    standbys and takeovers in Members, gateway.MsgSite, and entry.Content.IsInherited
 //	7   release 0.7.0
 const FormatLevel = 7
 
@@ -105,28 +105,13 @@ const FormatLevel = 7
 //
 // A broker raises its cluster to this level before it serves clients, so no code for clients asks for a level up to
 // this one. Only the code that applies an entry does, because an old entry keeps its meaning.
-const LowestLevel = 5
+const LowestLevel = 6
 
 // HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
 const HoldEpochLevel = 5
 
-// ShadowLevel is the format level from which the shadows of a data directory's small files count.
-const ShadowLevel = 6
-
-// TermHistoryLevel is the format level from which a checkpoint lists the first entries of the latest terms.
-const TermHistoryLevel = 6
-
-// ThinLevel is the format level from which an entry in the log may keep only its waiting messages: see entry.Thin.
-const ThinLevel = 6
-
-// ObservationLevel is the format level of the additions to traces, the journal and sessions that FormatLevel lists.
+// ObservationLevel is the format level from which the journal has only one entry for a deleted vhost.
 const ObservationLevel = 6
-
-// ChangesLevel is the format level from which a leader lists the queues whose counts have changed.
-const ChangesLevel = 6
-
-// LateAckLevel is the format level from which acks and rejections follow their queue to another group.
-const LateAckLevel = 6
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -2,9 +2,6 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// StandbyLevel is the format level from which a cluster may have standbys.
-const StandbyLevel = 6
-
 // Serves reports whether the broker belongs to the active site.
 func (b *Member) Serves() bool { return b.State != Removed && b.State != Standby }
 

@@ -9,11 +9,7 @@ import (
 
 // A queue is either stored or in memory. A stored queue is in a replicated group, and on the disks of its replicas.
 // A queue in memory is in the group of the broker that declared it, and is lost with that broker. The choice is made
-// once, when the queue is declared. Neither a later policy nor a higher format level changes it.
-
-// StorageLevel is the format level from which durable auto-delete queues are stored, and so are the
-// queues that a policy mirrors.
-const StorageLevel = 6
+// once, when the queue is declared. Neither a later policy nor a newer release changes it.
 
 // Mirroring overrules the policies in choosing whether a new queue is stored.
 type Mirroring uint8
@@ -30,14 +26,12 @@ const (
 // InMemory reports whether a declared queue is in the memory of one broker.
 func (q *Queue) InMemory() bool { return q.Group >= entry.Volatile }
 
-// WantsStorage reports whether q is stored if it is declared at the given format level.
+// WantsStorage reports whether q is stored if it is declared now.
 // REQUIRES: a new queue has its policies: see State.WithPolicies.
-func (q *Queue) WantsStorage(level uint64) bool {
+func (q *Queue) WantsStorage() bool {
 	switch {
 	case q.Exclusive:
 		return false
-	case level < StorageLevel:
-		return q.Durable && !q.AutoDelete
 	case q.Durable || q.Mirroring == Mirrored:
 		return true
 	case q.AutoDelete || q.Mirroring == Unmirrored || strings.HasPrefix(q.Name, reservedPrefix):

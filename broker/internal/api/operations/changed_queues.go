@@ -54,7 +54,7 @@ func (s *Source) askForChanges() map[entry.GroupID]*gateway.Changes {
 		}
 		c := &gateway.Changes{All: true}
 		changes[id] = c
-		if leader, members := s.Home(id); stateOf(leader, members, living) == "running" && s.Metadata.FormatLevel() >= topology.ChangesLevel {
+		if leader, members := s.Home(id); stateOf(leader, members, living) == "running" {
 			asking.Go(func() { *c = w.Changes(ctx, s.cursors[id]) })
 		}
 	}

@@ -48,8 +48,5 @@ func (s *Source) changeSites(ctx context.Context, change func(*topology.Members)
 	if s.Layout.StandsBy() {
 		return apitypes.Refused("%s is a standby: ask a broker of the active site, which has %s", s.Name, strings.Join(s.Layout.Names(), ", "))
 	}
-	if level := s.Metadata.FormatLevel(); s.Serving() == nil && level < topology.StandbyLevel {
-		return apitypes.Refused("the cluster is at format level %d, and standbys need level %d: upgrade all brokers", level, topology.StandbyLevel)
-	}
 	return s.changeMembers(ctx, change)
 }

@@ -67,9 +67,6 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	if err := cmp.Or(s.findUsedStreams(ctx, p), p.err()); err != nil {
 		return done, err
 	}
-	if err := checkStored(s.Metadata.FormatLevel(), p.queues); err != nil {
-		return done, apitypes.Refused("%w", err)
-	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentReplicas(), s.AckQuorum)
 	job.publisher = republish.New(republish.Config{Gateways: s.Gateways, Window: maxSubmissions, NoTimeout: true, Drains: true, Quorums: &quorums})
@@ -77,17 +74,6 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return job.done, stopped(err, job.undo(ctx))
 	}
 	return job.done, nil
-}
-
-// checkStored refuses the queues that a cluster of the given format level would keep in memory.
-func checkStored(level uint64, queues []*topology.Queue) error {
-	for _, q := range queues {
-		if level < topology.StorageLevel && !q.WantsStorage(level) {
-			return fmt.Errorf("queue %q in vhost %q is auto-delete or not durable, and only release 0.6.0 stores such a queue: upgrade all brokers first",
-				q.Name, q.Vhost)
-		}
-	}
-	return nil
 }
 
 // choose returns the part of a backup that is selected.

@@ -171,7 +171,7 @@ func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
 		rest.Arguments = topology.WithoutOnceIgnored(q.Arguments)
 		refusal = p.excuse(at, refusal, topology.CheckNewQueue(&rest))
 	}
-	if refusal != nil || !q.WantsStorage(p.level) {
+	if refusal != nil || !q.WantsStorage() {
 		return refusal
 	}
 	return topology.CheckAckQuorum(q, p.replicas)

@@ -13,7 +13,6 @@ import (
 
 // plan lists the changes that an import must make.
 type plan struct {
-	level    uint64 // the cluster's format level
 	now      *topology.State
 	options  Options
 	replicas int
@@ -47,9 +46,9 @@ type key struct{ vhost, name string }
 
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
-func newPlan(now *topology.State, d *File, o Options, replicas int, level uint64) (*plan, error) {
+func newPlan(now *topology.State, d *File, o Options, replicas int) (*plan, error) {
 	p := &plan{now: now, options: o, replicas: replicas, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
-	p.level, p.leftOut = level, slices.Clone(d.LeftOut)
+	p.leftOut = slices.Clone(d.LeftOut)
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v

@@ -4,15 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
-
-// formatTimeout is how long a starting broker waits for the format level that stores the definitions' queues.
-const formatTimeout = 3 * time.Second
 
 // ErrFile is returned when a definitions file can't be read or applied.
 var ErrFile = errors.New("definitions")
@@ -25,29 +20,9 @@ type StartupConfig struct {
 	Hash, NewUser string
 }
 
-// Load applies a file, unless the cluster has already applied it.
-func (s *Store) Load(ctx context.Context, f StartupConfig) error {
-	if f.File.needsStorageLevel() { // Below that level, some queues would stay in memory for good.
-		brief, cancel := context.WithTimeout(ctx, formatTimeout)
-		defer cancel()
-		if s.Metadata.AwaitFormatLevel(brief, topology.StorageLevel) != nil && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-	}
-	return s.apply(ctx, f)
-}
-
-// needsStorageLevel reports whether the file may declare a queue that is stored only from topology.StorageLevel on.
-func (d *File) needsStorageLevel() bool {
-	mirrors := slices.ContainsFunc(d.Policies, func(p Defined[topology.Policy]) bool { return p.Is.Definition["ha-mode"] != nil })
-	return slices.ContainsFunc(d.Queues, func(q Defined[topology.Queue]) bool {
-		return (q.Is.Durable && q.Is.AutoDelete) || (!q.Is.Durable && mirrors)
-	})
-}
-
-// apply applies a file. If the file has the same hash as the last applied file, only the transient
+// Load applies a file. If the file has the same hash as the last applied file, only the transient
 // objects are applied, because a restart removes those objects.
-func (s *Store) apply(ctx context.Context, f StartupConfig) error {
+func (s *Store) Load(ctx context.Context, f StartupConfig) error {
 	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err

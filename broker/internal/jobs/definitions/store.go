@@ -66,7 +66,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 	}
 	var p *plan
 	o.queueType = s.DefaultQueueType
-	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Replicas(), s.Metadata.FormatLevel()) })
+	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Replicas()) })
 	if err != nil {
 		return done, err
 	}

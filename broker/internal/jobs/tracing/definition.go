@@ -135,13 +135,9 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
 	}
-	isNewLevel := s.Metadata.FormatLevel() >= topology.ObservationLevel
-	r.AnyID = r.AnyID && r.MessageID != "" && isNewLevel // Release 0.5.0 would record other messages.
-	switch {
-	case r.Spans && s.Collector == nil:
+	r.AnyID = r.AnyID && r.MessageID != ""
+	if r.Spans && s.Collector == nil {
 		return apitypes.Refused("this broker has no collector for spans: start all brokers with --otlp-endpoint")
-	case r.Spans && !isNewLevel:
-		return apitypes.Refused("a trace can send spans once all brokers run release 0.6.0")
 	}
 	d, err := s.find(vhost, name)
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -315,9 +314,9 @@ func (e *election) HasMember(id uint64) bool {
 // ReceivesCheckpoint reports whether a group's leader is sending a checkpoint to this broker.
 func (c *Cluster) ReceivesCheckpoint(g entry.GroupID) bool { return c.transfers.Receiving(g) }
 
-// ShareSyncs implements gateway.Peers. A broker of an earlier release would gain nothing, and nor would the topology.
+// ShareSyncs implements gateway.Peers. The topology would gain nothing.
 func (e *election) ShareSyncs(with string) {
-	if e.group == entry.Topology || e.cluster.Broker.FormatLevel() < topology.AdmissionLevel {
+	if e.group == entry.Topology {
 		return
 	}
 	if id := e.voterID(with); id != 0 {

@@ -55,7 +55,7 @@ func (c *Cluster) CheckFirstMembers(m *topology.Members) error {
 }
 
 // releases names the first release that read each format level.
-var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0"}
+var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
 
 // checkRelease detects a broker that can't read topology.LowestLevel. While the cluster is below that level, this
 // broker stops with an error, so the operator learns that at the first upgraded broker. Later the old broker is

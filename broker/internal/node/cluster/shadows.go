@@ -55,7 +55,7 @@ func (d Directory) trustsShadows() bool {
 
 // TrustShadows lets the shadows overrule their files from now on.
 //
-// REQUIRES: Repair has run in this process, and the format level is at least topology.ShadowLevel.
+// REQUIRES: Repair has run in this process, and the format level is at least topology.LowestLevel.
 func (d Directory) TrustShadows() error {
 	if d.trustsShadows() {
 		return nil

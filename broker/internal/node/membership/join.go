@@ -110,7 +110,7 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 	}
 	members, err := parseAdmission(reply)
 	var answer joinAnswer
-	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level < topology.StandbyLevel {
+	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level == 0 {
 		err = fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
 	}
 	return members, err
@@ -182,9 +182,6 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	join := cluster.Join
 	if r.Standby != 0 {
 		join, r.Identity = cluster.JoinStandby, r.Standby
-	}
-	if level := m.Metadata.FormatLevel(); r.Standby != 0 && level < topology.StandbyLevel {
-		return nil, fmt.Errorf("the cluster is at format level %d, and a standby needs level %d: upgrade all brokers, and run them at once", level, topology.StandbyLevel)
 	}
 	if !ValidName(r.Name) || r.Identity == 0 {
 		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)

@@ -45,7 +45,7 @@ func (m *Store) ownAdmission() (token uint64) {
 // seekAdmission doesn't retry. The next proof asks again.
 func (m *Store) seekAdmission() {
 	a := &m.admission
-	if m.FormatLevel() < topology.AdmissionLevel || !a.seeking.CompareAndSwap(false, true) {
+	if !a.seeking.CompareAndSwap(false, true) {
 		return
 	}
 	m.Spawn(func() {

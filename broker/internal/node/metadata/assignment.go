@@ -40,7 +40,7 @@ type assigned struct {
 // Two brokers that declare at the same time may choose the same group. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
 func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
-	if !q.WantsStorage(m.FormatLevel()) {
+	if !q.WantsStorage() {
 		return m.MemoryGroup(), func() {}
 	}
 	p := &m.assignments

@@ -69,7 +69,7 @@ func (m *Store) assignAll(queues []*topology.Queue) {
 	var logged []*topology.Queue
 	for _, q := range queues {
 		q.ID = entry.QueueID(base.RandomID())
-		if !q.WantsStorage(m.FormatLevel()) {
+		if !q.WantsStorage() {
 			q.Group, q.Broker, q.Boot = m.MemoryGroup(), m.Layout.Self(), m.Boot
 		} else {
 			logged = append(logged, q)

@@ -31,11 +31,11 @@ func (m *Store) warnOfDrops(queues ...*topology.Queue) {
 }
 
 // warnOfUnstored logs one warning if this broker has queues in memory that a declare would now store. They are older than
-// their policy, or than the format level.
+// their policy.
 func (m *Store) warnOfUnstored(queues []*topology.Queue) {
 	var unstored []*topology.Queue
 	for _, q := range queues {
-		if q.InMemory() && q.Boot == m.Boot && q.WantsStorage(m.FormatLevel()) {
+		if q.InMemory() && q.Boot == m.Boot && q.WantsStorage() {
 			unstored = append(unstored, q)
 		}
 	}

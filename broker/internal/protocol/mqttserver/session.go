@@ -158,11 +158,7 @@ func (c *connection) leaveSession(ctx context.Context) {
 
 // addDeparture says why the connection has ended.
 func (c *connection) addDeparture(change *mqttstate.Change) {
-	c.server.Store.View(func(s *topology.State) {
-		if s.FormatLevel() >= topology.ObservationLevel {
-			change.Parts |= mqttstate.DeparturePart
-		}
-	})
+	change.Parts |= mqttstate.DeparturePart
 	switch fatal := c.fatal.Load(); {
 	case fatal != nil:
 		change.Departure = fmt.Sprintf("the broker closed the connection: %.100s", fatal.Error())

@@ -38,7 +38,7 @@ func NewNotLeader(g entry.GroupID, term uint64) *Message {
 
 // NewSubmit carries a submission. The submission's Result arrives in a MsgResults or MsgDeliver.
 func NewSubmit(s *Submission) *Message {
-	flags := flagBits(s.weak, s.MayLinger, s.MayWait, s.Delays) // Only a leader of release 0.5.0 reads the last flag.
+	flags := flagBits(s.weak, s.MayLinger, s.MayWait) // Release 0.6.0 sets a fourth flag, which nobody reads.
 	return &Message{
 		Kind: MsgSubmit, seq: s.seq, quorum: int64(s.Quorum), data: s.Ops, Settlements: s.Settlements, n: flags, early: s.Early,
 	}

@@ -38,6 +38,6 @@ func (d Defaults) Settings(q *topology.Queue) queue.Settings {
 	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0
 	s.Deduplication = deduplication(q)
 	s.GroupHeader = q.GroupHeader()
-	s.AutoDelete = q.AutoDelete && !q.InMemory() // Such a queue exists only from topology.StorageLevel on.
+	s.AutoDelete = q.AutoDelete && !q.InMemory() // Such a queue exists only from format level 6 on.
 	return s
 }

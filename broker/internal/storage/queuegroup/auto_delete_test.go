@@ -19,7 +19,7 @@ func newAutoDeleteTest(t *testing.T) (u *leaderUnderTest, b1, b2 *peerUnderTest)
 	u, b1, b2 = newLeaderWithTwoPeers(t)
 	u.setConsensus(&laterConsensus{Consensus: u.consensus, term: 1})
 	record := &topology.Queue{ID: linkQueue, Group: 1, Vhost: "/", Name: "q", Durable: true, AutoDelete: true, Type: "classic"}
-	ops, err := topology.AppendDeclareQueue(topology.AppendRaiseFormatLevel(nil, topology.StorageLevel), record)
+	ops, err := topology.AppendDeclareQueue(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), record)
 	testsupport.Must(t, err)
 	testsupport.Must(t, u.broker.topology.Apply(1, topology.AppendSubmission(topology.AppendBatch(nil, 1), 0, 0, ops), new(topology.Effects)))
 	b1.submit(queue.AppendCreate(queue.AppendDelete(nil, linkQueue, false), linkQueue, u.broker.Settings(record)))

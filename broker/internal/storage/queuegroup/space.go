@@ -2,8 +2,6 @@ package queuegroup
 
 import (
 	"math"
-
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // freeSpace ends each round. It gives back what the applied entries have left unused.
@@ -60,7 +58,7 @@ func (g *Group) thinEntries() {
 	if t == nil || !t.IsDue(g.state, floor) || g.holds.isOpen() || g.tracing.examining || g.keepsFormerState() {
 		return
 	}
-	if g.config.Metadata.FormatLevel() >= topology.ThinLevel {
+	if g.MayUseFormats() {
 		t.Begin(g.state, floor)
 	}
 }

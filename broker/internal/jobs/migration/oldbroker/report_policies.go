@@ -27,7 +27,7 @@ func (s *survey) staysInMemory() func(*Queue) bool {
 		if attach[q.Vhost] != nil {
 			attach[q.Vhost](mine)
 		}
-		return !mine.WantsStorage(topology.FormatLevel)
+		return !mine.WantsStorage()
 	}
 }
 
