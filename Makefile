@@ -113,7 +113,7 @@ histories: ## print a hash of the history of 50 seeds; moving code must not chan
 	echo "$$played" | grep -oE 'seed [0-9]+: history [0-9a-f]+' | sort -u -k 2n
 
 upgrade: build ## upgrade a cluster of the last release broker by broker, under load
-	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/testcluster -run BrokerByBroker -released $(LAST_RELEASE)
+	$(GOTEST) -count=1 -v -timeout 10m -p 1 ./internal/systemtest/testcluster ./internal/systemtest/upgrade -run BrokerByBroker -released $(LAST_RELEASE)
 
 released: ## record test data with the program MIRRORMQ of RELEASE, which every later version must open
 	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run 'WriteDataSets/$(SETS)' -release '$(RELEASE)'

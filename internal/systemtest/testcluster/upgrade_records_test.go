@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// This file has the rounds of an upgrade that use the formats of level 5. One broker writes each record, and
+// This file has the rounds of an upgrade that use the formats of levels 5 and 6. One broker writes each record, and
 // another one reads it, also in the next round.
 
 const (
@@ -21,6 +21,8 @@ const (
 	annotatedQueue = "annotated"
 	// cutStream gets one message in each round, and loses all earlier ones.
 	cutStream = "cut"
+	// Between the rounds, each of these queues has one message. A policy mirrors the second, which is not durable.
+	autoDeleteQueue, mirroredQueue = "auto-delete", "mirrored"
 )
 
 // recordsRound plays the rounds of this file.
@@ -29,6 +31,32 @@ func (p *protocolLoad) recordsRound(writing, reading *Broker) {
 	p.annotationRound(writing)
 	p.cutRound(writing, reading)
 	p.eventRound(writing, reading)
+	p.storedRound(writing, reading)
+}
+
+// storedRound adds a message to the queues that only level 6 stores, and takes that of the previous round.
+func (p *protocolLoad) storedRound(writing, reading *Broker) {
+	p.t.Helper()
+	const policy = `{"pattern":"^` + mirroredQueue + `$","definition":{"ha-mode":"all"}}`
+	p.must(writing.api().Call(p.ctx, http.MethodPut, "/api/policies/%2F/"+mirroredQueue, policy, nil))
+	for _, name := range []string{autoDeleteQueue, mirroredQueue} {
+		p.must(p.withChannel(writing, func(ch *amqp091.Channel) error {
+			if _, err := ch.QueueDeclare(name, name == autoDeleteQueue, name == autoDeleteQueue, false, false, nil); err != nil {
+				return err
+			}
+			return p.publishConfirmed(ch, name, amqp091.Table{"round": int64(p.rounds)})
+		}))
+		if p.rounds == 1 {
+			continue
+		}
+		p.must(p.withChannel(reading, func(ch *amqp091.Channel) error {
+			d, _, err := ch.Get(name, false)
+			if err != nil || d.Headers["round"] != int64(p.rounds-1) {
+				return fmt.Errorf(systemtest.BrokenPromise+"%s has the message of round %v first (error: %v), want that of round %d", name, d.Headers["round"], err, p.rounds-1)
+			}
+			return d.Ack(false)
+		}))
+	}
 }
 
 // annotationRound expects the annotation of the previous round, and replaces it.

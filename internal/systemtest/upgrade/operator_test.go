@@ -12,7 +12,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -30,7 +29,7 @@ func (w *writer) commandWithCode(code int, args ...string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
-	c := exec.CommandContext(ctx, systemtest.Binary(w.t), args...)
+	c := exec.CommandContext(ctx, w.binary, args...)
 	c.Env = append(os.Environ(), "MIRRORMQ_API=http://"+w.http(w.running[0]))
 	out, err := c.CombinedOutput()
 	if c.ProcessState.ExitCode() != code {
@@ -91,7 +90,7 @@ func (w *writer) launch(config launch.Config) *launch.Broker {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
-	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: systemtest.Binary(w.t)}, config)
+	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: w.binary}, config)
 	must(w.t, err)
 	return b
 }

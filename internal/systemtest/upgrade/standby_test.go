@@ -67,6 +67,19 @@ func promote(t *testing.T, api string) {
 	})
 }
 
+// switchSites returns once a standby serves clients in place of the active broker.
+func switchSites(t *testing.T, active, standby string) {
+	t.Helper()
+	awaitComplete(t, standby, time.Now())
+	wait.Until(t, "the switch", func() error { return ask(t.Context(), "POST", active, "/api/cluster/switch", nil, nil) })
+	awaitServing(t, standby)
+}
+
+func awaitServing(t *testing.T, api string) {
+	t.Helper()
+	wait.Until(t, "the broker to serve clients", func() error { return ask(t.Context(), "GET", api, "/readyz", nil, nil) })
+}
+
 func sitesAt(t *testing.T, api string) apitypes.Sites {
 	t.Helper()
 	var status apitypes.Cluster
@@ -82,8 +95,8 @@ func clusterOf(b *launch.Broker) cluster {
 	}
 }
 
-// releasedStandby is a standby that runs the released binary.
-type releasedStandby struct {
+// standbyProcess is a standby that runs the writer's binary.
+type standbyProcess struct {
 	config launch.Config
 	api    string
 	// awaitActive returns the broker once it serves clients.
@@ -101,16 +114,16 @@ func (w *writer) standbyConfig(name, own, active string) launch.Config {
 	return config
 }
 
-func (w *writer) startStandby(config launch.Config) releasedStandby {
+func (w *writer) startStandby(config launch.Config) standbyProcess {
 	ctx, cancel := context.WithCancel(w.t.Context())
-	program, done := launch.MirrorMQ{Binary: systemtest.Binary(w.t)}, make(chan struct{})
+	program, done := launch.MirrorMQ{Binary: w.binary}, make(chan struct{})
 	var b *launch.Broker
 	var err error
 	go func() {
 		defer close(done)
 		b, err = launch.Start(ctx, program, config)
 	}()
-	s := releasedStandby{config: config, api: fmt.Sprint("127.0.0.1:", config.HTTPPort)}
+	s := standbyProcess{config: config, api: fmt.Sprint("127.0.0.1:", config.HTTPPort)}
 	s.awaitActive = func() *launch.Broker {
 		next(w.t, done)
 		must(w.t, err)
@@ -144,15 +157,10 @@ func (w *writer) failOver() *queue {
 }
 
 // switchAndReturn gives the active broker a standby, and lets the two change their roles twice.
-func (w *writer) switchAndReturn() releasedStandby {
+func (w *writer) switchAndReturn() standbyProcess {
 	s := w.startStandby(w.standbyConfig(standbyName, standbyBackbone, activeBackbone))
-	order := func(active, standby string) {
-		awaitComplete(w.t, standby, time.Now())
-		wait.Until(w.t, "the switch", func() error { return ask(w.t.Context(), "POST", active, "/api/cluster/switch", nil, nil) })
-		wait.Until(w.t, "the new roles", func() error { return ask(w.t.Context(), "GET", standby, "/readyz", nil, nil) })
-	}
-	order(w.http(0), s.api)
-	order(s.api, w.http(0))
+	switchSites(w.t, w.http(0), s.api)
+	switchSites(w.t, s.api, w.http(0))
 	awaitComplete(w.t, s.api, time.Now())
 	clear(w.channels)
 	return s

@@ -116,6 +116,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 // writer runs clients against the brokers and records the expected state.
 type writer struct {
 	t        *testing.T
+	binary   string
 	dir      string
 	brokers  *launch.Cluster
 	remote   *launch.Broker
@@ -132,7 +133,7 @@ type writer struct {
 }
 
 func newWriter(t *testing.T, brokers int) *writer {
-	w := &writer{t: t, dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
+	w := &writer{t: t, binary: systemtest.Binary(t), dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	w.manifest.Definitions, w.manifest.Devices.SwappedDots = definitions, true
@@ -143,7 +144,7 @@ func newWriter(t *testing.T, brokers int) *writer {
 	w.startRemote()
 	t.Cleanup(func() { w.remote.Kill() })
 	var err error
-	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: systemtest.Binary(t)}, config, brokers)
+	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: w.binary}, config, brokers)
 	must(t, err)
 	t.Cleanup(func() { w.brokers.Kill() })
 	for i := range brokers {
