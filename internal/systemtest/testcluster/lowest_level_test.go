@@ -15,7 +15,7 @@ import (
 
 var tooOld = flag.String("too-old", "", "commit of a release that can't work beside this one")
 
-// The last release stays at level 0 while a founder has never started.
+// The last release stays one level below its own while a founder has never started.
 func TestAClusterBelowTheLowestLevelIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -27,7 +27,7 @@ func TestAClusterBelowTheLowestLevelIsUpgradedBrokerByBroker(t *testing.T) {
 	r := &run{t: t, ctx: t.Context(), cluster: c}
 	running, absent := c.Brokers[:4], c.Brokers[4]
 	testsupport.SetUp(t, recoverTime, func(ctx context.Context) error { return c.Restart(ctx, running...) })
-	r.expectLevel(running[0], 0)
+	r.expectLevel(running[0], topology.LowestLevel-1)
 	r.keepMessage(running[0])
 
 	for _, b := range running {
