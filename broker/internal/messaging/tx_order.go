@@ -58,16 +58,16 @@ func (tx *transaction) isAtomic(s *Service) bool {
 		from := settled.delivery.channelQueue
 		return from.buffer != only.buffer || (settled.to == Rejected && from.deadLetters()) // A dead letter has its own entries.
 	}
-	return len(tx.parts) == 1 && !slices.ContainsFunc(tx.settled, isApart) && !tx.numbered && !only.mayOverflow(s)
+	return len(tx.parts) == 1 && !slices.ContainsFunc(tx.settled, isApart) && !tx.numbered && !only.mayBeRefused(s)
 }
 
-// mayOverflow reports whether one of the part's queues refuses publishes when it is full. It costs O(publishes).
-func (p *txPart) mayOverflow(s *Service) (refuses bool) {
+// mayBeRefused reports whether Service.mayRefuse holds for one of the part's queues. It costs O(publishes).
+func (p *txPart) mayBeRefused(s *Service) (refuses bool) {
 	var checked []entry.QueueID // The next publish usually has the same queues.
 	check := func(o *queue.PublishOp) {
 		if !refuses && !slices.Equal(o.Queues, checked) {
 			checked = o.Queues
-			refuses = slices.ContainsFunc(o.Queues, s.refusesWhenFull)
+			refuses = slices.ContainsFunc(o.Queues, s.mayRefuse)
 		}
 	}
 	for _, ops := range append(p.full, p.ops) {
@@ -78,8 +78,14 @@ func (p *txPart) mayOverflow(s *Service) (refuses bool) {
 	return refuses
 }
 
-func (s *Service) refusesWhenFull(id entry.QueueID) bool {
-	settings := queueargs.Settings(s.currentRecord(&topology.Queue{ID: id}))
+// mayRefuse reports whether a queue is deleted, or refuses publishes when it is full.
+func (s *Service) mayRefuse(id entry.QueueID) bool {
+	var q *topology.Queue
+	s.metadata.View(func(state *topology.State) { q = state.QueueByID(id) })
+	if q == nil {
+		return true
+	}
+	settings := queueargs.Settings(q)
 	return settings.Refuses()
 }
 

@@ -125,19 +125,23 @@ func TestOneGroupGetsATransactionAtOnceUnlessItMayRefuseAPublish(t *testing.T) {
 	for name, c := range map[string]struct {
 		arguments amqp.Table
 		sequence  uint64
+		isDeleted bool
 		atOnce    bool
 	}{
 		"plain":          {atOnce: true},
 		"drop-head":      {arguments: amqp.Table{"x-max-length": int64(1)}, atOnce: true},
 		"reject-publish": {arguments: amqp.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"}},
 		"numbered":       {sequence: 1},
+		"deleted":        {isDeleted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorker(t)
 				ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 2, Group: 1, Vhost: "/", Name: "out", Durable: true, Arguments: c.arguments})
 				testsupport.Must(t, err)
-				w.change(ops)
+				if !c.isDeleted {
+					w.change(ops)
+				}
 				w.publish(1, 0, c.sequence)
 				w.commit(t.Context(), Acked)
 				if !c.atOnce {
