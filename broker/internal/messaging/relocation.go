@@ -84,8 +84,13 @@ func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queu
 	return s.currentRecord(q), err
 }
 
-// followQueue detaches a consumer from its queue's former group, and attaches a replacement with
-// the same tag to the new group. The client notices nothing.
+// noConsumer is an id that no consumer has. Its leaving only waits for the group's earlier deliveries. Unlike
+// other calls, it doesn't wait for a leader that is unreachable.
+const noConsumer queue.ConsumerID = 0
+
+// followQueue attaches a consumer's replacement, with the same tag, to its queue's new group. Only then does
+// it detach the consumer from the former group. So one of the groups knows the consumer at any time: the queue
+// never looks unused, and a single active consumer stays active. The client notices nothing.
 func (s *consumer) followQueue() {
 	ch, c := s.channel, s.channel.conn
 	ch.Await() // A waiting request may be about to cancel the consumer.
@@ -107,32 +112,25 @@ func (s *consumer) followQueue() {
 	spec := next.spec()
 	former := s.channelQueue.buffer.group
 	spec.Precedence = max(former.Precedence(s.id), 1) // Rank the replacement ahead of new consumers.
-	attach := func(then func()) {
+	leave := func(then func()) {
+		former.Leave(s.id, func() {
+			c.outbox.forgetReplaced(s)
+			then()
+		})
+	}
+	done := ch.begin()
+	former.Leave(noConsumer, func() { // The sealed queue's last deliveries have arrived, so no new one overtakes them.
+		defer done()
+		if !c.outbox.transferTag(s, next) {
+			leave(func() {})
+			return
+		}
 		b.group.Attach(spec, &b.receiver, func(err error) {
 			if err != nil {
 				c.supervisor.consumerCancelled(next.id, false) // The queue was deleted, or has an exclusive consumer.
 			}
-			then()
+			leave(next.beginPulling)
 		})
-	}
-	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single {
-		// Attach to the new group before leaving the former one, so that the consumer stays active.
-		c.outbox.transferTag(s, next)
-		attach(func() {
-			former.Leave(s.id, func() {
-				c.outbox.forgetReplaced(s)
-				next.beginPulling()
-			})
-		})
-		return
-	}
-	done := ch.begin()
-	former.Leave(s.id, func() { // The former group has stopped delivering.
-		c.outbox.forgetReplaced(s)
-		if c.outbox.transferTag(s, next) {
-			attach(next.beginPulling)
-		}
-		done()
 	})
 }
 

@@ -138,6 +138,9 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 		fence := m.repairFence()
 		n, err := m.deleteFrom(ctx, q, ifUnused, ifEmpty)
 		ready += n
+		if _, isRefusal := errors.AsType[*amqp.Error](err); isRefusal && m.current(q).Epoch != q.Epoch {
+			continue // A relocation has begun since, and a group refuses any condition for a queue that it has sealed.
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -167,13 +170,14 @@ func (m *Store) isHeld(q *topology.Queue) bool {
 	return now != nil && now.Next != 0
 }
 
-// deleteFrom deletes a queue from its group.
+// deleteFrom deletes a queue from its group. The former group is asked first. A consumer or a message leaves
+// that group only after it has reached the new one, so neither is missed.
 func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
-	left, err := m.formerCounts(ctx, q)
+	left, err := m.formerCountsAs(ctx, q, gateway.OfClients)
 	switch {
 	case err != nil:
 		return 0, err
-	case ifUnused && left.Consumers > 1: // One consumer is the worker that relocates the queue.
+	case ifUnused && left.Consumers > 0:
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
 	case ifEmpty && left.Ready+left.Unacked+left.Delayed > 0: // Unacked messages may be in transit to the new group.
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
@@ -213,10 +217,14 @@ func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, erro
 
 // formerCounts returns q's message and consumer counts in its former group.
 func (m *Store) formerCounts(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+	return m.formerCountsAs(ctx, q, gateway.Strict)
+}
+
+func (m *Store) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
 	}
-	left, err := m.Gateways.Get(q.Former).Count(ctx, q.ID)
+	left, err := m.Gateways.Get(q.Former).CountAs(ctx, q.ID, r)
 	if errors.Is(err, queue.ErrNoQueue) {
 		err = nil
 	}

@@ -54,7 +54,8 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
 // unreachable. The calls need not be sent, because the Client resumes its session without those
 // consumers and channels. If the leader stays the same, the leader drops those consumers and
-// channels when the session resumes. A new leader never learns of them.
+// channels when the session resumes. A new leader never learns of them. The result also has the pending
+// MsgAttach calls of those consumers, which no leader will get.
 // REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
@@ -63,13 +64,29 @@ func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	for _, n := range c.mu.callOrder {
 		if w := c.mu.calls.all[n]; w != nil && (w.message.Kind == MsgDetach || w.message.Kind == MsgClose) {
 			c.mu.calls.remove(n)
-			ends = append(ends, w)
 			if w.message.Kind == MsgDetach {
+				ends = append(ends, c.takeAttachCall(w.message.Consumer.ID)...)
 				c.forget(w.message.Consumer.ID) // Otherwise resuming the session would attach the consumer again.
 			}
+			ends = append(ends, w)
 		}
 	}
 	return ends
+}
+
+// takeAttachCall removes and returns a consumer's pending MsgAttach call, if it has one. REQUIRES: mu held.
+func (c *Client) takeAttachCall(id queue.ConsumerID) []*call {
+	f := c.mu.consumers.all[id]
+	if f == nil {
+		return nil
+	}
+	for _, n := range c.mu.calls.keysOf(f.Channel) {
+		if w := c.mu.calls.all[n]; w.message.Kind == MsgAttach && w.message.Consumer.ID == id {
+			c.mu.calls.remove(n)
+			return []*call{w}
+		}
+	}
+	return nil
 }
 
 // callAndWait sends a call and waits for its answer. The answer is empty if there is an error. If ctx

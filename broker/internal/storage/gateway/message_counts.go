@@ -103,7 +103,7 @@ func NewCount(q entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, Queue: q, numbers: []uint64{uint64(q)}, m: countFields}
 }
 
-// Reading says how a client's declaration wants a queue's counts to be read. The leader may always read
+// Reading says how a client's request wants a queue's counts to be read. The leader may always read
 // them strictly, and release 0.3.0 does. The values are flags of a MsgCount.
 type Reading uint64
 
@@ -115,6 +115,9 @@ const (
 	// Forecast is like Leased, but the leader need not wait for the commit of earlier publishes. It
 	// counts them as ready instead.
 	Forecast Reading = Leased | 1<<2
+	// OfClients is like Strict, but counts the consumers that forbid a deletion with if-unused. It leaves out
+	// a relocation's carrier, and adds one if an absent broker may have any. Releases up to 0.6.0 read it as Strict.
+	OfClients Reading = 1 << 3
 )
 
 // NewCountAs is like NewCount, with the given reading.
@@ -125,7 +128,7 @@ func NewCountAs(q entry.QueueID, r Reading) *Message {
 }
 
 // Reading returns the reading of a MsgCount.
-func (m *Message) Reading() Reading { return Reading(m.n) & Forecast }
+func (m *Message) Reading() Reading { return Reading(m.n) & (Forecast | OfClients) }
 
 // NewCountNow asks for the leader's current counts of queues.
 func NewCountNow(queues ...entry.QueueID) *Message {

@@ -25,6 +25,7 @@ const (
 	consumerWait = 30 * time.Minute
 	// returnGrace is how long the end of a consumer is still blamed on its broker, after that broker has returned from a
 	// pause or a network partition. A paused broker reports its consumers before it notices that their clients have given up.
+	// A new leader can't tell which broker has just returned, so it grants that time to all reported consumers.
 	returnGrace = 10 * time.Second
 	// leaveTimeout is how long the last consumer waits for its queue's end. Dead letters and relocations delay that end.
 	leaveTimeout = time.Second
@@ -38,7 +39,8 @@ const (
 	withBroker parting = true  // its broker has sent it away, or the leader doesn't know
 )
 
-// noteConsumer stops an auto-delete queue's wait for a consumer.
+// noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a
+// resuming gateway reports, whether the leader has kept that consumer or not.
 func (g *Group) noteConsumer(c *consumer) {
 	info, _ := g.state.Queue(c.Queue)
 	if !info.Settings.AutoDelete || c.Priority == gateway.RelocationPriority {
@@ -48,8 +50,8 @@ func (g *Group) noteConsumer(c *consumer) {
 	if !info.Settings.HadConsumer {
 		g.ownOps = queue.AppendNoteConsumer(g.ownOps, c.Queue)
 	}
-	if g.sessions.recovered && !c.session.gateway.Ready() { // The leader had given this consumer up.
-		c.graceEnd = g.time() + int64(returnGrace)
+	if !c.session.gateway.Ready() {
+		c.graceEnd = max(c.graceEnd, g.time()+int64(returnGrace))
 	}
 }
 

@@ -42,18 +42,18 @@ func (g *Group) finishClosing() {
 func (g *Group) Release(from *gateway.Session) {
 	g.finishClosing() // Other gateways' channels were closed in order.
 	g.loop.Flush()
+	lost := make(map[entry.QueueID]bool)
 	for _, channel := range g.channelsOf(from).sorted() {
+		for _, c := range g.consumers.byChannel[channel] {
+			if c.isActiveClient() {
+				lost[c.Queue] = true
+				g.absence.miss(c.Queue)
+			}
+		}
 		g.holdTurnsOf(channel)
 		g.closeChannel(channel, withBroker, func() {})
 	}
 	closed, requeued := g.removeChannels()
-	lost := make(map[entry.QueueID]bool)
-	for _, ch := range closed {
-		for _, c := range ch.gone {
-			lost[c.Queue] = true
-			g.absence.miss(c.Queue)
-		}
-	}
 	g.expectReturn(func(q entry.QueueID) bool { return lost[q] })
 	g.beginAbsenceGrace()
 	g.traceAbandoned(requeued)

@@ -17,6 +17,12 @@ import (
 //     deletion fails.
 //   - Consumers exist only in the leader's memory, so the log can't order them. Instead, new
 //     consumers wait for the deletion's result.
+//
+// A leader that can't know refuses:
+//
+//   - A paused or partitioned broker may still have a consumer: see absent.go.
+//   - A sealed queue may have consumers and messages in another group. The client's broker then asks
+//     again, first the former group (countWithClients) and then the new one.
 
 // deletions maps each queue with a pending deletion to the callbacks that wait for the result.
 type deletions map[entry.QueueID][]func()
@@ -29,10 +35,12 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 	from.AfterReadIndex(func() {
 		g.afterDeletion(from, m.Queue, func() {
 			g.removeDeadNow() // A publish or a requeue of this round may have made messages die.
+			info, there := g.state.Queue(m.Queue)
+			mayBeUsed := info.Sealed || (there && g.missesConsumer(m.Queue))
 			switch {
-			case ifEmpty && g.dispatcher.Ready(m.Queue) > 0:
+			case ifEmpty && (g.dispatcher.Ready(m.Queue) > 0 || info.Sealed):
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
-			case ifUnused && g.dispatcher.Consumers(m.Queue) > 0:
+			case ifUnused && (g.dispatcher.Consumers(m.Queue) > 0 || mayBeUsed):
 				reply(gateway.NewReply(gateway.ErrInUse))
 			case !deadLettered && g.isDeadLettering(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
@@ -43,6 +51,26 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 			}
 		})
 	})
+}
+
+// countWithClients returns a queue's counts for the reading gateway.OfClients. It takes O(consumers) time.
+func (g *Group) countWithClients(q entry.QueueID) gateway.QueueCounts {
+	counts := g.countAlive(q)
+	counts.Consumers = 0
+	for _, c := range g.consumers.byID {
+		if c.Queue == q && c.isActiveClient() {
+			counts.Consumers++
+		}
+	}
+	if g.missesConsumer(q) {
+		counts.Consumers++
+	}
+	return counts
+}
+
+// isActiveClient reports whether a client still counts on the consumer. An expelled one has yet to follow its queue.
+func (c *consumer) isActiveClient() bool {
+	return c.Priority != gateway.RelocationPriority && (!c.detached || c.expelled)
 }
 
 func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {

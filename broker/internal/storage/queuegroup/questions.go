@@ -17,21 +17,21 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 	}
 	q := m.Queue
 	g.ttl.used(q)
-	strictly := func() {
+	strictly := func(count func(entry.QueueID) gateway.QueueCounts) {
 		from.AfterReadIndex(func() {
 			g.afterDeletion(from, q, func() {
 				var err error
 				if _, there := g.state.Queue(q); !there {
 					err = queue.ErrNoQueue
 				}
-				reply(gateway.NewCountReply(m, g.countAlive, err))
+				reply(gateway.NewCountReply(m, count, err))
 			})
 		})
 	}
 	// answer adds the given number of publishes, which are not applied yet.
 	answer := func(coming uint64) {
 		if !g.isThereToStay(q) {
-			strictly()
+			strictly(g.countAlive)
 			return
 		}
 		c := g.countAlive(q)
@@ -58,8 +58,10 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 		}
 	case m.Reading() == gateway.Leased && allowed.lease:
 		g.loop.AfterLeasedRead(afterCommits)
+	case m.Reading() == gateway.OfClients:
+		g.server.AfterRecovery(func() { strictly(g.countWithClients) }) // A new leader must first learn of the consumers.
 	default:
-		strictly()
+		strictly(g.countAlive)
 	}
 }
 

@@ -139,7 +139,10 @@ func (g *Group) deleteUnused() {
 		case g.dispatcher.Consumers(q.id) > 0, g.hasDelayed(q.id):
 			q.lastUsed = now
 			g.ttl.checkAt(q, now.Add(q.unusedFor))
-		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering must finish first; a relocated queue expires in its new group.
+		case g.isMoving(q.id): // The other group may have consumers, so the time begins anew after the move.
+			q.lastUsed = now
+			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
+		case g.isDeadLettering(q.id): // Dead-lettering must finish first.
 			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			g.ttl.checkAt(q, expires)
@@ -157,6 +160,14 @@ func (g *Group) deleteUnused() {
 			})
 		}
 	}
+}
+
+// isMoving reports whether another group may have the queue too. Unlike isAtRest, it also has an answer for a
+// queue that is not registered yet.
+func (g *Group) isMoving(id entry.QueueID) bool {
+	info, _ := g.state.Queue(id)
+	record := g.record(id)
+	return info.Sealed || info.Arriving || (record != nil && record.Home() != topology.Home{Group: g.config.ID})
 }
 
 // isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time.

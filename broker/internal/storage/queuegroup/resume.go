@@ -99,6 +99,7 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	}
 	r.consumers[m.Consumer.ID] = struct{}{}
 	if c != nil && !c.detached {
+		g.noteConsumer(c)
 		g.dispatcher.Reattach(c.ID, uint32(m.Uncredited()))
 		g.restoreUnacked(s, c.ID, c.Channel, c.Queue, m.Ranges)
 		return nil

@@ -77,8 +77,11 @@ func (g *Group) PrepareDispatch() bool {
 	if !l.recovered {
 		l.recovered = true
 		g.dispatcher.Recovered()
-		if g.missesBroker() {
-			g.expectReturn(func(entry.QueueID) bool { return true }) // The log doesn't say what its clients consume.
+		if g.missesBroker() { // The log doesn't say what its clients consume.
+			g.expectReturn(func(entry.QueueID) bool { return true })
+			for q := range g.state.UnsortedQueues() {
+				g.absence.miss(q)
+			}
 		}
 		if ops := g.redeliverMissing(); len(ops) > 0 {
 			g.holdTurns()
