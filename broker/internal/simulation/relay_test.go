@@ -122,7 +122,7 @@ func TestAPlannedSwitchOfStarvedBrokersLosesNothing(t *testing.T) {
 			y = newRelay(r)
 			s := newSites(r, standbys, 10*time.Millisecond)
 			starved := r.starveDuring(y.workDuring(s.switchSites), y.judge)
-			r.playPhases(r.prepare, y.declare, y.fill, s.startStandbys, starved, s.awaitStandbys, r.awaitHealth, starved)
+			r.playPhases(r.prepare, y.declare, y.fill, s.startStandbys, starved, r.setClocks, s.awaitStandbys, r.awaitHealth, starved)
 		})
 		t.Logf("%d steps and %d searches; the first looks have missed %d messages: %q", y.ledger.countSteps(), y.looks, len(y.late), y.late)
 	})
@@ -181,6 +181,16 @@ func (r *run) starveDuring(phases ...func() error) func() error {
 		}
 		return nil
 	}
+}
+
+// setClocks corrects the wall clocks, which have stood during the pauses. A standby's lag would include their difference.
+func (r *run) setClocks() error {
+	began := time.Now().Add(-r.World.Now())
+	for _, h := range r.hosts {
+		_, l := h.now()
+		l.process.Post(func() { h.wallClock.Store(int64(time.Until(began.Add(r.World.Now())))) })
+	}
+	return nil
 }
 
 func (y *relay) declare() (err error) {
