@@ -12,12 +12,15 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // answerTime bounds the work on one question, and the wait for its answer.
@@ -33,11 +36,38 @@ type Config struct {
 	Logger *slog.Logger
 }
 
+// brokers is what a Site needs of cluster.Cluster.
+type brokers interface {
+	Peers() []cluster.PeerInfo
+	Trusted(name string) bool
+	Address(name string) string
+	LevelOf(name string) uint64
+	LacksMajority(entry.GroupID) bool
+	OwnAlarm() apitypes.Alarm
+	NextChange() <-chan struct{}
+
+	AskSite(ctx context.Context, to string, question []byte) ([]byte, error)
+	SendTo(to string, direction byte, m *gateway.Message) bool
+
+	Replica(entry.GroupID) (*raftgroup.Loop, *raftgroup.Checkpointer)
+	NextProgress() <-chan struct{}
+}
+
+// topologyStore is what a Site needs of metadata.Store.
+type topologyStore interface {
+	Loop() *raftgroup.Loop
+	Node() *replicate.Node
+	FormatLevel() uint64
+	AnticipateMembers(*topology.Members)
+	ChangeMembers(context.Context, func(*topology.Members) (*topology.Members, error)) error
+}
+
 // Site is one broker's part in keeping a standby site, at either of the two. It is safe for concurrent use.
 type Site struct {
 	Config
-	cluster  *cluster.Cluster
-	metadata *metadata.Store
+	cluster  brokers
+	metadata topologyStore
+	leaderOf func(entry.GroupID) string // "" if the group has no known leader
 
 	cutter  cutter
 	reports base.Table[string, *apitypes.Standby] // the latest of each other standby
@@ -70,7 +100,13 @@ func New(c Config, r Record) *Site {
 }
 
 // Connect adds the parts that need the site when they are made.
-func (s *Site) Connect(c *cluster.Cluster, m *metadata.Store) { s.cluster, s.metadata = c, m }
+func (s *Site) Connect(c *cluster.Cluster, m *metadata.Store) {
+	s.cluster, s.metadata = c, m
+	s.leaderOf = func(g entry.GroupID) string {
+		leader, _ := c.Gateways.Get(g).Known()
+		return leader
+	}
+}
 
 // store replaces the record. A failure is fatal, because the disk may have either record. REQUIRES: mu held.
 func (s *Site) store(r Record) error {
@@ -140,10 +176,4 @@ func (s *Site) Answer(from string, request []byte) []byte {
 	}
 	reply, _ := json.Marshal(a) // It always encodes.
 	return reply
-}
-
-// leaderOf returns the name of a group's leader, or "".
-func (s *Site) leaderOf(g entry.GroupID) string {
-	leader, _ := s.cluster.Gateways.Get(g).Known()
-	return leader
 }

@@ -1,0 +1,155 @@
+package survivor
+
+import (
+	"bytes"
+	"io"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// formerTerm is the last term that the standby has heard of. Its entries are older.
+const formerTerm = 7
+
+// stoppedStandby is the disk of a standby. Entry 1 of group 1 creates a queue, and the entries 2 and 3 each have a message.
+type stoppedStandby struct {
+	t    *testing.T
+	disk *memdisk.Disk
+	data cluster.Directory
+	log  *log.Log
+}
+
+func newStoppedStandby(t *testing.T, seed uint64, settings queue.Settings) *stoppedStandby {
+	s := &stoppedStandby{t: t, disk: memdisk.New(seed)}
+	s.open()
+	var entries []log.Entry
+	for i, ops := range [][]byte{queue.AppendCreate(nil, 1, settings), publish("before the cut"), publish("after the cut")} {
+		index := uint64(i + 1)
+		entries = append(entries, log.Entry{Term: 1, Index: index, Payload: queue.AppendSubmission(queue.AppendBatch(nil, 1), 1, index, ops)})
+	}
+	s.await(func(done func(error)) {
+		s.log.Append(log.Append{Group: 1, Entries: entries, HardState: &log.HardState{Term: formerTerm}, Done: done})
+	})
+	return s
+}
+
+func publish(body string) []byte {
+	return append(queueargs.AppendPublish(nil, []entry.QueueID{1}, nil, nil, []byte{0, 0}, len(body)), body...)
+}
+
+func (s *stoppedStandby) open() {
+	s.data = cluster.Directory{Files: s.disk.Mount(), Path: "/"}
+	store, err := log.Open("/log", log.Options{Files: s.data.Files, SegmentBytes: 64 << 10})
+	testsupport.Must(s.t, err)
+	s.t.Cleanup(func() { _ = store.Close() }) // The power may have failed.
+	s.log = store
+}
+
+func (s *stoppedStandby) await(write func(done func(error))) {
+	written := make(chan error, 1)
+	write(func(err error) { written <- err })
+	testsupport.Must(s.t, <-written)
+}
+
+// promote promotes the cut with that index of group 1, and cuts the power. It returns the group's checkpoint.
+func (s *stoppedStandby) promote(index uint64) (*queue.Machine, entry.Position) {
+	members := &topology.Members{
+		Version: 2, Cluster: 5, Founders: []string{"s1"}, Next: 2, Replicas: 1,
+		Brokers: []topology.Member{{Number: 1, Name: "s1", State: topology.Active, RaftIDs: []uint64{1}}},
+		Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
+	}
+	cut := &entry.Cut{Positions: []entry.Position{{}, {Term: 1, Index: index}}}
+	testsupport.Must(s.t, Promote(s.data, s.log, standby.Record{Cut: cut, Promoted: members}))
+	s.disk.LosePower()
+	s.open()
+	state, from, err := raftgroup.Restore(s.log, 1, queue.NewMachine, queue.Restore)
+	testsupport.Must(s.t, err)
+	return state, from.At
+}
+
+func TestAPromotionKeepsTheMessagesUpToTheCut(t *testing.T) {
+	s := newStoppedStandby(t, 1, queue.Settings{})
+	state, _ := s.promote(2)
+	var messages [][]byte
+	state.Each(1, 0, func(m queue.Message) bool {
+		message, _, _ := s.log.ReadPart(1, m.Ref, nil) // An error leaves it empty.
+		messages = append(messages, message)
+		return true
+	})
+	if len(messages) != 1 || !bytes.HasSuffix(messages[0], []byte("before the cut")) {
+		t.Errorf("BROKEN PROMISE: the queue has %q, want the message before the cut", messages)
+	}
+}
+
+// Such a group was added after the cut, and the new cluster's topology has none of its queues.
+func TestAPromotionEmptiesAGroupThatTheCutLacks(t *testing.T) {
+	s := newStoppedStandby(t, 1, queue.Settings{})
+	copied := queue.NewMachine()
+	testsupport.Must(t, s.log.ReadRange(1, 1, 3, func(e log.Entry) error { return copied.Apply(e.Index, e.Payload, new(queue.Effects)) }))
+	testsupport.Must(t, s.log.Checkpoint(1, entry.Position{Term: 1, Index: 3}, raftgroup.WithHead(raftgroup.Head{}, copied.Checkpoint)))
+	if state, _ := s.promote(0); len(state.Queues()) > 0 {
+		t.Errorf("the group has the queues %v, want none", state.Queues())
+	}
+}
+
+func TestAPromotedLogBeginsBeyondAllOfTheFormerSite(t *testing.T) {
+	s := newStoppedStandby(t, 1, queue.Settings{})
+	refilled := log.Entry{Term: 2, Index: 50, Payload: []byte("of an interrupted transfer")}
+	s.await(func(done func(error)) { s.log.Refill(1, []log.Entry{refilled}, done) })
+	promises, err := cluster.OpenPromises(s.data)
+	testsupport.Must(t, err)
+	testsupport.Must(t, promises.Keep(1, entry.Position{Term: 99, Index: 99}))
+
+	if _, at := s.promote(2); at.Term <= formerTerm || at.Index <= refilled.Index {
+		t.Errorf("the log begins at %v, want it beyond the term %d and the index %d", at, formerTerm, refilled.Index)
+	}
+	promises, err = cluster.OpenPromises(s.data)
+	testsupport.Must(t, err)
+	if promised := promises.Of(1); promised != (entry.Position{}) {
+		t.Errorf("the group waits for the position %v of the former site, want it free to lead", promised)
+	}
+}
+
+// readTree returns the contents of all files below a path.
+func readTree(system files.System, path string) (all []byte) {
+	children, _ := system.ReadDir(path) // A file has none.
+	for _, child := range children {
+		all = append(all, readTree(system, path+"/"+child.Name())...)
+	}
+	if file, err := files.Open(system, path); err == nil {
+		defer file.Close()
+		content, _ := io.ReadAll(file) // A directory has none.
+		all = append(all, content...)
+	}
+	return all
+}
+
+func TestAPromotedStreamSurvivesAPowerFailure(t *testing.T) {
+	for seed := range uint64(10) {
+		s := newStoppedStandby(t, seed, queue.Settings{Stream: queue.StreamSettings{SegmentBytes: 1 << 20, MaxBytes: 1 << 30, FilterBytes: 16}})
+		s.promote(2)
+		if !bytes.Contains(readTree(s.data.Files, streamfiles.Root("/")), []byte("before the cut")) {
+			t.Fatalf("BROKEN PROMISE: with seed %d, the stream's files lack its message", seed)
+		}
+	}
+}
+
+func TestAStandbyIsNotRecovered(t *testing.T) {
+	s := &Survivor{data: t.TempDir()}
+	testsupport.Must(t, s.checkRole())
+	testsupport.Must(t, standby.Record{Cut: &entry.Cut{}}.Write(cluster.RealDirectory(s.data)))
+	if s.checkRole() == nil {
+		t.Error("the data of a standby may be recovered, want a refusal")
+	}
+}
