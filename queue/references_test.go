@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -35,4 +36,30 @@ func TestAPassFindsEachWaitingMessageOfTheChangedEntries(t *testing.T) {
 	expect(s.m.applied)
 	s.apply(1, AppendDelete(nil, 1, false))
 	expect(s.m.applied, "shared", "second")
+}
+
+func TestAPassFindsDelayedMessages(t *testing.T) {
+	s := sideWith(Settings{})
+	s.apply(1, enqueueText(AppendDelay(enqueueText(nil, "ready", 1), Delay{For: time.Hour}), "delayed", 1))
+	lists := slices.Collect(s.m.References().Changed(Examined{}, s.m.applied))
+	if len(lists) != 1 || len(lists[0]) != 2 {
+		t.Errorf("BROKEN PROMISE: the pass keeps %v, want both messages", lists)
+	}
+}
+
+// A link's destination recognizes a repeated message by that session.
+func TestAThinEntryKeepsItsSession(t *testing.T) {
+	const session = 77
+	payload := AppendSubmission(AppendBatch(nil, 1), session, 1, enqueueText(nil, "waiting", 1))
+	keep := []entry.Ref{{Offset: uint32(len(payload) - 3), Size: 3}}
+	for pass := range 2 {
+		var err error
+		payload, err = ThinPayload(payload, keep)
+		must(err)
+		d, err := entry.DirectoryOf(payload)
+		must(err)
+		if got := FirstSession(d.Head); got != session {
+			t.Fatalf("after %d passes, the entry has the session %d, want %d", pass+1, got, session)
+		}
+	}
 }

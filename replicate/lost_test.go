@@ -85,3 +85,12 @@ func TestAHistoryKeepsOnlyTheLatestTerms(t *testing.T) {
 		t.Errorf("the history has %d terms from %v on, want %d from %v on", len(h), h[0], maxHistory, want)
 	}
 }
+
+func TestAMirrorFailsIfItsLeaderCommitsBeyondItsLog(t *testing.T) {
+	m := follower(t)
+	heartbeat := func(commit uint64) error {
+		return m.node.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1)), Commit: &commit})
+	}
+	testsupport.Must(t, heartbeat(1))
+	testsupport.ExpectError(t, "a commit beyond the log's end", heartbeat(2), ErrLostEntries)
+}
