@@ -31,6 +31,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -101,6 +102,7 @@ type Broker struct {
 	backends      *login.Backends
 	logins        *login.Checker
 	eventExchange *eventexchange.Exchange // nil while it is off
+	room          *room.Gate
 	deadLetters   *deadletter.Worker
 	relocator     *relocation.Worker
 	member        *membership.Member

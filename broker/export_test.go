@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
@@ -126,6 +127,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
+	b.alarms = alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
 	var err error
 	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, nil)); err == nil {
 		err = b.cluster.Start(t.Context())

@@ -100,6 +100,7 @@ func (b *Broker) clusterConfig(layout *cluster.Layout, endpoint *membership.Endp
 		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
 		BackboneSettings: endpoint.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b}, AnswerSite: b.site.Answer,
+		IsDiskNearlyFull: func() bool { return b.alarms.IsDiskNearlyFull() },
 	}
 	if b.beganAsStandby {
 		config.Standby = b.site
@@ -148,6 +149,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 	b.openEventExchange()
 	b.metadata.Audit(b.session)
 	b.servers.Put(entry.Topology, b.metadata.Server())
+	b.room = b.newRoom()
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }
 
@@ -190,7 +192,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
 	c.MayHaveClients = b.cluster.MayHaveClients
-	c.Tap, c.Spawn = &b.tap, b.life.Spawn
+	c.Tap, c.Spawn, c.Room = &b.tap, b.life.Spawn, b.room
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
 		c.MaxPending = func() int64 { return b.config.MemoryLimit / pendingShare / int64(max(b.layout.MostReplicas(), 1)) }
@@ -206,7 +208,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 
 func (b *Broker) newDeadLetters() *deadletter.Worker {
 	return deadletter.New(deadletter.Config{
-		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get,
+		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get, Room: b.room,
 		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger, Tap: &b.tap,
 	})
 }
@@ -215,7 +217,7 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 // groups.
 func (b *Broker) newRelocator() *relocation.Worker {
 	return relocation.New(relocation.Config{
-		Self: b.config.Name, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get,
+		Self: b.config.Name, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get, Room: b.room,
 		Bodies: func(ctx context.Context) relocation.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 		Quorum: func(q *topology.Queue) replicate.Quorum {
 			quorums := b.metadata.AckQuorums()

@@ -10,6 +10,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -24,11 +27,18 @@ func TestAnAlarmStopsTheCopyOfAHistory(t *testing.T) {
 	large := amqp091.Publishing{Body: make([]byte, 300_000)} // Each message needs a submission of its own.
 	c.PublishAll("news", "", large, large, large)
 	store, checks := broker.NewMessages(b), 0
-	store.CheckMemory = func(context.Context) {
-		if checks++; checks == 2 {
-			store.Alarm = func() string { return "b1 is low on memory" }
-		}
-	}
+	var low []room.Broker
+	var changed base.Signal
+	store.Room = room.New(room.Config{
+		Brokers: func() []room.Broker { return low }, NextChange: changed.Next,
+		Measure: func(context.Context) {
+			checks++
+			if checks == 2 {
+				low = []room.Broker{{Name: "b1", Alarm: apitypes.LowOnMemory}}
+				changed.Notify()
+			}
+		},
+	})
 	var refusal *amqp.Error
 	copied, err := store.Replay(t.Context(), &topology.Binding{Vhost: "/", Source: "news", Destination: "q"})
 	if !errors.As(err, &refusal) || refusal.Code != 406 || !strings.Contains(refusal.Text, "low on memory: the new binding got only 1 ") {

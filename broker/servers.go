@@ -85,7 +85,7 @@ func (b *Broker) components() operations.Components {
 		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links, Migrations: b.migrations,
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
-			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, NextAlarm: b.cluster.NextChange, CallContext: b.life.CallContext,
+			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, AwaitRoom: b.room.Await, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
 		}),
 		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site,
@@ -95,7 +95,7 @@ func (b *Broker) components() operations.Components {
 func (b *Broker) newMessages() *backlog.Store {
 	return backlog.New(backlog.Config{
 		Runtime: b.runtime(), AckQuorum: b.config.AckQuorum, Layout: b.layout, Groups: &b.groups, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies,
-		Tap: &b.tap, Alarm: b.anyAlarm, NextAlarm: b.cluster.NextChange, CheckMemory: func(ctx context.Context) { b.alarms.CheckMemory(ctx) },
+		Tap: &b.tap, Room: b.room,
 	})
 }
 
@@ -127,7 +127,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 func (b *Broker) startSteward(server *mqttserver.Server) {
 	config := mqttsteward.Config{
 		Broker: b.config.Name, Store: b.metadata, Partitioned: b.life.Partitioned, Logger: b.logger,
-		Sessions: server.Sessions, PublishWill: server.PublishWill,
+		Sessions: server.Sessions, PublishWill: server.PublishWill, RouteWill: server.RouteWill, Room: b.room,
 	}
 	b.life.Spawn(func() { mqttsteward.Run(b.life.Context(), config) })
 }

@@ -139,6 +139,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Spawn(b.tickGateways)
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
+	b.life.Run(b.room.Run)
 	b.life.Run(b.deadLetters.Run)
 	b.links = b.startLinks()
 	b.operations.Open(b.components())

@@ -61,6 +61,8 @@ type statusAnswer struct {
 	MQTT *apitypes.MQTTUsage `json:"mqtt,omitempty"`
 	// LinksDown lists the shovels, federation links and moves that are down.
 	LinksDown []apitypes.Link `json:"links_down,omitempty"`
+	// WaitsForRoom is nil unless some queues keep messages for which other queues have no room.
+	WaitsForRoom *apitypes.Attention `json:"waits_for_room,omitempty"`
 }
 
 // statusView is a broker's view of itself and its cluster.
@@ -95,6 +97,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	}
 	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
+	v.raw.WaitsForRoom = fetchWaitingQueues(ctx, a)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new replica.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
@@ -137,6 +140,7 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 		p := &ui.Lines{W: w}
 		printMQTT(p, ui.StyleOf(w), v.raw.MQTT)
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
+		printWaitingQueues(p, ui.StyleOf(w), v.raw.WaitsForRoom)
 		err = p.Err
 	}
 	if err != nil {

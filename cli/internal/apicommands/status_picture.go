@@ -101,6 +101,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	for _, line := range describeMQTTLimits(v.raw.MQTT) {
 		alarm("%s", line)
 	}
+	for _, line := range describeWaitingQueues(v.raw.WaitsForRoom, maxWatchedLinks) {
+		alarm("%s", line)
+	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)
 	}

@@ -3,6 +3,7 @@ package apitypes
 // The reasons why a queue or an exchange may need an operator, most urgent first.
 const (
 	ReasonUnavailable    = "unavailable"
+	ReasonWaitsForRoom   = "waits_for_room"
 	ReasonDiscarding     = "discarding"
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
@@ -44,7 +45,8 @@ type Case struct {
 	Messages uint64 `json:"messages,omitempty"`
 	Returns  uint32 `json:"returns,omitempty"` // how often one message was returned to the queue
 	Age      int64  `json:"age,omitempty"`     // for how long the broker has seen the case, in ms
-	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
+	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be. For
+	// ReasonWaitsForRoom, it is the name of a figures.Shortage.
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
 	// MQTTLimit is nearly reached.

@@ -42,6 +42,8 @@ type Gauges struct {
 	DeduplicationKeys uint64 `json:"deduplication_keys,omitempty"`
 	// ExtraMemory is the memory of deduplication keys, paused retries and the keys of an ordered queue, in bytes.
 	ExtraMemory uint64 `json:"-"`
+	// WaitsFor is set while the queue keeps messages that other queues should get.
+	WaitsFor Shortage `json:"waits_for,omitempty"`
 }
 
 // Events counts what a queue did on its own, and what became of its messages.

@@ -7,6 +7,7 @@
 // cases_test.go runs alone, and then all run at once; docs/reference/limits.md lists the limits that they hit.
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.
 // The runs of growth_test.go fill a broker of 512 MiB with keys, pauses, histories, consumers and delays.
+// dead_letters_test.go lets a backlog of 1 GB die in 256 MiB.
 // neighbours_test.go plays slow and large clients of the other protocols, also in 512 MiB.
 // thousands_test.go does that with very many clients, whose messages are too small for a reservation.
 // table_test.go lets each kind of bad neighbour (rows_test.go) speak each protocol (columns_test.go), in 512 MiB.

@@ -229,7 +229,9 @@ func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []apityp
 		}
 		counts, _ := s.counts(id, ids, living)
 		for i, c := range counts {
-			addMessages(&queues[in[i]], &c)
+			q := &queues[in[i]]
+			addMessages(q, &c)
+			q.WaitsFor = cmp.Or(q.WaitsFor, c.WaitsFor)
 		}
 	}
 }

@@ -23,6 +23,7 @@ const (
 	brokenExchange
 	readerBehind
 	discarding
+	waitsForRoom
 	unavailable
 )
 
@@ -30,7 +31,8 @@ const (
 var attentionNames = [...]string{
 	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing,
 	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit,
-	apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind, apitypes.ReasonDiscarding, apitypes.ReasonUnavailable,
+	apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind, apitypes.ReasonDiscarding,
+	apitypes.ReasonWaitsForRoom, apitypes.ReasonUnavailable,
 }
 
 const (
@@ -66,6 +68,9 @@ func (s *queueSample) order() float64 {
 func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	if q.State != "running" && q.State != "" {
 		a |= unavailable
+	}
+	if q.WaitsFor != figures.LacksNothing {
+		a |= waitsForRoom
 	}
 	if q.BrokenExchange != nil {
 		a |= brokenExchange

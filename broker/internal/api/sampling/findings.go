@@ -17,6 +17,10 @@ var advice = []apitypes.Attention{
 		Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its replicas.",
 	},
 	{
+		Reason: apitypes.ReasonWaitsForRoom,
+		Advice: "Consume or purge the queues that get these messages, or give the brokers more room. The messages stay here until then.",
+	},
+	{
 		Reason: apitypes.ReasonDiscarding,
 		Advice: "These messages are gone. A dead-letter exchange that leads to a queue with room keeps the next ones.",
 	},
@@ -109,6 +113,8 @@ func (f findings) addQueue(name apitypes.QueueName, q *queueSample, clients *cli
 		case discarding:
 			cause := q.discards.cause.String()
 			f.add(reason, apitypes.Case{Vhost: name.Vhost, Queue: name.Name, Messages: q.discards.recent, Cause: cause})
+		case waitsForRoom:
+			f.add(reason, apitypes.Case{Vhost: name.Vhost, Queue: name.Name, Messages: q.messages(), Cause: q.waitsFor.String()})
 		case brokenExchange:
 			f.add(reason, *q.brokenExchange)
 		default:

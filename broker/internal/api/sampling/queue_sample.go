@@ -19,6 +19,7 @@ type queueSample struct {
 	discards         *discards // nil until the queue discards a message; shared by its samples, and guarded by Sampler.mu
 	brokenExchange   *apitypes.Case
 	getsDeadLetters  bool
+	waitsFor         figures.Shortage
 	stale            bool       // the leader did not answer, so the counters are the last known ones
 	known            knownRates // the rates that can be computed since the previous sample
 	epoch            uint64
@@ -28,7 +29,7 @@ func newQueueSample(q *apitypes.Queue) queueSample {
 	return queueSample{
 		Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, delayed: q.Delayed,
 		bytes: q.Bytes, consumers: uint64(q.Consumers), oldest: q.Oldest, backlog: q.Backlog(),
-		stale: q.Stale, epoch: q.Epoch, brokenExchange: q.BrokenExchange, getsDeadLetters: q.GetsDeadLetters,
+		stale: q.Stale, epoch: q.Epoch, brokenExchange: q.BrokenExchange, getsDeadLetters: q.GetsDeadLetters, waitsFor: q.WaitsFor,
 	}
 }
 

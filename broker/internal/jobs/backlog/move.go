@@ -54,7 +54,7 @@ type Moved struct {
 
 // Move moves the next part of the selected messages.
 func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
-	if alarm := s.Alarm(); alarm != "" {
+	if alarm := s.Room.Await(ctx, 0); alarm != "" {
 		return done, apitypes.WithKind(amqp.KindAlarm, fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	j, err := s.newJob(ctx, move)

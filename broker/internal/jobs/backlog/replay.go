@@ -73,8 +73,7 @@ func (s *Store) Replay(ctx context.Context, b *topology.Binding) (arrived uint64
 // AwaitAlarm waits briefly for an alarm to end. It returns the alarm's description if it doesn't end,
 // and otherwise "".
 func (s *Store) AwaitAlarm(ctx context.Context) string {
-	s.CheckMemory(ctx) // Copying memory is so fast that the periodic check would come too late.
-	return republish.AwaitAlarm(ctx, s.Alarm, s.NextAlarm, alarmTimeout)
+	return s.Room.Await(ctx, alarmTimeout)
 }
 
 // fingerprint identifies a message by its content. A message's reference differs from group to group.
@@ -138,8 +137,8 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 // the same time. If they did that in turn, the last ones would time out before they are refused.
 func (j *replayJob) acquire(ctx context.Context, running chan<- struct{}) error {
 	for {
-		changed := j.NextAlarm()
-		if len(running) == cap(running) && j.Alarm() != "" {
+		changed := j.Room.NextChange()
+		if len(running) == cap(running) && j.Room.Alarm() != "" {
 			if err := j.checkAlarm(ctx); err != nil {
 				return err
 			}

@@ -27,6 +27,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -59,12 +60,7 @@ type Config struct {
 	Metadata  *metadata.Store
 	Bodies    *bodies.Source
 	Tap       *traces.Tap // may be nil
-	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they aren't.
-	Alarm func() string
-	// NextAlarm returns a channel that is closed when an alarm may have begun or ended.
-	NextAlarm func() <-chan struct{}
-	// CheckMemory raises this broker's memory alarm at once if it is due.
-	CheckMemory func(context.Context)
+	Room      *room.Gate
 }
 
 // Store browses and moves messages.

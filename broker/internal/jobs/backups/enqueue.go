@@ -8,7 +8,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -189,7 +188,7 @@ func appendMessage(ops []byte, c *backupfile.Copy, queues []entry.QueueID, prior
 
 // awaitAlarm waits while a resource alarm blocks publishers.
 func (e *enqueuer) awaitAlarm() error {
-	if alarm := republish.AwaitAlarm(e.context, e.Alarm, e.NextAlarm, alarmTimeout); alarm != "" {
+	if alarm := e.AwaitRoom(e.context, alarmTimeout); alarm != "" {
 		return cmp.Or(e.context.Err(), fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	return nil

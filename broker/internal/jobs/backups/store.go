@@ -45,11 +45,9 @@ type Config struct {
 	Gateways       *base.Table[entry.GroupID, *gateway.Client]
 	Metadata       *metadata.Store
 	Bodies         *bodies.Source
-	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
-	Alarm func() string
-	// NextAlarm returns a channel that is closed when an alarm may have begun or ended.
-	NextAlarm func() <-chan struct{}
-	// DiskAlarm is like Alarm, but ignores memory alarms.
+	// AwaitRoom is room.Gate.Await.
+	AwaitRoom func(ctx context.Context, patience time.Duration) (alarm string)
+	// DiskAlarm describes a disk alarm, such as "b1 is low on disk", or returns "" if there is none.
 	DiskAlarm func() string
 	// Clock is the wall clock, by which a backup is dated and restored messages are due.
 	Clock func() time.Time

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -55,6 +56,9 @@ type Config struct {
 	Sessions *mqttsessions.Registry
 	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
 	PublishWill func(ctx context.Context, vhost string, held *mqttstate.Session) error
+	// RouteWill is such a method too. It returns the queues that would get a session's will.
+	RouteWill func(vhost string, session *mqttstate.Session) []*topology.Queue
+	Room      *room.Gate // may be nil
 	// Partitioned returns an error while this broker has no majority.
 	Partitioned func() error
 	Logger      *slog.Logger
@@ -129,9 +133,17 @@ func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
 	})
 	s.due = now.Add(sweepTime).UnixMilli()
 	absent := map[string]time.Time{}
+	willsWait := false
 	for vhost, list := range sessions {
 		for _, session := range list {
-			if due := s.dueOf(session, now, absent); due <= now.UnixMilli() {
+			due := s.dueOf(session, now, absent)
+			if due <= now.UnixMilli() && s.publishesWill(session) {
+				willsWait = willsWait || !s.admitsWill(ctx, vhost, session)
+				if willsWait {
+					due = now.Add(tickTime).UnixMilli()
+				}
+			}
+			if due <= now.UnixMilli() {
 				s.startTask(ctx, vhost, session)
 			} else {
 				s.due = min(s.due, due)
@@ -139,6 +151,18 @@ func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
 		}
 	}
 	s.absent = absent
+}
+
+// publishesWill reports whether a new task for a session that is due would publish a will.
+func (s *steward) publishesWill(session *mqttstate.Session) bool {
+	_, hasTask := s.working.Load(session.ID)
+	return !hasTask && session.Broker == "" && len(session.Will) > 0
+}
+
+// admitsWill reports whether the brokers have room for a will. Until then the will stays in its session, which has no
+// holder, so that its client can return.
+func (s *steward) admitsWill(ctx context.Context, vhost string, session *mqttstate.Session) bool {
+	return s.Room.Admit(ctx, &room.Message{To: s.RouteWill(vhost, session), NewSize: len(session.Will)})
 }
 
 // dueOf returns when this broker has to work on a session, in Unix milliseconds. It notes the brokers that are absent.

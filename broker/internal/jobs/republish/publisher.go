@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -179,16 +178,4 @@ func (b *batch) report() (err error) {
 		}
 	}
 	return err
-}
-
-// AwaitAlarm waits up to the given time for a resource alarm to end. It returns the description of the
-// alarm that remains, or "". The channel that next returns is closed when the alarms may have changed.
-func AwaitAlarm(ctx context.Context, describe func() string, next func() <-chan struct{}, patience time.Duration) string {
-	if describe() == "" {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	_ = base.Await(ctx, next, func() bool { return describe() == "" })
-	return describe()
 }

@@ -102,12 +102,22 @@ func (m *Monitor) CheckNow(ctx context.Context) error {
 	}
 }
 
-// CheckMemory is like CheckNow, but checks only if the memory alarm may have become due. Otherwise it
-// takes a few microseconds.
-func (m *Monitor) CheckMemory(ctx context.Context) {
-	if limit := m.memoryLimit.Load(); limit > 0 && !m.memory.Load() && memoryInUse() > limit {
+// CheckIfDue is like CheckNow, but checks only if an alarm may have become due. Otherwise it takes a few microseconds.
+func (m *Monitor) CheckIfDue(ctx context.Context) {
+	limit := m.memoryLimit.Load()
+	isMemoryDue := limit > 0 && !m.memory.Load() && memoryInUse() > limit
+	isDiskDue := m.diskFreeLimit.Load() > 0 && !m.disk.Load() && m.DiskRoom() < 0
+	if isMemoryDue || isDiskDue {
 		_ = m.CheckNow(ctx) // The caller's next step fails too if ctx has ended.
 	}
+}
+
+// lastDiskBytes is the free space that a broker keeps for acks, checkpoints and compaction.
+const lastDiskBytes = 256 << 20
+
+// IsDiskNearlyFull reports whether the last check has found less than lastDiskBytes free, and less than half the limit.
+func (m *Monitor) IsDiskNearlyFull() bool {
+	return m.disk.Load() && m.freeDisk.Load() < min(m.diskFreeLimit.Load()/2, lastDiskBytes)
 }
 
 // IsNearWatermark reports whether the last check has found over three quarters of the memory's limit in use.

@@ -135,6 +135,8 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
 	Broker   Broker
+	// IsDiskNearlyFull is announced with this broker's alarm. It may be nil.
+	IsDiskNearlyFull func() bool
 	// AnswerSite answers AskSite. It runs on its own goroutine.
 	AnswerSite func(from string, question []byte) []byte
 	// Standby is nil unless this broker starts as a standby.

@@ -224,6 +224,8 @@ type PeerInfo struct {
 	// Since is when the broker last came up or went down; zero if it never connected.
 	Since time.Time
 	Alarm apitypes.Alarm
+	// IsDiskNearlyFull counts only beside a disk alarm.
+	IsDiskNearlyFull bool
 	// DeadLane names a lane that stays closed although the broker is alive, or is "". A broker with a
 	// dead lane counts as unreachable.
 	DeadLane string
@@ -246,7 +248,7 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 			infos = append(infos, PeerInfo{
 				Name: name, Up: p.state == peerTrusted, Wiped: p.state == peerWiped && !p.isForeign, IsForeign: p.isForeign,
 				Since: p.since, Alarm: c.statuses.alarm(name), DeadLane: deadLane, Detour: c.backbone().Detour(name),
-				HasOtherFounders: p.hasOtherFounders,
+				HasOtherFounders: p.hasOtherFounders, IsDiskNearlyFull: c.statuses.isDiskNearlyFull(name),
 			})
 		}
 	}

@@ -31,6 +31,7 @@ type statuses struct {
 		sync.Mutex
 		addresses map[string][]string                // URLs, by broker
 		alarms    map[string]apitypes.Alarm          // by broker
+		fullDisks map[string]bool                    // by broker; counts only beside a disk alarm
 		uses      map[string]map[uint64]topology.Use // by broker, then by hash of the vhost or user
 		announced time.Time                          // time of this broker's last periodic announcement
 		alarmed   time.Time                          // when an alarm last began or ended
@@ -46,6 +47,7 @@ func newStatuses(self string, addresses []string) *statuses {
 	s := &statuses{}
 	s.mu.addresses = map[string][]string{self: addresses}
 	s.mu.alarms = make(map[string]apitypes.Alarm)
+	s.mu.fullDisks = make(map[string]bool)
 	s.mu.uses = make(map[string]map[uint64]topology.Use)
 	return s
 }
@@ -73,6 +75,18 @@ func (s *statuses) setAlarm(name string, alarm apitypes.Alarm) (before apitypes.
 	return before
 }
 
+func (s *statuses) isDiskNearlyFull(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.fullDisks[name]
+}
+
+func (s *statuses) setDiskNearlyFull(name string, is bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.fullDisks[name] = is
+}
+
 // isDue reports whether it is time to announce this broker's status. Called every alarmInterval.
 func (s *statuses) isDue(self string, now time.Time) bool {
 	s.mu.Lock()
@@ -97,7 +111,11 @@ func (c *Cluster) announceStatus(to string) {
 	announcing.Lock()
 	defer announcing.Unlock()
 	addresses, alarm := c.statuses.get(c.Layout.self)
-	c.SendTo(to, gateway.ToGateway, gateway.NewStatus(addresses, string(alarm), time.Now().UnixMilli(), c.usesHere()))
+	status := gateway.NewStatus(addresses, string(alarm), time.Now().UnixMilli(), c.usesHere())
+	if c.IsDiskNearlyFull != nil && c.IsDiskNearlyFull() {
+		status.MarkDiskNearlyFull()
+	}
+	c.SendTo(to, gateway.ToGateway, status)
 }
 
 func (c *Cluster) announceStatusToAll() {
@@ -113,6 +131,7 @@ func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
 	c.compareClocks(from, sent)
 	c.statuses.setUses(from, uses)
 	c.statuses.setAddresses(from, addresses)
+	c.statuses.setDiskNearlyFull(from, m.IsDiskNearlyFull())
 	if c.statuses.setAlarm(from, alarm) == alarm {
 		return
 	}

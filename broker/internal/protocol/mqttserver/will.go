@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -113,6 +114,19 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return t.end(ctx)
 	}
 	return err
+}
+
+// RouteWill returns the queues that would get a session's will now. It ignores the will's properties.
+func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*topology.Queue) {
+	w := s.parseWill(vhost, session)
+	if w == nil {
+		return nil
+	}
+	s.Store.View(func(t *topology.State) {
+		m := topology.Message{Key: w.key, Headers: func() amqp.Table { return nil }}
+		queues, _, _ = t.RouteMessage(vhost, []byte(w.exchange), m, nil) // Without its exchange, the will needs no room.
+	})
+	return queues
 }
 
 // checkWill returns an error if the will's user is deleted, or has lost the right to publish it.

@@ -84,7 +84,7 @@ func (b *batch) readAhead() {
 // REQUIRES: Worker.mu held.
 func (b *batch) enters(g *groupWindow) bool {
 	if slices.Contains(b.entered, g) {
-		return true
+		return !g.overflows()
 	}
 	if g.hasRoom() {
 		b.entered = append(b.entered, g)

@@ -21,6 +21,10 @@ const relocationRetry = 20 * time.Millisecond
 // block parks a job's backlog on a blocker. If the topology was refreshed meanwhile, or the worker
 // is stopping, the backlog becomes runnable instead.
 func (w *Worker) block(j *Job, by *blocker) {
+	if by == &w.mu.noRoom {
+		w.blockForRoom(j)
+		return
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.stopped || (by == &w.mu.staleTopology && j.number <= w.mu.refreshed) {
@@ -36,6 +40,17 @@ func (w *Worker) block(j *Job, by *blocker) {
 	}
 	by.blocked = append(by.blocked, j.backlog)
 	w.changed.Broadcast()
+}
+
+// blockForRoom parks a job's backlog until the broker may have room for its next dead letter.
+func (w *Worker) blockForRoom(j *Job) {
+	j.hasWaited = true
+	own := &blocker{blocked: []*backlog{j.backlog}}
+	w.config.Room.AfterRoom(j.source(), func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.unblock(own)
+	})
 }
 
 // unblock makes a blocker's backlogs runnable. REQUIRES: mu held.
@@ -55,10 +70,14 @@ type groupWindow struct {
 }
 
 // hasRoom reports whether more dead letters may be submitted to the group. The limit is soft: a
-// batch that was started is submitted in full, even beyond the limit, so that its messages need not
-// be read again.
+// batch that was started goes on until the window overflows, so that its messages need not be read again.
 func (g *groupWindow) hasRoom() bool {
 	return g.inFlight.Count < gateway.MaxInFlightCount && g.inFlight.Bytes < gateway.MaxInFlightBytes
+}
+
+// overflows reports whether even a started batch must wait. Only dead letters with many targets get that far.
+func (g *groupWindow) overflows() bool {
+	return g.inFlight.Bytes >= gateway.MaxInFlightBytes+2*batchBytes
 }
 
 // window returns the window of a group. REQUIRES: mu held.

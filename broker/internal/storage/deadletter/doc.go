@@ -36,10 +36,12 @@
 // # Blocked jobs
 //
 // The worker's goroutine never waits for a group or for the topology. A job that must wait blocks
-// only its own queue's backlog; other queues continue. A job waits for one of three reasons:
+// only its own queue's backlog; other queues continue. A job waits for one of four reasons:
 //
 //   - Too many dead letters to the target group are not committed yet (see groupWindow), for
 //     example because that group has no leader. The job continues when they are committed.
+//   - A broker is low on the memory or the disk space that the dead letter needs. Package room says when the
+//     job continues. That can take days, so no client waits for it: see dead_waiting.go in package queuegroup.
 //   - The target queue is being relocated. The job continues when the queue has arrived in its new
 //     group, or when the attempt to relocate it has ended.
 //   - This broker's topology is stale, so it may lack the target queue. The job continues when the

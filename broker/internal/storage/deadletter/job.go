@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,10 +25,10 @@ type Job struct {
 
 	cancelled atomic.Bool
 
-	// Job.record is the queue's record in the topology. Job.rest lists the messages that are not yet
-	// submitted. The worker's goroutine owns both fields.
-	record *topology.Queue
-	rest   []entry.Range
+	// The worker's goroutine owns these fields.
+	record    *topology.Queue // the queue's record in the topology
+	rest      []entry.Range   // the messages that are not yet submitted
+	hasWaited bool            // the job has waited for room
 
 	// Guarded by Worker.mu.
 	number  uint64 // jobs are numbered in the order in which Worker.Take received them
@@ -42,6 +43,15 @@ func (j *Job) Cancel() { j.cancelled.Store(true) }
 
 // Cancelled reports whether Cancel was called.
 func (j *Job) Cancelled() bool { return j.cancelled.Load() }
+
+func (j *Job) source() room.Source { return room.Source{Group: j.Source.ID(), Queue: j.Queue} }
+
+func (j *Job) lookupSize() uint64 {
+	if j.hasWaited {
+		return waitingLookupSize
+	}
+	return lookupSize
+}
 
 // Message is a dead message.
 type Message struct {

@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -26,7 +28,7 @@ type deadLetters struct {
 	// entry both enqueues those dead letters and settles the messages. settleAfter lists the other
 	// messages, which are settled once all dead letters are committed.
 	settleAtOnce, settleAfter []entry.Range
-	size                      int // approximate bytes of all ops
+	size                      int // approximate bytes of all ops, and of the references that the queues will keep
 	fates                     fates
 	traced                    []tracedDeath
 	passed                    []string // see topology.Message.Passed; for the current message
@@ -37,6 +39,7 @@ type groupOps struct {
 	gateway *gateway.Client
 	ops     []byte
 	letters []int32         // for each op that enqueues: the index of its dead letter in fates.letters
+	copies  int             // the number of messages that the ops add to queues
 	queues  []entry.QueueID // the current message's target queues in this group
 }
 
@@ -54,10 +57,9 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	return &d.groups[len(d.groups)-1]
 }
 
-// add adds the dead letters of one message to d. In three cases it adds nothing, and returns the
-// reason why the job must wait: a group's window (its allowance of uncommitted ops) is full, a target
-// queue is about to be relocated, or the local topology may lack the target queues.
-func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
+// add adds the dead letters of one message to d. Instead, it may add nothing, and return the reason why the
+// job must wait: see "Blocked jobs" in doc.go.
+func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
 	if !ok {
@@ -106,6 +108,10 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if full := w.fullWindow(in, queues); full != nil {
 		return full, nil
 	}
+	properties := p.Append(nil)
+	if !w.admits(ctx, j, m, queues, len(properties)-len(content.Properties)) {
+		return &w.mu.noRoom, nil
+	}
 	if err := w.address(d, queues); err != nil {
 		return nil, err
 	}
@@ -115,13 +121,19 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)
 	} else {
-		content.Properties = p.Append(nil)
+		content.Properties = properties
 		content.BCC = bcc
 		d.append(m, exchange, key, content.Field(), content.Body)
 	}
 	d.planSettle(m.ID, queues)
 	d.size += 16
 	return nil, nil
+}
+
+// admits reports whether the brokers have room for a dead letter, which is longer than its message by the given bytes.
+func (w *Worker) admits(ctx context.Context, j *Job, m *Message, queues []*topology.Queue, longer int) bool {
+	size := int(m.Ref.Size)
+	return w.config.Room.Admit(ctx, &room.Message{From: j.source(), To: queues, OldSize: size, NewSize: size + longer})
 }
 
 // planSettle notes when the source may remove a message whose dead letter goes to the given queues.
@@ -167,9 +179,10 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 		}
 		to.ops = queueargs.AppendPublish(to.ops, to.queues, []byte(exchange), []byte(key), properties, len(body))
 		to.ops = append(to.ops, body...)
-		to.queues = to.queues[:0]
 		to.letters, groups = append(to.letters, int32(len(d.fates.letters))), groups+1
-		d.size += len(body) + len(properties) + 64
+		to.copies += len(to.queues)
+		d.size += len(body) + len(properties) + 24 + len(to.queues)*room.ReferenceBytes
+		to.queues = to.queues[:0]
 	}
 	failsAfter := groups
 	if d.keeps {
@@ -237,10 +250,10 @@ func (w *Worker) submit(d *deadLetters) {
 			return
 		}
 		ops := queue.AppendSettle(raftgroup.TakeOps(), j.Queue, d.settleAfter)
-		w.send(w.config.Gateway(j.Source.ID()), ops, func(raftgroup.Outcome) { w.closeOne(j) })
+		w.send(w.config.Gateway(j.Source.ID()), ops, 0, func(raftgroup.Outcome) { w.closeOne(j) })
 	})
 	for _, to := range d.groups {
-		w.send(to.gateway, to.ops, func(o raftgroup.Outcome) {
+		w.send(to.gateway, to.ops, to.copies, func(o raftgroup.Outcome) {
 			if o.Err != nil {
 				// The broker is stopping. The messages will still be in their queue after a restart.
 				refused.Store(true)
@@ -264,9 +277,10 @@ func (d *deadLetters) count(record *topology.Queue) {
 	}
 }
 
-// send submits ops to a group, and counts them in its window until they are committed.
-func (w *Worker) send(to *gateway.Client, ops []byte, done func(raftgroup.Outcome)) {
-	size := len(ops)
+// send submits ops to a group, which add so many messages to its queues. Both count in the group's window until they
+// are committed, because no alarm sees their memory before that.
+func (w *Worker) send(to *gateway.Client, ops []byte, copies int, done func(raftgroup.Outcome)) {
+	size := len(ops) + copies*room.ReferenceBytes
 	w.submitted(to.Group, size)
 	to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) {
 		w.completed(to.Group, size)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -20,6 +21,8 @@ const (
 	// lookupSize is how many messages of a job are looked up at a time. For the job's remaining messages,
 	// the worker keeps only id ranges.
 	lookupSize = 16 << 10
+	// waitingLookupSize replaces lookupSize for a job that has waited for room, because it may soon wait again.
+	waitingLookupSize = 1 << 10
 	// submitBytes is about how many bytes of dead letters are submitted together.
 	submitBytes = 256 << 10
 )
@@ -45,6 +48,8 @@ type Worker struct {
 		refreshed        uint64
 		staleTopology    blocker
 		relocatingTarget blocker
+		// noRoom only names a reason. Config.Room keeps the backlogs that wait for it.
+		noRoom blocker
 	}
 	changed sync.Cond   // signals any change in mu
 	awaited atomic.Bool // AwaitRouted is waiting for the counter mu.handles to change
@@ -61,6 +66,7 @@ type Config struct {
 	// Gateway returns this broker's gateway to a group, or nil.
 	Gateway func(entry.GroupID) *gateway.Client
 	Bodies  bodyReader
+	Room    *room.Gate // may be nil
 	// Now returns the time to record in x-death. Default: time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -180,13 +186,13 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	keeps := keepsDead(j.record)
 	out := &deadLetters{job: j, keeps: keeps}
 	for len(j.rest) > 0 && !j.Cancelled() {
-		lookup, rest := cutRanges(j.rest, lookupSize)
+		lookup, rest := cutRanges(j.rest, j.lookupSize())
 		messages, err := j.Source.Messages(ctx, j.Queue, lookup)
 		if err != nil {
 			return nil, err
 		}
 		for in, m := range batches(w.config.Bodies, j.Source.ID(), messages) {
-			blocked, err := w.add(out, in, m)
+			blocked, err := w.add(ctx, out, in, m)
 			if blocked != nil {
 				w.submit(out) // Earlier messages need not wait.
 				j.rest = append(rangesFrom(lookup, m.ID), rest...)

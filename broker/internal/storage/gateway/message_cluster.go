@@ -70,6 +70,12 @@ func (m *Message) Status() (addresses []string, alarm string, sent int64, uses [
 	return strings.Fields(m.text), string(m.data), int64(m.seq), m.numbers
 }
 
+// MarkDiskNearlyFull adds to a MsgStatus that the sender's disk is nearly full. Releases up to 0.6.0 ignore the flag.
+func (m *Message) MarkDiskNearlyFull() { m.n = flagBits(true) }
+
+// IsDiskNearlyFull reads the flag of a MsgStatus.
+func (m *Message) IsDiskNearlyFull() bool { return m.flag(0) }
+
 // NewCatchUp announces that the sender helps a mirror to catch up, and rests after the given time.
 func NewCatchUp(left time.Duration) *Message { return &Message{Kind: MsgCatchUp, n: uint64(left)} }
 

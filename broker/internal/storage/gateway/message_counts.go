@@ -46,7 +46,7 @@ func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed
 // countFields is the number of values in the counts of one queue. Release 0.2.0 knows only the first
 // minCountFields, and release 0.3.0 the first fieldsWithoutReasons. Each request says how many values
 // its sender knows, and the reply has no more.
-const countFields, minCountFields, fieldsWithoutReasons = 42, 13, 20
+const countFields, minCountFields, fieldsWithoutReasons = 43, 13, 20
 
 // fields lists the counts in their order on the wire. Add a new one at the end, and raise countFields.
 func (c *QueueCounts) fields() [countFields]any {
@@ -67,6 +67,8 @@ func (c *QueueCounts) fields() [countFields]any {
 		&c.ExtraMemory, &c.FirstOffset, &c.Segments,
 		// Release 0.6.0:
 		&c.GotNothing, &c.DeduplicationKeys,
+		// Release 0.7.0:
+		(*uint64)(&c.WaitsFor),
 	}
 }
 

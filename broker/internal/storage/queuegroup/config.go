@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -38,6 +39,7 @@ type Config struct {
 	Cluster     Cluster
 	Metadata    Metadata
 	DeadLetters DeadLetterWorker
+	Room        *room.Gate // may be nil
 	Counters    *Counters
 	// MayHaveClients returns the brokers that may have clients, whether they are reachable or not.
 	MayHaveClients func() []string

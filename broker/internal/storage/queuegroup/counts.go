@@ -135,7 +135,7 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 		c.DueIn = time.Duration(max(info.NextDue-g.time(), 0))
 	}
 	c.Ready, c.Unacked, c.Consumers = g.dispatcher.Ready(q)+stream.Next-stream.First, g.dispatcher.Unacked(q), g.dispatcher.Consumers(q)+g.expelled(q)
-	c.HeldKeys = g.dispatcher.HeldKeys(q)
+	c.HeldKeys, c.WaitsFor = g.dispatcher.HeldKeys(q), g.lacks(q)
 	if t := g.traffic[q]; t != nil {
 		c.QueueTraffic = *t
 	}

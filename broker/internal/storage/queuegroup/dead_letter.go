@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -33,6 +34,7 @@ type deadLettering struct {
 
 // deadLetterJobs are the unfinished jobs of one queue, in order.
 type deadLetterJobs struct {
+	queue    entry.QueueID
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
@@ -43,6 +45,7 @@ type deadLetterJobs struct {
 	// one in the field settled have left the queue. That number doesn't rise while the queue keeps any.
 	finished, settled uint64
 	kept              keptMessages
+	answers           []answer // in the order of their jobs
 }
 
 // jobsOf returns the unfinished jobs of a queue.
@@ -70,10 +73,11 @@ type deadLetterJob struct {
 	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
 	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
 	isRetry bool            // the messages are among deadLetterJobs.kept
-	// finish is set once the worker is done. This callback replies to the gateway that rejected the
-	// messages. The jobs of a queue finish in order.
-	finish func()
-	after  []func() // called after finish
+	size    uint64          // the number of messages
+	// isHandled is set once the worker is done. The jobs of a queue finish in order, and then call their callbacks.
+	isHandled bool
+	retried   func() // only for a retry
+	after     []func()
 }
 
 func (j *deadLetterJob) runAfter() {
@@ -93,7 +97,7 @@ func (g *Group) removeDead() {
 			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
 		}
 		if deadLetters {
-			g.deadLetter(q, why, 0, ranges, func() {})
+			g.deadLetter(q, why, 0, ranges)
 			return
 		}
 		g.countDropped(record, why, entry.Count(ranges))
@@ -123,19 +127,20 @@ func (g *Group) removeDeadNow() {
 
 // deadLetter adds a job, which startDeadLettering starts later. REQUIRES: the dispatcher no longer
 // delivers the messages.
-func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {
-	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Cause: why, Ranges: ranges}, channel: channel}
+func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range) *deadLetterJob {
+	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Cause: why, Ranges: slices.Clone(ranges)}, channel: channel}
+	j.size = entry.Count(ranges)
 	j.Done = func() {
 		// The worker of an ending broker gives its jobs up, so nothing that waits for them may go on. The gateway
 		// that rejected the messages still holds them, and asks the next leader. The same holds if the loop has ended.
 		if g.config.IsEnding != nil && g.config.IsEnding() {
 			return
 		}
-		g.loop.Call(func() { g.deadLettered(j, done) })
+		g.loop.Call(func() { g.deadLettered(j) })
 	}
 	l := g.deadLettering.queues[q]
 	if l == nil {
-		l = &deadLetterJobs{stream: base.RandomID()}
+		l = &deadLetterJobs{queue: q, stream: base.RandomID()}
 		g.deadLettering.queues[q] = l
 	}
 	l.jobs = append(l.jobs, j)
@@ -149,7 +154,7 @@ func (g *Group) inheritDeadLettering() {
 	g.deadLettering.queues = make(map[entry.QueueID]*deadLetterJobs)
 	g.deadLettering.unregistered = make(map[entry.QueueID]*topology.Queue)
 	for _, run := range g.dispatcher.InheritDead() {
-		g.deadLetter(run.Queue, run.Cause, 0, run.Ranges, func() {}).last = run.Last
+		g.deadLetter(run.Queue, run.Cause, 0, run.Ranges).last = run.Last
 		g.deadLettering.queues[run.Queue].last = run.Last
 	}
 }
@@ -161,29 +166,39 @@ func (g *Group) startDeadLettering() {
 		return
 	}
 	var jobs []*deadLetterJob
+	var answers []answer
 	ops := raftgroup.TakeOps()
-	for _, l := range g.deadLettering.due {
-		for ; l.started < len(l.jobs) && l.messages < maxStartedDeaths; l.started++ {
+	due := g.deadLettering.due
+	g.deadLettering.due = nil
+	for _, l := range due {
+		lacksRoom := g.config.Room.Lacks(g.sourceOf(l.queue)) != figures.LacksNothing
+		if lacksRoom || l.keepsMost() {
+			ops = l.holdBack(ops)
+			answers, l.answers = append(answers, l.answers...), nil
+		}
+		for ; l.mayStartNext(lacksRoom); l.started++ {
 			if len(ops) >= raftgroup.MaxBatchBytes {
 				g.handOverAfter(ops, jobs)
 				ops, jobs = raftgroup.TakeOps(), nil
 			}
 			j := l.jobs[l.started]
-			l.messages += entry.Count(j.Ranges)
+			l.messages += j.size
 			ops, jobs = l.appendDeaths(ops, j), append(jobs, j)
 		}
 	}
-	g.deadLettering.due = nil
 	g.handOverAfter(ops, jobs)
+	if len(answers) > 0 {
+		g.loop.After(func() { giveAnswers(answers) })
+	}
 }
 
 // appendDeaths appends the op that has to be committed before a job's dead letters are published.
 func (l *deadLetterJobs) appendDeaths(ops []byte, j *deadLetterJob) []byte {
 	if j.last > 0 {
-		return ops // An earlier leader has logged these deaths.
+		return ops // These deaths are in the log already.
 	}
 	ops = queue.AppendDie(ops, j.Queue, j.Cause, l.stream, l.last+1, j.Ranges)
-	l.last += entry.Count(j.Ranges)
+	l.last += j.size
 	j.last = l.last
 	return ops
 }
@@ -207,12 +222,11 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 }
 
 // deadLettered finishes a job after the worker has processed it.
-func (g *Group) deadLettered(j *deadLetterJob, done func()) {
+func (g *Group) deadLettered(j *deadLetterJob) {
 	if j.Cancelled() {
-		done()
 		return
 	}
-	j.finish = done
+	j.isHandled = true
 	g.finishDeadLettering(j.Queue)
 }
 
@@ -234,15 +248,17 @@ func (g *Group) remaining(j *deadLetterJob) (left []keptMessage) {
 // earlier job.
 func (g *Group) finishDeadLettering(q entry.QueueID) {
 	l := g.deadLettering.queues[q]
-	for len(l.jobs) > 0 && l.jobs[0].finish != nil {
+	for len(l.jobs) > 0 && l.jobs[0].isHandled {
 		j := l.jobs[0]
 		l.jobs[0] = nil
-		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-entry.Count(j.Ranges)
-		if !j.isRetry {
+		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-j.size
+		if j.isRetry {
+			j.retried()
+		} else {
 			l.finished = j.last
 			g.keepRemaining(l, j)
 		}
-		j.finish()
+		l.answerFor(j)
 		if len(l.kept.messages) == 0 {
 			l.settled = l.finished
 		}
@@ -269,6 +285,7 @@ func (g *Group) cancelDeadLettering() {
 			j.Cancel()
 			j.runAfter()
 		}
+		giveAnswers(g.deadLettering.queues[q].answers)
 	}
 	g.deadLettering = deadLettering{}
 }
@@ -282,20 +299,21 @@ func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
 	if jobs := g.deadLettering.jobsOf(q); len(jobs) > 0 {
 		j := jobs[len(jobs)-1]
 		j.after = append(j.after, f)
+		g.deadLettering.reconsider(q)
 		return
 	}
 	f()
 }
 
-// AwaitDeadLetters waits until the currently dead messages are dead-lettered, this broker no longer
-// leads the group, or ctx ends. Safe from any goroutine.
+// AwaitDeadLetters waits until the currently dead messages are dead-lettered or wait for room, this broker
+// no longer leads the group, or ctx ends. Safe from any goroutine.
 func (g *Group) AwaitDeadLetters(ctx context.Context) {
 	done := make(chan struct{})
 	waits, _ := raftgroup.AskReadOnly(ctx, g.loop, func() bool {
 		queues := g.deadLettering.busy()
 		left := base.NewCountdown(len(queues), func() { close(done) })
 		for _, q := range queues {
-			g.afterDeadLettering(q, left.Done)
+			g.deadLettering.answerLater(q, left.Done)
 		}
 		return len(queues) > 0
 	})

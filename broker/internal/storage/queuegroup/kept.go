@@ -76,8 +76,8 @@ func (g *Group) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 }
 
 func (g *Group) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
-	j := g.deadLetter(q, why, 0, ranges, done)
-	j.isRetry, j.last = true, l.finished
+	j := g.deadLetter(q, why, 0, ranges)
+	j.isRetry, j.last, j.retried = true, l.finished, done
 }
 
 // goOnRetrying chooses the next retry, after one for the kept messages with the given indexes. The oldest
@@ -141,6 +141,7 @@ func (g *Group) CountKept(record *topology.Queue, why queue.Cause, causes figure
 		for cause, n := range causes {
 			if n > 0 && l != nil && !l.kept.warned[cause] {
 				l.kept.warned[cause] = true
+				g.changes.note(record.ID) // See Group.lacks.
 				g.warnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
 			}
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It calls the
-// callback afterwards, unless the session ends first. This group then delivers none of the messages again.
+// callback afterwards, or once their deaths are logged if they must wait for room. This group then delivers none of the messages again.
 //
 // The channel may no longer hold a message. Its gateway repeats the request when it resumes its session, and
 // the leader may have given that session up.
@@ -18,12 +18,13 @@ func (g *Group) reject(from *gateway.Session, m *gateway.Message, done func()) {
 	q, ranges := m.Queue, m.Ranges
 	held := g.dispatcher.Reject(m.Channel, q, ranges)
 	if len(held) > 0 && entry.Count(held) == entry.Count(ranges) {
-		g.deadLetter(q, queue.Rejected, m.Channel, held, done)
+		g.deadLetter(q, queue.Rejected, m.Channel, held)
+		g.deadLettering.answerLater(q, from.IfServed(done))
 		return
 	}
 	late, _ := g.dispatcher.RejectLate(q, ranges)
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
-		g.deadLetter(q, queue.Rejected, m.Channel, taken, func() {})
+		g.deadLetter(q, queue.Rejected, m.Channel, taken)
 	}
 	// A deposed leader may lack a message that has come from another group.
 	from.AfterReadIndex(func() { g.rejectLate(from, q, ranges, done) })
@@ -47,12 +48,12 @@ func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
 func (g *Group) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := g.dispatcher.RejectLate(q, ranges)
 	if len(taken) > 0 {
-		g.deadLetter(q, queue.Rejected, 0, taken, func() {})
+		g.deadLetter(q, queue.Rejected, 0, taken)
 	}
 	if undecided {
 		g.lateRejections = append(g.lateRejections, from.IfServed(func() { g.rejectLate(from, q, ranges, done) }))
 	} else {
-		g.afterDeadLettering(q, done)
+		g.deadLettering.answerLater(q, from.IfServed(done))
 	}
 }
 

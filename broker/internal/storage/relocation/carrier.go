@@ -359,6 +359,9 @@ func (c *carrier) submit(ctx context.Context, ops []byte, n int, remove func()) 
 			return errStopped
 		}
 	}
+	if err := c.awaitRoom(ctx, size, n); err != nil {
+		return err
+	}
 	c.change(func() { c.mu.inFlight += size })
 	c.to.Submit(&gateway.Submission{Ops: ops, Quorum: c.config.Quorum(c.queue), NoTimeout: true, Done: func(o raftgroup.Outcome) {
 		if failure(o) != nil { // Another carrier will retry, unless the relocation has ended.

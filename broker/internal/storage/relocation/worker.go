@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -28,6 +29,7 @@ type Config struct {
 	Gateway func(entry.GroupID) *gateway.Client
 	// Bodies returns a reader of message bodies for one goroutine.
 	Bodies func(context.Context) Bodies
+	Room   *room.Gate // may be nil
 	// Quorum returns the ack quorum for a queue's carried messages.
 	Quorum func(*topology.Queue) replicate.Quorum
 	// IsFlushed reports whether every broker has finished the publishes that it routed before the

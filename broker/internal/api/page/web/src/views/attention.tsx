@@ -13,6 +13,7 @@ import { explain } from "./removed";
 const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   other_cluster: ["second cluster", "bad", "A listed broker belongs to another cluster"],
   unavailable: ["unavailable", "bad", "It has no reachable leader"],
+  waits_for_room: ["waits for room", "bad", "Its dead letters, or its move to another group, wait for room"],
   discarding: ["discards", "bad", "It has discarded messages in the last 15 minutes"],
   reader_behind: ["reader behind", "bad", "Retention is about to overtake a reader, or has done so"],
   broken_dead_letter_exchange: ["broken dead-lettering", "bad", "Its dead letters can reach no queue"],
@@ -96,8 +97,16 @@ const Names = ({ finding: { cases, count: all } }: { finding: Finding }) => (
   </>
 );
 
+/** shortages completes the story of a queue that waits for room. */
+const shortages: Record<string, string> = {
+  memory: "Its dead letters or its move wait, because a broker is low on memory.",
+  disk: "Its dead letters or its move wait, because a broker is low on disk.",
+  target_full: "Its dead letters wait, because a dead-letter queue is full.",
+};
+
 /** stories describes the cases of those reasons that need more than a queue's name. */
 const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
+  waits_for_room: (c) => shortages[c.cause ?? ""] ?? "Its messages wait for room.",
   discarding: (c) => `${plural(c.messages ?? 0, "message")} discarded, because ${explain(c.cause)}.`,
   reader_behind: (c) => (
     <>

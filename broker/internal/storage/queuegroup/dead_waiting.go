@@ -1,0 +1,168 @@
+package queuegroup
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// A queue's dead letters can wait for days: for memory or disk space (package room), or behind maxKept messages that
+// their targets have refused (kept.go). That has two dangers.
+//
+// A connection stops reading while too many of its rejections have no answer. Its acks would then wait too, and they
+// may be what makes room. So the leader logs the deaths of rejected messages at once, and answers after that commit.
+// No later leader delivers those messages again.
+//
+// And each job costs some hundred bytes, although it may have only one message. So the leader merges the jobs that
+// it holds back. Messages that die in other ways stay mere id ranges, until their turn comes.
+
+// maxKept is the number of kept messages from which a queue starts only retries. Each costs 52 bytes more than before
+// its death, so a long backlog would otherwise fill the memory.
+const maxKept = maxStartedDeaths
+
+// answer is a callback that waits until a job has finished, but not while the job is held back.
+type answer struct {
+	job  *deadLetterJob
+	give func()
+}
+
+func giveAnswers(answers []answer) {
+	for _, a := range answers {
+		a.give()
+	}
+}
+
+// answerLater calls give once a queue's current jobs have finished. If they must wait, it calls give as soon as the log
+// has the deaths of all rejected messages. It also calls give if this broker stops leading.
+func (d *deadLettering) answerLater(q entry.QueueID, give func()) {
+	jobs := d.jobsOf(q)
+	if len(jobs) == 0 {
+		give()
+		return
+	}
+	l := d.queues[q]
+	l.answers = append(l.answers, answer{jobs[len(jobs)-1], give})
+	d.reconsider(q)
+}
+
+// reconsider makes startDeadLettering look at a queue's jobs in this round, if it has any.
+func (d *deadLettering) reconsider(q entry.QueueID) {
+	if len(d.jobsOf(q)) > 0 {
+		d.due = append(d.due, d.queues[q])
+	}
+}
+
+// answerFor gives the answers that have waited for a job.
+func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
+	for len(l.answers) > 0 && l.answers[0].job == finished {
+		give := l.answers[0].give
+		l.answers[0] = answer{}
+		l.answers = l.answers[1:]
+		give()
+	}
+}
+
+func (l *deadLetterJobs) keepsMost() bool { return len(l.kept.messages) >= maxKept }
+
+// mayStartNext reports whether the first job that is not started may start.
+func (l *deadLetterJobs) mayStartNext(lacksRoom bool) bool {
+	switch {
+	case l.started == len(l.jobs), l.messages >= maxStartedDeaths:
+		return false
+	case l.jobs[l.started].isRetry:
+		return true
+	case lacksRoom && l.started > 0: // Started jobs can't be merged.
+		return false
+	}
+	return !l.keepsMost()
+}
+
+// holdBack sorts and merges the jobs that are not started. It appends the ops that log the deaths of rejected messages.
+// The caller must take l.answers, because their jobs may be gone.
+func (l *deadLetterJobs) holdBack(ops []byte) []byte {
+	waiting := slices.Clone(l.jobs[l.started:])
+	clear(l.jobs[l.started:])
+	l.jobs = l.jobs[:l.started]
+	var after []func()
+	slices.SortStableFunc(waiting, func(a, b *deadLetterJob) int { return cmp.Compare(a.rank(), b.rank()) })
+	for _, j := range waiting {
+		if j.Cause == queue.Rejected {
+			ops = l.appendDeaths(ops, j)
+			j.channel = 0 // The rejection no longer depends on its gateway.
+		}
+		after, j.after = append(after, j.after...), nil
+		if len(l.jobs) == l.started || !l.jobs[len(l.jobs)-1].absorb(j) {
+			l.jobs = append(l.jobs, j)
+		}
+	}
+	l.attachAfter(after)
+	return ops
+}
+
+// attachAfter makes callbacks of afterDeadLettering wait for all jobs. They don't wait behind maxKept messages, because
+// kept messages never hold up the deletion of their queue.
+func (l *deadLetterJobs) attachAfter(callbacks []func()) {
+	awaited := l.jobs
+	if l.keepsMost() {
+		awaited = l.jobs[:l.started]
+	}
+	if len(awaited) == 0 {
+		for _, f := range callbacks {
+			f()
+		}
+		return
+	}
+	last := awaited[len(awaited)-1]
+	last.after = append(last.after, callbacks...)
+}
+
+// rank orders the jobs that are held back. Retries come first, because they make room for the others. The logged
+// jobs follow, because jobs must finish in the order of their deaths' numbers.
+func (j *deadLetterJob) rank() int {
+	switch {
+	case j.isRetry:
+		return 0
+	case j.last > 0, j.Cause == queue.Rejected:
+		return 1
+	}
+	return 2
+}
+
+// absorb adds the messages of the next job to j, if the two are alike. It reports whether it has.
+func (j *deadLetterJob) absorb(next *deadLetterJob) bool {
+	if j.isRetry || j.rank() != next.rank() || j.Cause != next.Cause || j.size >= maxStartedDeaths {
+		return false
+	}
+	for _, r := range next.Ranges {
+		if last := len(j.Ranges) - 1; last >= 0 && j.Ranges[last].Last+1 == r.First {
+			j.Ranges[last].Last = r.Last
+		} else {
+			j.Ranges = append(j.Ranges, r)
+		}
+	}
+	j.size, j.last = j.size+next.size, next.last
+	return true
+}
+
+func (g *Group) sourceOf(q entry.QueueID) room.Source { return room.Source{Group: g.ID(), Queue: q} }
+
+// lacks returns what a queue's messages wait for, on their way to other queues.
+func (g *Group) lacks(q entry.QueueID) figures.Shortage {
+	lacks := g.config.Room.Lacks(g.sourceOf(q))
+	if l := g.deadLettering.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
+		return figures.LacksTargetRoom
+	}
+	return lacks
+}
+
+// OnWait is called when a queue has begun or has ceased to wait for room. Safe from any goroutine.
+func (g *Group) OnWait(q entry.QueueID) {
+	g.loop.Call(func() {
+		g.changes.note(q)
+		g.deadLettering.reconsider(q)
+	})
+}
