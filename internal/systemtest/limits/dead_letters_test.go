@@ -15,7 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // dyingBacklog is a durable queue whose messages all expire at once.
@@ -46,7 +45,7 @@ func TestABacklogDiesAtOnce(t *testing.T) {
 			defer connection.Close()
 			g := growth{broker: b, Channel: channel, t: t}
 			d.fill(g)
-			g.expireAll("source")
+			g.takeHead()
 			wait.For(t, "the dead letters to wait", func() bool { return g.queue("source").WaitsFor == d.waitsFor })
 			pause(t, 5*time.Second) // A broker without the bound dies meanwhile.
 			left, passed := g.queue("source").Messages, g.queue("dead0").Messages
@@ -56,18 +55,19 @@ func TestABacklogDiesAtOnce(t *testing.T) {
 			}
 			began := time.Now()
 			var consumers sync.WaitGroup
-			for i := range d.targets {
-				consumers.Go(func() { d.consume(t, b, fmt.Sprint("dead", i)) })
-			}
+			defer consumers.Wait()
+			consumers.Go(func() { d.consume(t, b, "dead0") })
+			d.purgeOthers(g)
 			consumers.Wait()
-			t.Logf("all arrived within %v; %d MiB resident at most", time.Since(began).Round(time.Second), resident(b.PID(), "VmHWM:")>>20)
+			t.Logf("all arrived within %v and %d alarms; %d MiB resident at most",
+				time.Since(began).Round(time.Second), b.lines("alarm: publishers are blocked"), resident(b.PID(), "VmHWM:")>>20)
 			wait.For(t, "the source to be empty", func() bool { return g.queue("source").Messages == 0 })
 			testsupport.Must(t, publishOne(t.Context(), channel, "", "source", nil))
 		})
 	}
 }
 
-// fill declares the queues, and publishes messages that begin with their numbers.
+// fill declares the queues, and publishes one lasting message. Behind it come expired ones, which begin with their numbers.
 func (d dyingBacklog) fill(g growth) {
 	d.source["x-dead-letter-exchange"] = "amq.fanout"
 	g.declare("source", true, d.source)
@@ -75,17 +75,38 @@ func (d dyingBacklog) fill(g growth) {
 		g.declare(fmt.Sprint("dead", i), d.areDurable, d.target)
 		testsupport.Must(g.t, g.QueueBind(fmt.Sprint("dead", i), "", "amq.fanout", false, nil))
 	}
-	body := make([]byte, d.bytes)
-	g.flood("", "source", d.messages, func(i int) (wire.Table, []byte) {
-		binary.BigEndian.PutUint32(body, uint32(i))
-		return nil, body
-	}, nil)
+	connection, channel, err := g.channel()
+	testsupport.Must(g.t, err)
+	defer connection.Close()
+	testsupport.Must(g.t, channel.Publish("", "source", false, false, amqp091.Publishing{}))
+	expired := amqp091.Publishing{Expiration: "1", Body: make([]byte, d.bytes)}
+	for i := range d.messages {
+		binary.BigEndian.PutUint32(expired.Body, uint32(i))
+		testsupport.Must(g.t, channel.Publish("", "source", false, false, expired))
+	}
+	wait.For(g.t, "the backlog to be stored", func() bool { return g.queue("source").Messages == uint64(1+d.messages) })
 }
 
-// expireAll gives a queue a TTL of 1 ms.
-func (g growth) expireAll(queue string) {
-	policy := map[string]any{"pattern": "^" + queue + "$", "definition": map[string]any{"message-ttl": 1}}
-	testsupport.Must(g.t, g.api().Call(g.t.Context(), "PUT", "/api/policies/%2F/expire", policy, nil))
+// takeHead removes the first message of the source, which alone has kept the others from expiring.
+func (g growth) takeHead() {
+	_, _, err := g.Get("source", true)
+	testsupport.Must(g.t, err)
+}
+
+// purgeOthers purges all targets but the first, until each has had the whole backlog. Consumers would read 50 GB.
+func (d dyingBacklog) purgeOthers(g growth) {
+	purged := make([]int, d.targets-1)
+	wait.Within(g.t, 10*wait.Patience, "each target to get the whole backlog", func() error {
+		for i := range purged {
+			n, err := g.QueuePurge(fmt.Sprint("dead", 1+i), false)
+			testsupport.Must(g.t, err)
+			purged[i] += n
+		}
+		if slices.ContainsFunc(purged, func(n int) bool { return n != d.messages }) {
+			return fmt.Errorf("they have had %v messages, want %d each", purged, d.messages)
+		}
+		return nil
+	})
 }
 
 // consume must get each message of the backlog once.
@@ -159,7 +180,7 @@ func (d dyingBacklog) rate(t *testing.T, binary string) (rate float64) {
 		d.source = amqp091.Table{}
 		d.fill(g)
 		began := time.Now()
-		g.expireAll("source")
+		g.takeHead()
 		wait.For(t, "the source to be empty", func() bool { return g.queue("source").Messages == 0 })
 		rate = float64(d.messages) / time.Since(began).Seconds()
 		t.Logf("%s: %.0f dead letters a second", binary, rate)
