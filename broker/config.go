@@ -38,6 +38,8 @@ type Config struct {
 	// Name is the broker's name in its cluster: letters, digits, '-', '_', '.'
 	// and '@'. Default: the host's name.
 	Name string
+	// RabbitMQNode is a second name by which RabbitMQ's tools on this machine may address the broker.
+	RabbitMQNode string
 	// Data is the directory for the write-ahead log and the broker's other files. It is created if
 	// absent. Required.
 	Data string

@@ -45,6 +45,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 // data directory can manage the broker.
 func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *operations.Source, registry *metrics.Registry) *httpserver.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
+	access.Node = b.config.RabbitMQNode
 	if err := access.Write(b.config.files(), b.config.Data); err != nil {
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}

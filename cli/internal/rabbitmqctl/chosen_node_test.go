@@ -95,7 +95,7 @@ func TestTheFormsOfANodesName(t *testing.T) {
 
 // A container's health check has the broker's variables.
 func TestTheToolsFindABrokerByTheNameThatItStartedWith(t *testing.T) {
-	for name, flags := range map[string][]string{"as configured": nil} {
+	for name, flags := range map[string][]string{"as configured": nil, "overridden": {"--name", "b1"}} {
 		t.Run(name, func(t *testing.T) {
 			data := t.TempDir()
 			t.Setenv("MIRRORMQ_DATA", data)

@@ -218,6 +218,7 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 		file.left, err = readRabbitMQ(c, file.origins)
 	}
 	config, flagsError := flagsConfig(c)
+	config.RabbitMQNode = rabbitMQNode(c)
 	if err = exit.Join(err, file.origins.locate(flagsError)); err != nil {
 		return broker.Config{}, file, err
 	}

@@ -50,6 +50,17 @@ func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
 	return translation.Left, exit.Join(errs...)
 }
 
+// rabbitMQNode returns the node's name in RabbitMQ's configuration, or "". RabbitMQ's tools read the same name,
+// and must find the broker even if --name has overridden it.
+func rabbitMQNode(c *cli.Context) string {
+	dir := c.String("rabbitmq-config")
+	if dir == "" {
+		return ""
+	}
+	name, _ := rabbitconf.NodeName(dir) // readRabbitMQ reports the error.
+	return name.Value
+}
+
 func translateDirectory(dir string, given map[string]string) (rabbitconf.Translation, error) {
 	translation, err := rabbitconf.TranslateDirectory(dir, given)
 	if err != nil {
