@@ -34,7 +34,8 @@ var advice = []apitypes.Attention{
 	},
 	{
 		Reason: apitypes.ReasonNearLimit,
-		Advice: "Add consumers or raise the limit. A full queue drops or refuses messages.",
+		Advice: "Add consumers or raise the limit. A full queue drops or refuses messages. " +
+			"If the limit is the queue's own argument, no policy can raise it: replace the queue.",
 	},
 	{
 		Reason: apitypes.ReasonUnroutable,

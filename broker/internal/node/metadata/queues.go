@@ -188,6 +188,8 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
 	case errors.Is(err, gateway.ErrNotEmpty):
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	case errors.Is(err, gateway.ErrDeadLettering):
+		return 0, amqp.PreconditionFailed("queue '%s' in vhost '%s' has dead letters that wait for their targets", q.Name, q.Vhost)
 	case err != nil:
 		return 0, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -23,6 +24,7 @@ import (
 type workerTest struct {
 	t        *testing.T
 	worker   *deadletter.Worker
+	room     *room.Gate
 	groups   map[entry.GroupID]*queuegroup.Group
 	gateways map[entry.GroupID]*gateway.Client
 	topology struct {
@@ -45,7 +47,7 @@ func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadlette
 	if change != nil {
 		change(u, &config)
 	}
-	u.worker = deadletter.New(config)
+	u.worker, u.room = deadletter.New(config), config.Room
 	for id := range groups {
 		u.open(entry.GroupID(id + 1))
 	}
@@ -76,7 +78,7 @@ func (u *workerTest) open(id entry.GroupID) {
 	u.gateways[id] = w
 	u.groups[id] = queuegroup.New(queuegroup.Config{
 		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order},
-		Metadata: u, DeadLetters: u.worker, Counters: &queuegroup.Counters{},
+		Metadata: u, DeadLetters: u.worker, Room: u.room, Counters: &queuegroup.Counters{},
 		MayHaveClients: func() []string { return []string{self} },
 		AnnounceLead:   func(term uint64) { w.SetLeader(self, term) },
 	})

@@ -223,13 +223,18 @@ func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 // Delete removes a queue from its group and returns how many of its messages were ready. If
 // the group does not have the queue, there is no error.
 //
-// Errors: ErrInUse if ifUnused is set; ErrNotEmpty if ifEmpty is set; RemoteError; ctx.Err().
+// Errors: ErrInUse if ifUnused is set; ErrNotEmpty if ifEmpty is set; ErrDeadLettering if the queue's dead letters
+// outlast the deadline of ctx; RemoteError; ctx.Err().
 func (c *Client) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty bool) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, false))
 	if errors.Is(err, ErrDeadLettering) {
 		// Dead-lettering may take a long time. Wait for it in a separate call: a delete call that waited
 		// at the leader could delete the queue after ctx has ended.
-		if err = c.AwaitDeadLetters(ctx, q); err == nil {
+		err = c.AwaitDeadLetters(ctx, q)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return 0, ErrDeadLettering
+		}
+		if err == nil {
 			m, err = c.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, true))
 		}
 	}
