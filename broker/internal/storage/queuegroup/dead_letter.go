@@ -171,12 +171,12 @@ func (g *Group) startDeadLettering() {
 	due := g.deadLettering.due
 	g.deadLettering.due = nil
 	for _, l := range due {
-		lacksRoom := g.config.Room.Lacks(g.sourceOf(l.queue)) != figures.LacksNothing
-		if lacksRoom || l.keepsMost() {
+		lacks := g.config.Room.Lacks(g.sourceOf(l.queue))
+		if l.mustHoldBack(lacks) {
 			ops = l.holdBack(ops)
 			answers, l.answers = append(answers, l.answers...), nil
 		}
-		for ; l.mayStartNext(lacksRoom); l.started++ {
+		for ; l.mayStartNext(lacks != figures.LacksNothing); l.started++ {
 			if len(ops) >= raftgroup.MaxBatchBytes {
 				g.handOverAfter(ops, jobs)
 				ops, jobs = raftgroup.TakeOps(), nil

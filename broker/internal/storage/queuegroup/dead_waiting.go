@@ -24,6 +24,10 @@ import (
 // its death, so a long backlog would otherwise fill the memory.
 const maxKept = maxStartedDeaths
 
+// maxLoggedWaiting is how many rejected messages may wait for memory. A logged death takes memory too, so further
+// rejections get no answer yet, which stops their connections.
+const maxLoggedWaiting = 1 << 18
+
 // answer is a callback that waits until a job has finished, but not while the job is held back.
 type answer struct {
 	job  *deadLetterJob
@@ -67,6 +71,20 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 }
 
 func (l *deadLetterJobs) keepsMost() bool { return len(l.kept.messages) >= maxKept }
+
+// mustHoldBack reports whether the jobs wait, so that rejections must be logged and answered before their turn.
+func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
+	if lacks != figures.LacksMemory {
+		return lacks != figures.LacksNothing || l.keepsMost()
+	}
+	var logged uint64
+	for _, j := range l.jobs[l.started:] {
+		if j.last > 0 {
+			logged += j.size
+		}
+	}
+	return logged < maxLoggedWaiting
+}
 
 // mayStartNext reports whether the first job that is not started may start.
 func (l *deadLetterJobs) mayStartNext(lacksRoom bool) bool {

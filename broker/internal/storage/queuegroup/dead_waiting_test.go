@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -34,6 +35,19 @@ func TestJobsThatAreHeldBackAreMergedAndRejectionsAreLogged(t *testing.T) {
 	want := []string{"[{100 100} {99 99} {98 98}] 3 3 0", "[{1 3}] 3 0 3"}
 	if !slices.Equal(got, want) || hasEnded {
 		t.Errorf("the jobs' messages, sizes, last deaths and callbacks are %q, want %q (a callback ran: %v)", got, want, hasEnded)
+	}
+}
+
+func TestRejectionsTakeOnlyABoundedPartOfALowMemory(t *testing.T) {
+	l := &deadLetterJobs{stream: 1}
+	l.add(queue.Expired, 1).size = 10 * maxLoggedWaiting
+	l.add(queue.Rejected, 2).size = maxLoggedWaiting
+	if !l.mustHoldBack(figures.LacksMemory) {
+		t.Fatal("the first rejections are not logged, want them logged and answered")
+	}
+	l.holdBack(nil)
+	if memory, disk := l.mustHoldBack(figures.LacksMemory), l.mustHoldBack(figures.LacksDisk); memory || !disk {
+		t.Errorf("further rejections are logged for memory: %v, for disk: %v; want only for disk", memory, disk)
 	}
 }
 
