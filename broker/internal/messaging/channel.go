@@ -177,19 +177,29 @@ func (ch *Channel) release(done func()) {
 // Close closes the channel at the client's request. It queues the answer once all unacked messages are
 // requeued or the wait times out. The channel is busy until then. A group without a leader requeues its
 // messages once it has a leader again.
+//
+// The answer promises that the channel's acks are stored. If they aren't by then, the connection fails instead.
 func (ch *Channel) Close(answer Encode) {
-	ch.conn.submitter.flush()
+	c := ch.conn
+	c.submitter.flush()
 	done := ch.begin()
 	ch.state.Store(channelClosed)
-	ch.conn.awaitWritten(ch.withoutAcks)
-	waiting, released := ch.conn.service.releaseContext()
-	context.AfterFunc(waiting, func() {
-		released()
-		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's place.
-		ch.conn.outbox.sendAfter(answer, done)
-	})
+	c.awaitWritten(ch.withoutAcks)
+	ctx, cancel := c.service.releaseContext()
+	releasing, released := context.WithCancel(ctx)
 	ch.release(released)
 	ch.dropContent()
+	go func() {
+		defer cancel()
+		if !ch.awaitAcks(ctx) {
+			c.refuseClose(amqp.IDChannelClose)
+			done()
+			return
+		}
+		<-releasing.Done()
+		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's place.
+		c.outbox.sendAfter(answer, done)
+	}()
 }
 
 // Forget frees a channel that is no longer open, when the client can't refer to it any more.

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// releaseTimeout bounds how long a closing channel or connection waits for its messages to be
-// requeued or dead-lettered, and for its exclusive queues to be deleted.
+// releaseTimeout bounds how long a closing channel or connection waits for its acks to be stored, for its
+// messages to be requeued or dead-lettered, and for its exclusive queues to be deleted.
 const releaseTimeout = 10 * time.Second
 
 // Explain returns what to tell the client about the error of the named request, or nil if the client no
@@ -98,6 +98,22 @@ func (c *Connection) Release() {
 		}
 		c.exclusive.deleteAll(c.AsAuthor(ctx), c.service.metadata, &c.clientInfo)
 	})
+}
+
+// ReleaseInOrder is Release for a client that has asked to close its connection. It reports whether the protocol may
+// answer that, which promises that the channels' acks are stored. Otherwise the connection fails.
+func (c *Connection) ReleaseInOrder() (mayAnswer bool) {
+	ctx, cancel := c.service.releaseContext()
+	defer cancel()
+	channels := c.channels.all()
+	c.Release()
+	c.cpu.releaseDuring(func() {
+		mayAnswer = !slices.ContainsFunc(channels, func(ch *Channel) bool { return !ch.awaitAcks(ctx) })
+	})
+	if !mayAnswer {
+		c.refuseClose(amqp.IDConnectionClose)
+	}
+	return mayAnswer
 }
 
 // awaitWritten waits until the writer has told the groups which deliveries it wrote to the socket.

@@ -35,6 +35,7 @@
 //	publishes and confirms        publish.go, confirms.go, assembly.go; publisher.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
+//	a close                       channel.go, closing.go; unstored_acks.go for its promise
 //	transactions                  tx.go
 //	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go; package streams
 //

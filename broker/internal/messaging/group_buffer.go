@@ -100,12 +100,14 @@ func (b *groupBuffer) flush() {
 	}
 	var settlements []gateway.Settlement
 	var relocated []relocatedAcks
+	var ackers []*Channel
 	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
 	// requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
 	early := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
 		s.listed, early = false, early && s.early
+		ackers = s.appendAcker(ackers)
 		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
@@ -123,7 +125,7 @@ func (b *groupBuffer) flush() {
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, unprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, Submission: gateway.Submission{
+	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,

@@ -77,6 +77,7 @@ type channelOutput struct {
 	counts         figures.Counters
 	confirms       confirms
 	dying          unfinishedRejections
+	acks           unstoredAcks
 	tags           map[string]*consumer
 	sharedPrefetch sharedPrefetch
 	// The client hears of a consumer's end only after the answer to its own deletion of the queue.

@@ -123,6 +123,9 @@ func (o *outbox) complete(s *submission, v verdict) {
 			o.mu.totals.counts.Confirm += r.last - r.first + 1
 		}
 	}
+	for _, ch := range s.ackers {
+		ch.out.acks.complete(s, v)
+	}
 	o.mu.failed = o.mu.failed || v.failed
 	o.mu.refused = o.mu.refused || v.untold
 	s.buffer.provisional = s.buffer.provisional || v.provisional

@@ -20,6 +20,7 @@ type submission struct {
 	confirms  []confirmRange
 	unproved  unprovedRoutes
 	relocated []relocatedAcks
+	ackers    []*Channel  // see unstoredAcks
 	result    func(error) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
 	needsQueue bool

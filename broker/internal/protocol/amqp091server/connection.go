@@ -174,9 +174,8 @@ func (c *connection) connectionMethod(f amqp.Frame) (done bool, err error) {
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
 		c.log.Debug("client closes the connection", "code", m.ReplyCode, "text", m.ReplyText)
-		c.Release()
-		c.closeAsked = true
-		return true, nil
+		c.closeAsked = c.ReleaseInOrder()
+		return c.closeAsked, nil
 	case *amqp.ConnectionUpdateSecret:
 		if refusal := c.Renew(m.NewSecret); refusal != nil {
 			c.report(nil, m.ID(), refusal)

@@ -127,7 +127,7 @@ func (c *connection) handle(ctx context.Context) (last bool) {
 	switch {
 	case f.Descriptor == amqp10.Close:
 		c.AwaitConfirms() // The client gets the outcomes of its last messages.
-		if running {
+		if running && c.ReleaseInOrder() {
 			c.Farewell = appendClose(nil, nil)
 		}
 		return true

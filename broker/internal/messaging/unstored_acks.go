@@ -1,0 +1,99 @@
+package messaging
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// The answer to a close promises that the channel's acks are stored. A plain ack has no answer of its own, so a close is
+// the only way in which its client can learn that the message won't come again.
+//
+// The groups' answers to the channel's end don't prove that. A gateway without a leader gives that answer itself, a
+// standalone broker gives it before its fsync, and an ack may still have to follow its queue to another group.
+// Connection.AwaitStored would prove it, but would also wait for the groups of all other channels.
+
+// unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's mutex guards the
+// fields, except that inFlight may rise without it.
+type unstoredAcks struct {
+	inFlight atomic.Int32   // the submissions with such acks, and the barriers behind them
+	doubtful []*groupBuffer // these groups need a barrier: see stored.go
+	lost     bool           // no barrier can help
+}
+
+// appendAcker lists the channel, if the next submission has its acks for a stored queue. It must precede appendOps.
+func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
+	if len(s.acked) == 0 || s.stream != nil || s.buffer.id >= entry.Volatile {
+		return ackers
+	}
+	s.channel.out.acks.inFlight.Add(1)
+	return append(ackers, s.channel)
+}
+
+// complete takes the outcome of a submission with acks. A group keeps the acks of one that has timed out.
+func (u *unstoredAcks) complete(s *submission, v verdict) {
+	u.inFlight.Add(-1)
+	switch {
+	case v.nacksAll && len(s.relocated) > 0:
+		u.lost = true
+	case (v.nacksAll || v.provisional) && !slices.Contains(u.doubtful, s.buffer):
+		u.doubtful = append(u.doubtful, s.buffer)
+	}
+}
+
+// awaitAcks waits until the channel's acks are stored. It returns false if they may be lost, or if the context or the
+// connection ends first. REQUIRES: the acks are submitted, and the channel takes no more.
+func (ch *Channel) awaitAcks(ctx context.Context) bool {
+	out := &ch.conn.outbox
+	for {
+		doubtful, ok := out.awaitAckOutcomes(ctx, &ch.out.acks)
+		if !ok || len(doubtful) == 0 {
+			return ok
+		}
+		done := func(o raftgroup.Outcome) { out.endBarrier(&ch.out.acks, o.Err) }
+		for _, b := range doubtful {
+			b.group.Submit(&gateway.Submission{Ops: raftgroup.TakeOps(), NoTimeout: true, Done: done})
+		}
+	}
+}
+
+// awaitAckOutcomes waits until nothing is in flight. It returns the groups that need a barrier, and counts those
+// barriers as in flight until endBarrier.
+func (o *outbox) awaitAckOutcomes(ctx context.Context, u *unstoredAcks) (doubtful []*groupBuffer, ok bool) {
+	defer context.AfterFunc(ctx, o.wake)()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for u.inFlight.Load() > 0 {
+		if o.mustNotWait() || ctx.Err() != nil {
+			return nil, false
+		}
+		o.room.Wait()
+	}
+	if u.lost {
+		return nil, false
+	}
+	doubtful = u.doubtful
+	u.doubtful = nil
+	u.inFlight.Add(int32(len(doubtful)))
+	return doubtful, true
+}
+
+func (o *outbox) endBarrier(u *unstoredAcks, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	u.inFlight.Add(-1)
+	u.lost = u.lost || err != nil
+	o.room.Broadcast()
+}
+
+// refuseClose closes the connection with an error, in place of the answer to a request that closes something.
+func (c *Connection) refuseClose(request amqp.MethodID) {
+	if c.life.isRunning() && !c.HasLeft() {
+		c.Fail(amqp.InternalError("the acks before this close may not be stored, so their messages may come again").At(request))
+	}
+}
