@@ -214,6 +214,7 @@ func (b *blow) fillDisk() {
 	disk, _ := h.now()
 	free := oneOf[int64](b.random, 0, 0, 20<<10, diskFreeLimit/2)
 	b.Fault("the disk of %s has %d bytes left for %v", h.Name, free, b.length)
+	b.Ledger.Fault(b.World.Now() + b.length)
 	b.SpoilDisk(h.Name)
 	disk.SetFree(free)
 	b.wait(b.length)

@@ -136,6 +136,7 @@ func (h *host) start() {
 		defer l.mount.Detach()
 		err := h.serve(p, l)
 		if !p.Ended() {
+			h.r.Ledger.BrokerEnds(h.Name)
 			h.judgeExit(err)
 		}
 	})
@@ -155,11 +156,13 @@ func (h *host) serve(p *world.Process, l *life) error {
 		return err
 	}
 	l.ready.Store(true)
+	h.tellLedger(p, h.r.Ledger.OutageEnds)
 	select {
 	case <-wanted.Done():
 	case err = <-b.Failed():
 	}
 	l.ready.Store(false)
+	h.tellLedger(p, h.r.Ledger.BrokerEnds)
 	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if stopError := b.Stop(stopping); stopError != nil && !p.Ended() {
@@ -168,12 +171,20 @@ func (h *host) serve(p *world.Process, l *life) error {
 	return err
 }
 
+// tellLedger does nothing for a killed process, whose goroutines may run on beside its successor.
+func (h *host) tellLedger(p *world.Process, record func(broker string)) {
+	if !p.Ended() {
+		record(h.Name)
+	}
+}
+
 func (h *host) judgeExit(err error) {
 	h.r.History.Note("%s exits: %v", h.Name, err)
 	switch {
 	case err == nil, errors.Is(err, broker.ErrNewcomer):
 	case errors.Is(err, broker.ErrRemoved) && h.leaves.Load():
 		h.removed.Store(true)
+		h.r.Ledger.OutageEnds(h.Name)
 		h.r.Reach(brokerRemoved)
 	case errors.As(err, new(broker.Superseded)):
 		h.removed.Store(true)
@@ -199,6 +210,7 @@ func (h *host) stayDown(d time.Duration) {
 // kill is kill -9. Like losePower, it works from any bubble.
 func (h *host) kill() {
 	if _, l := h.now(); l != nil {
+		h.tellLedger(l.process, h.r.Ledger.BrokerEnds)
 		l.process.Kill()
 		l.mount.Detach()
 	}
@@ -206,6 +218,7 @@ func (h *host) kill() {
 
 func (h *host) losePower() {
 	if disk, l := h.now(); l != nil {
+		h.tellLedger(l.process, h.r.Ledger.BrokerEnds)
 		l.process.LosePower()
 		disk.LosePower()
 	}

@@ -171,7 +171,10 @@ func (r *run) end() error {
 	if err := r.sweep(); err != nil {
 		return err
 	}
-	r.Ledger.Judge()
+	r.Ledger.Judge() // It comes first, because it names the messages.
+	if err := r.await("the counts to balance", r.checkCounts); err != nil {
+		return err
+	}
 	return errors.Join(r.judgeStories(), r.await("all moves to finish", r.checkMoves), r.await("the groups to grow", r.checkGrowth))
 }
 

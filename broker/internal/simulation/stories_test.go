@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,13 +13,15 @@ import (
 
 // Without faults there is no gap, so each story must be complete.
 func TestStoriesAgreeWithTheLedger(t *testing.T) {
-	// The compressed batches of stream clients count as gaps.
-	others := slices.DeleteFunc(slices.Clone(troupes), func(troupe stage.Troupe) bool { return strings.Contains(troupeName(troupe), "stream") })
+	others := slices.DeleteFunc(slices.Clone(troupes), causesGaps)
 	play(t, 1, plan{
 		founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond,
 		gap: time.Second, storm: 3 * time.Second, troupes: others, observed: true,
 	})
 }
+
+// causesGaps is true for stream clients, because a trace counts their compressed batches as gaps.
+func causesGaps(troupe stage.Troupe) bool { return troupe.Name == "stream" }
 
 func (r *run) judgeStories() error {
 	if !r.plan.observed {
@@ -40,6 +41,9 @@ func (r *run) judgeStories() error {
 		}
 		stories = append(stories, page.Stories...)
 	}
-	r.Ledger.JudgeStories(stories, len(page.Gaps) > 0)
+	if len(page.Gaps) > 0 && r.Faults() == 0 && !slices.ContainsFunc(r.plan.troupes, causesGaps) {
+		return fmt.Errorf("the trace has the gaps %+v, want none in a run without faults", page.Gaps)
+	}
+	r.Ledger.JudgeStories(stories, page.Gaps)
 	return nil
 }

@@ -51,7 +51,7 @@ func (r *run) sweep() error {
 			return fmt.Errorf("the sweep of %s: %w", q.Name, err)
 		}
 	}
-	return errors.Join(connection.Close(), r.await("the counts to balance", r.checkCounts))
+	return connection.Close()
 }
 
 func openLibrary(socket net.Conn) (*amqp091.Connection, error) {

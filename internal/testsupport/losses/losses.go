@@ -18,10 +18,12 @@ func row(name, trigger string) *Excuse {
 	return e
 }
 
-// These rows excuse a second delivery.
+// These rows excuse a second delivery. A ledger that tells the two apart uses ConsumerEnded for a message without an
+// ack, and AckMetEnd for one whose ack was on its way.
 var (
 	PublishedAgain = row("published again", "A publisher gets a nack, no answer, or the error 541")
 	ConsumerEnded  = row("consumer ended", "A consumer, its connection or its broker fails before its ack is stored.")
+	AckMetEnd      = row("ack met an end", "A consumer, its connection or its broker fails before its ack is stored.")
 	BrokerAbsent   = row("broker paused or partitioned", "A consumer's broker is paused or partitioned.")
 	PausedWriter   = row("broker paused in a write", "A broker is paused while it writes to a consumer.")
 	PausedClock    = row("broker paused with its clock", "A broker's virtual machine is [paused with its clock]")

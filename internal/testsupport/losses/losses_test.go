@@ -32,3 +32,21 @@ func TestSharesAddUpOverRuns(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestSharesListTheCausesOfRepeats(t *testing.T) {
+	run := Shares{Deliveries: 100}
+	for _, e := range []*Excuse{nil, nil, nil, ConsumerEnded} {
+		run.CountRepeat(e)
+	}
+	var sum Shares
+	sum.Add(run)
+	sum.Add(run)
+	want := "of 200 deliveries, the ledger has excused:\n" +
+		"       2   1.000 %  consumer ended\n" +
+		"the 8 repeats have these causes:\n" +
+		"       6  75.000 %  given back, which needs no excuse\n" +
+		"       2  25.000 %  consumer ended"
+	if got := sum.String(); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

@@ -3,6 +3,7 @@ package amqp091clients
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -20,6 +21,7 @@ type channel struct {
 	returned    []*command    // the actor takes them
 
 	subscriptions  map[string]*subscription
+	consumers      []*ledger.Consumer // also the cancelled ones, because the channel keeps their messages
 	sharedPrefetch int
 	delivered      uint64
 	unsettled      []*delivery // in the order of their tags
@@ -45,14 +47,23 @@ func (ch *channel) call(m amqp.Method) *command {
 	if ch.conn.err == nil {
 		ch.conn.actor.Tell("asks on channel %d: %v %+v", ch.number, m.ID(), m)
 	}
+	request := ch.conn.record.Asks()
 	ch.send(m)
-	switch id := m.ID(); id {
+	answer := ch.expect(answersTo(m.ID())...)
+	if answer != nil {
+		request.Answered()
+	}
+	return answer
+}
+
+func answersTo(id amqp.MethodID) []amqp.MethodID {
+	switch id {
 	case amqp.IDExchangeUnbind:
-		return ch.expect(amqp.IDExchangeUnbindOk)
+		return []amqp.MethodID{amqp.IDExchangeUnbindOk}
 	case amqp.IDBasicGet:
-		return ch.expect(amqp.IDBasicGetOk, amqp.IDBasicGetEmpty)
+		return []amqp.MethodID{amqp.IDBasicGetOk, amqp.IDBasicGetEmpty}
 	default:
-		return ch.expect(id + 1) // AMQP numbers every other answer after its request.
+		return []amqp.MethodID{id + 1} // AMQP numbers every other answer after its request.
 	}
 }
 
@@ -77,6 +88,7 @@ func (ch *channel) handle(next *command) {
 	case *amqp.BasicCancel:
 		ch.cancelled(m.ConsumerTag)
 	case *amqp.ChannelClose:
+		ch.conn.record.Dropped() // The client gives the whole connection up.
 		ch.send(&amqp.ChannelCloseOk{})
 		delete(ch.conn.channels, ch.number)
 		ch.conn.fail(&closure{code: m.ReplyCode, text: m.ReplyText, answers: m.ClassID != 0})
@@ -90,9 +102,27 @@ func (ch *channel) handle(next *command) {
 	}
 }
 
+// newConsumer begins a consumer in the ledger, which ends with the channel.
+func (ch *channel) newConsumer(q *ledger.Queue) *ledger.Consumer {
+	c := ch.conn.record.Consumer(q)
+	ch.consumers = append(ch.consumers, c)
+	return c
+}
+
 func (ch *channel) close() {
-	ch.call(&amqp.ChannelClose{ReplyCode: amqp.CodeReplySuccess})
-	delete(ch.conn.channels, ch.number)
+	defer delete(ch.conn.channels, ch.number)
+	if ch.conn.err != nil {
+		return
+	}
+	for _, c := range ch.consumers {
+		c.Leaves()
+	}
+	if ch.call(&amqp.ChannelClose{ReplyCode: amqp.CodeReplySuccess}) == nil {
+		return
+	}
+	for _, c := range ch.consumers {
+		c.Closed()
+	}
 }
 
 func (ch *channel) selectConfirms() {

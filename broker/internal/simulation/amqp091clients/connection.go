@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -48,6 +49,7 @@ type connection struct {
 	actor    *stage.Actor
 	socket   *socket // nil if the dial has failed, and after drop
 	broker   string
+	record   *ledger.Connection
 	frameMax uint32
 
 	control  *channel // channel 0
@@ -59,6 +61,7 @@ type connection struct {
 
 func (p *program) newConnection(l login) *connection {
 	c := &connection{actor: p.Actor, frameMax: l.tune.FrameMax}
+	c.record = p.Ledger.Connection(p.Name, "no broker") // The methods work without a socket too.
 	c.control = &channel{conn: c}
 	c.channels = map[uint16]*channel{0: c.control}
 	return c
@@ -72,6 +75,7 @@ func (p *program) connect(c *connection, l login) {
 		return
 	}
 	c.broker = conn.Broker
+	c.record = conn.Record
 	c.socket = p.newSocket(conn, l)
 	c.write([]byte(amqp.ProtocolHeader))
 	c.control.expect(amqp.IDConnectionStart)
@@ -144,6 +148,7 @@ func (c *connection) receive(timer <-chan time.Time) bool {
 func (c *connection) handle(next *command) {
 	switch m := next.method.(type) {
 	case *amqp.ConnectionClose:
+		c.record.Dropped()
 		c.control.send(&amqp.ConnectionCloseOk{})
 		c.fail(&closure{code: m.ReplyCode, text: m.ReplyText, connection: true, answers: m.ClassID != 0, badDisk: c.actor.MayFail(c.broker)})
 	case *amqp.ConnectionBlocked:
@@ -166,7 +171,13 @@ func (c *connection) handle(next *command) {
 
 // close ends the connection in order.
 func (c *connection) close() {
-	c.control.call(&amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess})
+	if c.err != nil {
+		return
+	}
+	c.record.Leaves()
+	if c.control.call(&amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess}) != nil {
+		c.record.Closed()
+	}
 	c.fail(errClosed)
 }
 
@@ -175,6 +186,7 @@ func (c *connection) drop() {
 	if c.socket == nil {
 		return
 	}
+	c.record.HungUp() // The socket's last write may take a while.
 	conn := c.socket.conn
 	var closed *closure
 	if c.err == errClosed || errors.As(c.err, &closed) {

@@ -36,7 +36,7 @@ func (k *consumer) session(c *connection) {
 // subscribe starts a consumer that tells the ledger of its deliveries. A prefetch of 0 sets no limit.
 func (p *program) subscribe(ch *channel, q *ledger.Queue, prefetch int) *subscription {
 	ch.call(&amqp.BasicQos{PrefetchCount: uint16(prefetch)})
-	record := p.Ledger.Consumer(p.Name, q, ch.conn.broker)
+	record := ch.newConsumer(q)
 	s := &subscription{
 		request:  amqp.BasicConsume{Queue: q.Name, ConsumerTag: fmt.Sprintf("%s-%d", q.Name, len(ch.subscriptions))},
 		prefetch: prefetch,
@@ -141,7 +141,7 @@ func (k *consumer) release(ch *channel) {
 // poll takes messages with basic.get.
 func (k *consumer) poll(ch *channel) {
 	q := stage.Pick(k.Actor, k.Queues)
-	record := k.Ledger.Consumer(k.Name, q, ch.conn.broker)
+	record := ch.newConsumer(q)
 	for range 1 + k.IntN(12) {
 		d := ch.get(q.Name, false)
 		if d == nil {

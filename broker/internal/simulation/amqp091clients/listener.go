@@ -30,10 +30,10 @@ func (l *listener) session(c *connection) {
 	q := &ledger.Queue{Name: fmt.Sprintf("%s.%d", l.Name, l.queues)}
 	l.leftover = append(l.leftover, q.Name)
 	ch.call(&amqp.QueueDeclare{Queue: q.Name, Durable: true})
-	record := l.Ledger.Consumer(l.Name, q, c.broker)
+	record := ch.newConsumer(q)
 	ch.consume(&subscription{
 		request: amqp.BasicConsume{Queue: q.Name, ConsumerTag: "listener", NoAck: true},
-		got:     func(d *delivery) { record.Got(d.body, d.redelivered).Acked() },
+		got:     func(d *delivery) { record.Got(d.body, d.redelivered).Taken() },
 	})
 	l.listen(ch, q)
 	if c.err != nil {

@@ -172,6 +172,9 @@ func (c *connection) handle(f *wire.Frame) {
 		c.failf("got a frame of the type %d", f.Type)
 	case f.Descriptor == wire.Close:
 		c.judgeEnd(wire.Close, f.Fields[0], c.closing)
+		if c.closing && !c.over && !c.refused {
+			c.socket.Record.Closed()
+		}
 		c.over = true
 	case s == nil:
 		c.failf("got the performative %#x on channel %d, which has no session", f.Descriptor, f.Channel)
@@ -183,6 +186,9 @@ func (c *connection) handle(f *wire.Frame) {
 // judgeEnd checks the error with which the broker ends a link, a session or the connection.
 func (c *connection) judgeEnd(performative uint64, e wire.Value, asked bool) {
 	condition, description := errorIn(e)
+	if condition != "" {
+		c.socket.Record.Dropped() // A consumer gives the whole connection up.
+	}
 	switch {
 	case condition == "" && asked:
 	case c.due == refusal{performative, condition}:
@@ -206,6 +212,9 @@ func (c *connection) refuses(performative uint64, condition string, provoke func
 
 // close ends the connection in order.
 func (c *connection) close() {
+	if !c.over {
+		c.socket.Record.Leaves()
+	}
 	c.write(wire.FrameAMQP, 0, composite(wire.Close), nil)
 	c.closing = true
 	c.await("close", func() bool { return false })

@@ -122,8 +122,16 @@ func (l *link) stop() {
 }
 
 func (l *link) awaitFlow(what string) bool {
+	if l.over {
+		return false
+	}
 	l.asked = true
-	return l.await(what, func() bool { return !l.asked })
+	request := l.socket.Record.Asks()
+	answered := l.await(what, func() bool { return !l.asked })
+	if answered {
+		request.Answered()
+	}
+	return answered
 }
 
 func (l *link) handleFlow(f *wire.Frame) {

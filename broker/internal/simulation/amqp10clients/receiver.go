@@ -42,8 +42,7 @@ func playReceiver(a *stage.Actor) {
 			if a.Misbehaves(2) {
 				break
 			}
-			r.end()
-			r.collect()
+			r.closeInOrder(r.end, r.inlets...)
 		}
 		c.leave()
 	}
@@ -75,7 +74,7 @@ func (r *receiver) attachInlet() {
 	}
 	q := stage.Pick(r.Actor, r.Queues)
 	in := &inlet{queue: q, prefetch: stage.Pick(r.Actor, []uint32{1, 5, 30, 300}), faults: r.Faults()}
-	in.consumer = r.Ledger.Consumer(r.Name, q, r.socket.Broker)
+	in.consumer = r.socket.Record.Consumer(q)
 	in.link = r.receiver(address(queueAddress(q.Name)), nil)
 	r.inlets = append(r.inlets, in)
 }
@@ -105,14 +104,31 @@ func (r *receiver) mayGetNothing(q *ledger.Queue) bool {
 
 // detachInlet leaves it to the broker to requeue the link's unsettled messages.
 func (r *receiver) detachInlet(in *inlet) {
-	in.detach()
-	r.collect()
+	r.closeInOrder(in.detach, in)
 	before := len(r.held)
 	r.held = slices.DeleteFunc(r.held, func(h holding) bool { return h.inlet == in })
 	if in.detached && len(r.held) < before {
 		r.Reach(detachedUnsettled)
 	}
 	r.inlets = slices.DeleteFunc(r.inlets, func(other *inlet) bool { return other == in })
+}
+
+// closeInOrder ends a link or the session. Unless the connection is over then, the broker has answered.
+func (r *receiver) closeInOrder(end func(), inlets ...*inlet) {
+	defer r.collect()
+	if r.over {
+		return
+	}
+	for _, in := range inlets {
+		in.consumer.Leaves()
+	}
+	end()
+	if r.over {
+		return
+	}
+	for _, in := range inlets {
+		in.consumer.Closed()
+	}
 }
 
 // collect tells the ledger what has arrived.

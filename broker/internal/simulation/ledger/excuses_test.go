@@ -29,15 +29,9 @@ var excuseStories = []excuseStory{
 		}
 		m.SentAgain()
 	}},
-	{losses.ConsumerEnded, []string{"it goes on", "no flag"}, func(s *scene, twist string) {
-		m := s.promised(s.toQueue)
-		c := s.Consumer("c", s.queue, "b2")
-		c.Got(m.Body(), false).Acked()
-		s.take(s.queue, m, twist != "no flag")
-		if twist == "it goes on" {
-			s.goesOn(c)
-		}
-	}},
+	// ends_test.go has more twists of these two.
+	{losses.ConsumerEnded, endTwists, func(s *scene, twist string) { repeatAfterHangUp(s, func(Delivery) {}, twist) }},
+	{losses.AckMetEnd, endTwists, func(s *scene, twist string) { repeatAfterHangUp(s, Delivery.Acked, twist) }},
 	{losses.BrokerAbsent, []string{"another broker", "long before", "only afterwards", "no flag"}, func(s *scene, twist string) {
 		c := s.Consumer("c", s.queue, "b2")
 		if twist == "long before" {
@@ -133,11 +127,11 @@ var excuseStories = []excuseStory{
 	{losses.QoS0, append(qos0Twists, "it goes on"), func(s *scene, twist string) {
 		m := s.promisedAtQoS0(twist)
 		c := s.Consumer("c", s.queue, "b2")
-		c.Got(m.Body(), false).Acked()
-		s.take(s.queue, m, false)
-		if twist == "it goes on" {
-			s.goesOn(c)
+		c.Got(m.Body(), false).Taken()
+		if twist != "it goes on" {
+			c.connection.HungUp()
 		}
+		s.take(s.queue, m, false)
 	}},
 	{losses.QoS0, append(qos0Twists, "the only consumer"), func(s *scene, twist string) {
 		m := s.promisedAtQoS0(twist)
@@ -188,6 +182,18 @@ var excuseStories = []excuseStory{
 		s.recover()
 		s.overtake(s.promised(s.toQueue))
 	}},
+}
+
+var endTwists = []string{"it goes on", "no flag"}
+
+func repeatAfterHangUp(s *scene, settle func(Delivery), twist string) {
+	m := s.promised(s.toQueue)
+	c := s.Consumer("c", s.queue, "b2")
+	settle(c.Got(m.Body(), false))
+	if twist != "it goes on" {
+		c.connection.HungUp()
+	}
+	s.take(s.queue, m, twist != "no flag").Acked()
 }
 
 // pausedLeader wakes up, and delivers a message whose ack its successor has stored.

@@ -26,7 +26,7 @@ func (l *Ledger) Totals() (t Totals) {
 
 // excuses are the rows of the manual that this ledger uses.
 var excuses = []*losses.Excuse{
-	losses.PublishedAgain, losses.ConsumerEnded, losses.BrokerAbsent, losses.PausedClock, losses.InexactLink,
+	losses.PublishedAgain, losses.ConsumerEnded, losses.AckMetEnd, losses.BrokerAbsent, losses.PausedClock, losses.InexactLink,
 	losses.StreamShovel, losses.ShovelRewound, losses.QueueDeleted, losses.SessionEnded, losses.QoS0, losses.StoredLate, losses.OvertakenInLink,
 }
 

@@ -4,8 +4,10 @@
 //
 //   - A promised message reaches each queue of its route, and comes until a consumer acks it.
 //   - A message arrives unchanged, only in the queues of its route, and never if it was withdrawn.
-//   - A message comes again only with the redelivered flag, and only if its consumer has given it back or lost it.
-//   - A queue doesn't deliver a message whose ack is stored.
+//   - A message comes again only with the redelivered flag, and only if its consumer has given it back, has ended,
+//     or was given up with its broker. The clients and the run tell the ledger of each end.
+//   - A queue doesn't deliver a message whose ack is stored. A commit, a receipt and the answer to a close promise that.
+//     Any other ack is stored after a second without trouble, unless an end has met it: see connection.go.
 //   - Without the flag, one publisher's promised messages reach a consumer in order.
 //   - All readers of a stream see the same message at an offset, and skip none.
 //
@@ -45,6 +47,8 @@ type Ledger struct {
 	streams   map[*Queue]map[uint64]*Message // each stream's messages, by offset
 	pauses    map[string][]period            // by broker
 	absences  map[string][]period            // by broker: when a leader may give it up
+	outages   map[string][]period            // by broker: from each end of its process until it has recovered
+	faults    []period                       // each until the cluster has recovered
 	links     []*Link
 	faultsEnd time.Duration // the latest known end of a fault
 	shares    losses.Shares
@@ -87,7 +91,7 @@ type Route struct {
 func New(c Config) *Ledger {
 	return &Ledger{
 		config: c, streams: map[*Queue]map[uint64]*Message{},
-		pauses: map[string][]period{}, absences: map[string][]period{},
+		pauses: map[string][]period{}, absences: map[string][]period{}, outages: map[string][]period{},
 	}
 }
 

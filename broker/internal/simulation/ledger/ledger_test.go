@@ -86,6 +86,7 @@ var stories = []struct {
 	{"duplicated", "without the redelivered flag", func(s *scene) {
 		m := s.promised(s.toQueue)
 		s.take(s.queue, m, false)
+		s.BrokerEnds("b1")
 		s.take(s.queue, m, false).Acked()
 	}},
 	{"requeued", "", func(s *scene) {

@@ -39,6 +39,7 @@ func (l *Ledger) Link(q *Queue, repeats *losses.Excuse) {
 // that link has recovered.
 func (l *Ledger) Fault(until time.Duration) {
 	defer l.lock()()
+	l.faults = append(l.faults, period{l.config.Now(), until + resumeTime})
 	l.faultsEnd = max(l.faultsEnd, until)
 	for _, k := range l.links {
 		k.trouble(l.config.Now())

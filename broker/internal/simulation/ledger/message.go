@@ -26,6 +26,7 @@ type Message struct {
 	copies              int // how often the brokers may store it
 	promised, withdrawn bool
 	refused, transient  bool
+	promisedAt          time.Duration
 	resumed             bool // see Resumed
 	fates               map[*Queue]*fate
 }
@@ -67,7 +68,10 @@ func (m *Message) IsTransient() bool {
 
 // Promised records a confirm, a commit, the outcome accepted, a PUBACK, a PUBREC or a receipt.
 func (m *Message) Promised() {
-	m.record("has the promise for", func() { m.promised = true })
+	m.record("has the promise for", func() {
+		m.promised = true
+		m.promisedAt = m.publisher.l.config.Now()
+	})
 	m.publisher.l.config.OnPromise()
 }
 

@@ -3,12 +3,13 @@ package ledger
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
 // verdict says why two deliveries can be of the same copy of a message, or else has a complaint. A message
-// that its consumer has requeued needs no excuse.
+// that its consumer has requeued, or has given back by an orderly close, needs no excuse.
 type verdict struct {
 	excuse    *losses.Excuse
 	complaint string
@@ -23,15 +24,15 @@ func (l *Ledger) checkRepeats(m *Message, q *Queue) {
 		unexplained := a.rivalsAmong(earlier, conflictDespitePauses)
 		switch {
 		case len(rivals) == 0:
-			l.excuse(compare(arrivals[i-1], a).excuse)
+			l.shares.CountRepeat(compare(arrivals[i-1], a).excuse)
 		case len(rivals) < a.copies:
-			l.excuse(losses.PublishedAgain)
+			l.shares.CountRepeat(losses.PublishedAgain)
 		case q.Link.mayRepeat(m, arrivals[0].at, a.at):
-			l.excuse(q.Link.Repeats)
+			l.shares.CountRepeat(q.Link.Repeats)
 		case q.Link.mayReplay(m, a.at):
-			l.excuse(losses.ShovelRewound)
+			l.shares.CountRepeat(losses.ShovelRewound)
 		case len(unexplained) < a.copies:
-			l.excuse(losses.PausedClock)
+			l.shares.CountRepeat(losses.PausedClock)
 		default:
 			l.broken(m, "%s got %v from %s at %v, %s", a.consumer.name, m, q.Name, a.at, compare(unexplained[0], a).complaint)
 			return
@@ -88,26 +89,63 @@ func follows(first, second *arrival) verdict {
 
 // takenBack says why the queue had the message again before the second delivery.
 func takenBack(first, second *arrival) verdict {
-	c := first.consumer
 	switch {
 	case first.stored > 0:
-		return despiteStoredAck(first, second)
+		return despiteStoredAck(first, second, first.stored)
 	case first.requeued > 0 && first.requeued <= second.at:
 		return verdict{}
-	case c.newest <= second.at: // Nothing shows that the consumer lasted until then.
+	case first.outcome == held, first.settled > second.at:
+		return despiteHolder(first, second)
+	}
+	storedBy := first.consumer.connection.storedBy(first.settled)
+	if first.sharesNoConnection(second) && first.earliestLossOfAck() <= min(storedBy, second.at) {
+		return verdict{excuse: losses.AckMetEnd}
+	}
+	return despiteStoredAck(first, second, storedBy)
+}
+
+// despiteHolder says why a consumer no longer had a message that it had not settled.
+func despiteHolder(first, second *arrival) verdict {
+	c := first.consumer
+	hasLeft := c != second.consumer && c.left <= second.at
+	hasFailed := first.sharesNoConnection(second) && min(c.earliestBreak(), c.connection.brokerEnd()) <= second.at
+	switch {
+	case hasLeft && c.isClosed:
+		return verdict{}
+	case hasLeft, hasFailed:
 		return verdict{excuse: losses.ConsumerEnded}
 	case first.mayBeGivenUp(second.at):
 		return verdict{excuse: losses.BrokerAbsent}
 	}
-	return complain("although %s got it at %v, and went on at the healthy broker %s", c.name, first.at, c.broker)
+	return complain("although %s got it at %v, and still held it at the healthy broker %s", c.name, first.at, c.connection.broker)
 }
 
 // despiteStoredAck allows only a delivery that the queue made before the ack reached it.
-func despiteStoredAck(first, second *arrival) verdict {
-	if second.notBefore() <= first.stored && first.mayBeGivenUp(min(first.stored, second.at)) {
+func despiteStoredAck(first, second *arrival, stored time.Duration) verdict {
+	name := first.consumer.name
+	switch {
+	case second.notBefore() <= stored && first.mayBeGivenUp(min(stored, second.at)):
 		return verdict{excuse: losses.BrokerAbsent}
+	case first.stored > 0:
+		return complain("although %s got it at %v, and its ack was stored at %v", name, first.at, stored)
+	default:
+		return complain("although %s got it at %v, and no end has met its ack of %v", name, first.at, first.settled)
 	}
-	return complain("although %s got it at %v, and its ack was stored at %v", first.consumer.name, first.at, first.stored)
+}
+
+// earliestLossOfAck returns the time of the first end that can lose the outcome, or forever. The end of a
+// connection can't lose what the broker has read.
+func (a *arrival) earliestLossOfAck() time.Duration {
+	k := a.consumer.connection
+	if a.outcome != taken && a.place <= k.answered.settlements {
+		return k.brokerEnd()
+	}
+	return min(a.consumer.earliestBreak(), k.brokerEnd())
+}
+
+// sharesNoConnection must hold if the end of a connection explains the other delivery.
+func (a *arrival) sharesNoConnection(other *arrival) bool {
+	return a.consumer.connection != other.consumer.connection
 }
 
 // hidesFlag reports whether the protocol can't show the flag: MQTT forbids DUP with QoS 0.

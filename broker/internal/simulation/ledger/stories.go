@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -8,17 +9,31 @@ import (
 
 // JudgeStories compares a trace of all messages, with their bodies, with what the clients have done. A story must have no
 // step that they contradict, and must show a gap if it lacks one that they have seen. Call it at the run's end.
-func (l *Ledger) JudgeStories(stories []apitypes.Story, hasGaps bool) {
+//
+// A promised message may lack its story only for a gap of the trace. A gap with a number of steps explains at most that
+// many stories. A gap without one comes from a broker's trouble, so it explains only the messages that met some.
+func (l *Ledger) JudgeStories(stories []apitypes.Story, gaps []apitypes.TraceGap) {
 	defer l.lock()()
 	byName := map[string][]apitypes.Story{} // A repeated message has several.
 	for _, story := range stories {
 		name, _, _ := strings.Cut(story.Payload, " ")
 		byName[name] = append(byName[name], story)
 	}
+	dropped, hasUncounted := uint64(0), false
+	for _, g := range gaps {
+		dropped += g.Steps
+		hasUncounted = hasUncounted || g.Steps == 0
+	}
+	troubles := l.troubles()
 	for _, m := range l.messages {
 		told := byName[m.String()]
-		if len(told) == 0 && m.promised && !hasGaps {
-			l.broken(m, "the trace has neither a story of %v nor a gap", m)
+		switch {
+		case len(told) > 0, !m.promised:
+		case hasUncounted && slices.ContainsFunc(troubles, period{m.sent, m.promisedAt + storeTime}.overlaps):
+		case dropped > 0:
+			dropped--
+		default:
+			l.broken(m, "the trace has neither a story of %v nor a gap that explains it", m)
 		}
 		for q, f := range m.fates {
 			if q.IsNamedAlike && q.Link == nil && len(told) > 0 {

@@ -113,6 +113,7 @@ func (c *client) handle(conn *connection, p packet) bool {
 		return false
 	case kind == "DISCONNECT", kind == "CONNACK" && reasonOf(p) != mqtt.Success:
 		c.Tell("is sent away: %v", p)
+		conn.socket.Record.Dropped()
 		if !isCausedByAFault(p) {
 			c.Failf("got %v, which no fault explains", p)
 		}
@@ -203,6 +204,7 @@ func (c *client) hasFinished() bool {
 	return c.inbox.endIfEmpty() || time.Since(c.endingAt) > emptyingTime
 }
 
+// disconnect is a hang-up to the ledger, because MQTT has no answer to DISCONNECT.
 func (c *client) disconnect(conn *connection) {
 	c.Tell("disconnects")
 	conn.send(packet{"DISCONNECT"})
@@ -213,6 +215,7 @@ func (c *client) disconnect(conn *connection) {
 func (c *client) abandon(conn *connection) {
 	c.Tell("abandons its connection")
 	c.Reach(oldLinkLives)
+	conn.socket.Record.HungUp()
 	c.goroutines.Go(func() {
 		c.Rest(100*time.Millisecond, 8*time.Second)
 		conn.hangUp()

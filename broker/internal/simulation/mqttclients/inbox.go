@@ -90,7 +90,7 @@ func (in *inbox) connected(l *link) {
 	subscribe := packet{"SUBSCRIBE", "id=65535"}
 	for _, s := range in.subscriptions {
 		// The broker resumes a session at its CONNECT, and the client may read the CONNACK much later.
-		s.consumer = in.Ledger.ConsumerSince(in.Name, s.queue, l.socket.Broker, l.dialed)
+		s.consumer = l.socket.Record.SessionConsumer(s.queue)
 		subscribe = append(subscribe, fmt.Sprintf("filter=%s:%d", s.filter, s.qos))
 	}
 	if !in.subscribed || in.Chance(3) { // Many programs subscribe after each CONNACK.
@@ -167,7 +167,7 @@ func (in *inbox) receive(l *link, p packet) {
 	}
 	switch qos {
 	case 0:
-		d.Acked()
+		d.Taken()
 		return
 	case 1:
 		in.answers.add(l, answer{kind: "PUBACK", id: id, delivery: d})

@@ -36,8 +36,7 @@ type link struct {
 	socket  *stage.Socket
 	stream  net.Conn // the socket, or WebSocket over it
 	version uint64
-	dialed  time.Duration // the world's time, before the CONNECT
-	packets chan packet   // closed when the connection has ended
+	packets chan packet // closed when the connection has ended
 	unsent  []byte
 	stop    context.CancelFunc
 }
@@ -51,7 +50,7 @@ func (d *dialer) dial(b stage.Broker, version uint64, web bool) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &link{socket: socket, stream: socket, version: version, dialed: d.World.Now(), packets: make(chan packet, readAhead)}
+	l := &link{socket: socket, stream: socket, version: version, packets: make(chan packet, readAhead)}
 	if web {
 		_ = socket.SetDeadline(time.Now().Add(writeTime))
 		l.stream, err = mqtttest.Upgrade(socket, "/ws")

@@ -37,12 +37,18 @@ type flight struct {
 	repeated bool   // an earlier connection has sent the client's last packet too
 	faults   int    // the faults before the first PUBLISH
 	began    time.Time
+	request  ledger.Request // the client's last packet
 }
 
 // mayHaveTimedOut reports whether an earlier connection's PUBLISH can have found no leader in time, or a
 // broker that was partitioned. The broker then ends the connection without a nack, and may still store the later messages.
 func (f *flight) mayHaveTimedOut() bool {
 	return f.repeated && time.Since(f.began) >= stage.ShortestFailure
+}
+
+func (f *flight) send(l *link) {
+	f.request = l.socket.Record.Asks()
+	l.send(f.packet())
 }
 
 func (f *flight) packet() packet {
@@ -77,7 +83,7 @@ func (o *outbox) connected(l *link) {
 			o.Reach(releaseRepeated)
 		}
 		f.repeated = true
-		l.send(f.packet())
+		f.send(l)
 	}
 }
 
@@ -101,7 +107,7 @@ func (o *outbox) publish(l *link, qos int) {
 	} else {
 		o.flights = append(o.flights, f)
 	}
-	l.send(f.packet())
+	f.send(l)
 }
 
 // lowestFreeID reuses ids at once, so that a broker which remembers a finished exchange loses a message.
@@ -122,6 +128,7 @@ func (o *outbox) handle(l *link, p packet) {
 		return
 	}
 	f := o.flights[i]
+	f.request.Answered()
 	switch reason := reasonOf(p); {
 	case f.awaits == "PUBCOMP":
 		if reason != mqtt.Success && (reason != mqtt.UnknownID || !f.repeated) {
@@ -142,5 +149,5 @@ func (o *outbox) handle(l *link, p packet) {
 	}
 	f.awaits = "PUBCOMP"
 	f.repeated = false
-	l.send(f.packet())
+	f.send(l)
 }

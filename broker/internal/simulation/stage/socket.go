@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"strconv"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/world"
 )
 
@@ -31,6 +33,9 @@ type Socket struct {
 	*world.Conn
 	// Broker is the name of the broker at the other end.
 	Broker string
+	// Record is the connection in the ledger. The socket tells it of its own stalls and ends. The client tells it
+	// of the requests and closes of its protocol.
+	Record *ledger.Connection
 
 	actor  *Actor
 	forget func() bool
@@ -49,7 +54,7 @@ func (a *Actor) DialAt(b Broker, port int) (*Socket, error) {
 		a.Rest(10*time.Millisecond, 200*time.Millisecond)
 		return nil, err
 	}
-	s := &Socket{Conn: c.(*world.Conn), Broker: b.Name, actor: a}
+	s := &Socket{Conn: c.(*world.Conn), Broker: b.Name, Record: a.Ledger.Connection(a.Name, b.Name), actor: a}
 	s.forget = context.AfterFunc(a.ctx, s.Conn.Abort)
 	a.Tell("connects to port %d of %s, from %v", port, b.Name, c.LocalAddr())
 	return s, nil
@@ -63,15 +68,25 @@ func (s *Socket) Read(b []byte) (int, error) {
 	if s.actor.Misbehaves(400) {
 		s.actor.Reach(stoppedReading)
 		s.actor.Tell("stops reading")
-		s.actor.Rest(100*time.Millisecond, 4*time.Second)
+		stall := s.actor.Between(100*time.Millisecond, 4*time.Second)
+		s.Record.Stalls(s.actor.World.Now() + stall)
+		s.actor.Rest(stall, stall)
 	}
-	return s.Conn.Read(b)
+	return s.noteEnd(s.Conn.Read(b))
+}
+
+// noteEnd passes on the result of a read or a write. Any error but a timeout shows that one side has ended the connection.
+func (s *Socket) noteEnd(n int, err error) (int, error) {
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		s.Record.Dropped()
+	}
+	return n, err
 }
 
 // Write implements net.Conn.
 func (s *Socket) Write(b []byte) (int, error) {
 	if len(b) < 2 || !s.actor.Misbehaves(300) {
-		return s.Conn.Write(b)
+		return s.noteEnd(s.Conn.Write(b))
 	}
 	s.actor.Reach(hungUpInAFrame)
 	s.actor.cutWrites.Add(1)
@@ -84,6 +99,7 @@ func (s *Socket) Write(b []byte) (int, error) {
 // broker notices silence only by heartbeats, so every client must ask for heartbeats of at most 10 s.
 func (s *Socket) HangUp() {
 	s.forget()
+	s.Record.HungUp()
 	switch a := s.actor; {
 	case a.Misbehaves(6):
 		a.Tell("vanishes")
@@ -101,5 +117,6 @@ func (s *Socket) HangUp() {
 // Close implements net.Conn.
 func (s *Socket) Close() error {
 	s.forget()
+	s.Record.HungUp()
 	return s.Conn.Close()
 }

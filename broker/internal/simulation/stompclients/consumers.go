@@ -16,7 +16,7 @@ func (p *program) consume(s *session) {
 		q := stage.Pick(p.Actor, p.Queues)
 		isRouted := slices.ContainsFunc(p.Routes, func(r *ledger.Route) bool { return slices.Contains(r.Queues, q) })
 		mayStaySilent := q.SingleActive || !isRouted
-		consumer := p.Ledger.Consumer(p.Name, q, s.socket.Broker)
+		consumer := s.socket.Record.Consumer(q)
 		started := func(promised bool) {
 			if promised && mayStaySilent {
 				p.Progress()
@@ -33,7 +33,7 @@ func (p *program) consume(s *session) {
 		if s.ended || !p.Working() || p.Misbehaves(3) {
 			return
 		}
-		sub.unsubscribe()
+		sub.unsubscribe(consumer)
 	}
 }
 

@@ -56,7 +56,13 @@ func (s *session) newNumber() int {
 // ask sends a frame with a receipt.
 func (s *session) ask(o outcome, head string, body ...string) {
 	n := s.newNumber()
-	s.awaited[n] = o
+	asked := s.socket.Record.Asks()
+	s.awaited[n] = func(promised bool) {
+		if promised {
+			asked.Answered()
+		}
+		o(promised)
+	}
 	s.send(head+" receipt:"+strconv.Itoa(n), body...)
 }
 
@@ -137,6 +143,7 @@ func (s *session) handle(f frame) {
 		s.answer(f, false)
 	default:
 		s.Tell("gets %v", f)
+		s.socket.Record.Dropped()
 		s.close()
 	}
 }
@@ -166,7 +173,11 @@ func (s *session) leave() {
 
 func (s *session) disconnect() {
 	s.Tell("disconnects")
+	s.socket.Record.Leaves()
 	s.cover(func(promised bool) {
+		if promised {
+			s.socket.Record.Closed()
+		}
 		if promised && len(s.awaited) > 0 {
 			s.Failf("got the receipt of DISCONNECT before those of %d earlier frames", len(s.awaited))
 		}

@@ -67,9 +67,14 @@ func (s *session) subscribe(q *ledger.Queue, headers string, o outcome, got func
 }
 
 // unsubscribe leaves the held messages to the broker. No MESSAGE may follow the receipt.
-func (sub *subscription) unsubscribe() {
-	sub.Tell("unsubscribes")
-	sub.ask(func(bool) { delete(sub.receivers, sub.id) }, "UNSUBSCRIBE id:"+sub.id)
+func (sub *subscription) unsubscribe(consumer *ledger.Consumer) {
+	consumer.Leaves()
+	sub.ask(func(promised bool) {
+		delete(sub.receivers, sub.id)
+		if promised {
+			consumer.Closed()
+		}
+	}, "UNSUBSCRIBE id:"+sub.id)
 	sub.awaitReceipts(0)
 }
 
@@ -99,10 +104,11 @@ func (sub *subscription) anyVerdict() verdict {
 // settle sends an ACK or a NACK outside of a transaction.
 func (sub *subscription) settle(s settlement, wantsReceipt bool) {
 	sub.release(s)
+	decide := func(promised bool) { sub.decide(s, promised) }
 	if wantsReceipt {
-		sub.cover(s.decide, s.frameHead())
+		sub.cover(decide, s.frameHead())
 	} else {
-		sub.post(s.decide, s.frameHead())
+		sub.post(decide, s.frameHead())
 	}
 }
 
@@ -118,11 +124,15 @@ func (s settlement) frameHead() string {
 	return s.head + " " + s.deliveries[len(s.deliveries)-1].header
 }
 
-func (s settlement) decide(promised bool) {
-	if !promised || !s.removes {
-		return
-	}
-	for _, d := range s.deliveries {
-		d.AckStored()
+// decide tells the ledger of a receipt, or of the ERROR in its place.
+func (s *session) decide(settled settlement, promised bool) {
+	for _, d := range settled.deliveries {
+		switch {
+		case !settled.removes:
+		case promised:
+			d.AckStored()
+		case !s.ended:
+			d.AckRefused()
+		}
 	}
 }

@@ -82,7 +82,7 @@ func (tx *transaction) commit(decide func(m *ledger.Message, promised bool)) {
 			decide(m, promised)
 		}
 		for _, s := range tx.settlements {
-			s.decide(promised)
+			tx.decide(s, promised)
 		}
 	}, "COMMIT"+tx.header)
 }
