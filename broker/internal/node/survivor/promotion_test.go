@@ -24,10 +24,11 @@ const formerTerm = 7
 
 // stoppedStandby is the disk of a standby. Entry 1 of group 1 creates a queue, and the entries 2 and 3 each have a message.
 type stoppedStandby struct {
-	t    *testing.T
-	disk *memdisk.Disk
-	data cluster.Directory
-	log  *log.Log
+	t     *testing.T
+	disk  *memdisk.Disk
+	data  cluster.Directory
+	log   *log.Log
+	saved []entry.GroupID // see standby.Record
 }
 
 func newStoppedStandby(t *testing.T, seed uint64, settings queue.Settings) *stoppedStandby {
@@ -70,7 +71,7 @@ func (s *stoppedStandby) promote(index uint64) (*queue.Machine, entry.Position) 
 		Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 	}
 	cut := &entry.Cut{Positions: []entry.Position{{}, {Term: 1, Index: index}}}
-	testsupport.Must(s.t, Promote(s.data, s.log, standby.Record{Cut: cut, Promoted: members}))
+	testsupport.Must(s.t, Promote(s.data, s.log, standby.Record{Cut: cut, Saved: s.saved, Promoted: members}))
 	s.disk.LosePower()
 	s.open()
 	state, from, err := raftgroup.Restore(s.log, 1, queue.NewMachine, queue.Restore)
