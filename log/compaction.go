@@ -47,8 +47,9 @@ type compactor struct {
 	relieved  chan struct{} // capacity 1; signals that overBound has become false
 	// recentLive replaces the live bytes in the bound after many entries were released at once: see
 	// followLive. Log.mu guards it.
-	recentLive int64
-	rest       restDetector
+	recentLive     int64
+	rest           restDetector
+	isShortOfSpace atomic.Bool // see Log.SetShortOfSpace
 
 	// This mutex is held while a segment is compacted, and while a checkpoint replaces a group's log.
 	compacting longlock.Mutex
@@ -108,7 +109,7 @@ func (m *compactor) run() {
 			return
 		}
 		m.saveIndexes()
-		for !m.stopping() && (m.checkDue() || m.isDueAtRest()) {
+		for !m.stopping() && (m.checkDue() || m.isDueAtRest() || m.isDueWhenShort()) {
 			if err := m.compactOldest(); errors.Is(err, ErrDamaged) && !m.checkDue() {
 				// The log can do without this space, and an operator can still purge the damaged message.
 				m.log.options.Logger.Error("a damaged segment stays as it is", "err", err)
@@ -122,7 +123,7 @@ func (m *compactor) run() {
 			m.saveIndexes()
 			calm = time.After(calmTime)
 		}
-		if m.rest.isResting() {
+		if m.rest.isResting() || m.isShortOfSpace.Load() {
 			m.trimSpares(0)
 		}
 	}

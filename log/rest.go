@@ -46,18 +46,22 @@ func (c *catalog) dueAtRest(slack int64) bool {
 	if len(c.segments) < 2 {
 		return false
 	}
-	dead := c.disk - c.live - (c.tail().size - c.tail().live)
-	return c.segments[0].live == 0 || dead > c.live*2/5+slack/16
+	return c.segments[0].live == 0 || c.sealedDead() > c.live*2/5+slack/16
 }
 
+// sealedDead returns the dead bytes of all segments but the newest.
+func (c *catalog) sealedDead() int64 { return c.disk - c.live - (c.tail().size - c.tail().live) }
+
 func (m *compactor) isDueAtRest() bool {
+	return m.rest.isResting() && m.isDueBy((*catalog).dueAtRest, freeSegments)
+}
+
+// isDueBy applies a bound that the log could do without. It copies only while the disk has room for so many segments.
+func (m *compactor) isDueBy(bound func(c *catalog, slack int64) bool, segments int64) bool {
 	l := m.log
-	if !m.rest.isResting() {
-		return false
-	}
 	l.mu.RLock()
-	due, copies := l.mu.dueAtRest(l.options.SlackBytes), l.mu.segments[0].live > 0
+	due, copies := bound(l.mu.catalog, l.options.SlackBytes), l.mu.segments[0].live > 0
 	isDamaged := l.mu.segments[0] == m.rest.damaged
 	l.mu.RUnlock()
-	return due && (!copies || (!isDamaged && l.hasRoomFor(0)))
+	return due && (!copies || (!isDamaged && l.hasFree(segments*int64(l.options.SegmentBytes))))
 }

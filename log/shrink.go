@@ -12,11 +12,17 @@ import (
 // ErrNoRoom is returned by Shrink if the disk is nearly full. The log goes on, and the call may be repeated.
 var ErrNoRoom = errors.New("log: the disk has no room for copies")
 
-// hasRoomFor reports whether the log may write bytes that it could do without. A failed write would stop it. Four
-// segments stay free, for the compaction that follows, for new files, and for acks.
+// freeSegments is how many segments stay free, for the compaction that follows, for new files, and for acks.
+const freeSegments = 4
+
+// hasRoomFor reports whether the log may write bytes that it could do without. A failed write would stop it.
 func (l *Log) hasRoomFor(bytes int64) bool {
+	return l.hasFree(bytes + freeSegments*int64(l.options.SegmentBytes))
+}
+
+func (l *Log) hasFree(bytes int64) bool {
 	free, err := l.files.FreeSpace(l.dir)
-	return err != nil || free >= bytes+4*int64(l.options.SegmentBytes)
+	return err != nil || free >= bytes
 }
 
 // ShrinkableSize returns the size of an entry's payload, or 0 if the entry is gone or above the floor.

@@ -223,10 +223,11 @@ func (m *Monitor) check() (changed bool) {
 	disk := m.disk.Load()
 	if free, err := m.Files.FreeSpace(m.Data); err == nil {
 		m.freeDisk.Store(free)
+		disk = free < m.diskFreeLimit.Load()
 		if !m.delaysReserve.Load() {
 			m.Log.KeepReserve(free)
+			m.Log.SetShortOfSpace(disk)
 		}
-		disk = free < m.diskFreeLimit.Load()
 	}
 	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
 		m.freedAt = time.Now()
