@@ -139,17 +139,17 @@ func (b *Broker) openGateways(m *topology.Members) {
 }
 
 func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
+	b.room = b.newRoom()
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
 		Cluster: b.cluster, Counters: b.counters, Observer: events{b}, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
-		OnUnrecorded: b.droppedCounter("history"),
+		OnUnrecorded: b.droppedCounter("history"), Room: b.room,
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger}
 	b.openEventExchange()
 	b.metadata.Audit(b.session)
 	b.servers.Put(entry.Topology, b.metadata.Server())
-	b.room = b.newRoom()
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }
 

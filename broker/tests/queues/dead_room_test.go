@@ -184,15 +184,19 @@ func TestWaitingDeadLettersHoldUpNoConsumer(t *testing.T) {
 	consumeBacklog(t, b, "dead")
 }
 
-func TestAMovingQueueWaitsForItsConsumersOnALowDisk(t *testing.T) {
+func TestAQueueBeginsNoMoveOntoALowDisk(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
 	bt.AwaitFormed(t, b)
 	client := bt.NewClient(t, b)
 	declareKept(t, client, "q", true)
 	publishBacklog(client)
+	move := fmt.Sprintf(`{"vhost":"/","queue":"q","group":%d}`, 3-bt.GroupOf(t, b, "q"))
 	setLimits(t, b, lowOnDisk)
-	bt.Request(t, b, bt.Guest, "POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":"q","group":%d}`, 3-bt.GroupOf(t, b, "q")), 200, 202, 204)
-	wait.For(t, "the move to wait for disk space", func() bool { return bt.Queue(t, b, "q").WaitsFor == figures.LacksDisk })
+	bt.ExpectAnswer(t, b, bt.Guest, "POST", "cluster/move", move, 409, "is low on disk")
+
+	setLimits(t, b, withRoom)
+	setLimits(t, b, lowOnMemory) // A move within one broker takes no memory.
+	bt.Request(t, b, bt.Guest, "POST", "cluster/move", move, 200, 204)
 	consumeBacklog(t, b, "q")
 }

@@ -18,7 +18,7 @@ var advice = []apitypes.Attention{
 	},
 	{
 		Reason: apitypes.ReasonWaitsForRoom,
-		Advice: "Consume or purge the queues that get these messages, or give the brokers more room. The messages stay here until then.",
+		Advice: "Consume the queues that get these messages. To end an alarm, purge a large queue, or give the brokers more room. The messages stay here until then.",
 	},
 	{
 		Reason: apitypes.ReasonDiscarding,

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -243,6 +245,10 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	})
 	if len(some) == 0 {
 		return nil, nil
+	}
+	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
+	if lacks := m.Room.Obstacle(&copied); lacks != figures.LacksNothing {
+		return nil, fmt.Errorf("%w: a broker of group %d is low on %s", ErrNotNow, to, lacks)
 	}
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()

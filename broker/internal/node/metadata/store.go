@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,6 +19,8 @@ import (
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
+	// Room says whether a queue may begin to move. It may be nil.
+	Room *room.Gate
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *cluster.Layout

@@ -129,6 +129,15 @@ func (g *Gate) Admit(ctx context.Context, m *Message) bool {
 	return passes
 }
 
+// Obstacle returns the resource that a message would take from a broker that is low on it.
+func (g *Gate) Obstacle(m *Message) figures.Shortage {
+	if g == nil {
+		return figures.LacksNothing
+	}
+	lacks, _ := m.lack(g.low(), g.config.BrokersOf)
+	return lacks
+}
+
 // takeAllowance also reports whether the result of Lacks has changed.
 func (g *Gate) takeAllowance(m *Message, lacks figures.Shortage, isFinal bool) (passes, isNews bool) {
 	g.mu.Lock()

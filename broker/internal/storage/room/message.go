@@ -25,8 +25,8 @@ type Message struct {
 	To   []*topology.Queue
 	// OldSize and NewSize are the bytes of the content at the source and at the targets.
 	OldSize, NewSize int
-	// IsUrgent is set if the targets deliver nothing before they have all messages of the source. Such a message
-	// needs no allowance, because no consumer could return it.
+	// IsUrgent is set if clients wait for the message. It then needs no allowance, and waits only for a disk that is
+	// nearly full. Such work asks Gate.Obstacle before it begins.
 	IsUrgent bool
 }
 
