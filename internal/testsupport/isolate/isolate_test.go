@@ -77,7 +77,7 @@ func TestATestProgramSeesOnlyTheVariablesThatItNeeds(t *testing.T) {
 
 func TestEveryPlaceIsReplaced(t *testing.T) {
 	want := places.Places{
-		Data: "/var/lib/mirrormq", RabbitMQHome: "/var/lib/rabbitmq",
+		Data: "/var/lib/mirrormq", RabbitMQHome: "/var/lib/rabbitmq", RabbitMQConfig: "/etc/rabbitmq",
 		AMQP: "amqp://guest:guest@127.0.0.1:5672/", API: "http://guest:guest@127.0.0.1:15672",
 	}
 	if original != want {
@@ -89,7 +89,7 @@ func TestEveryPlaceIsReplaced(t *testing.T) {
 			t.Errorf("got %+v, want the default addresses, and no default directory", got)
 		}
 	})
-	if got := fmt.Sprint(places.Local); strings.Contains(got, "/var/") || strings.Contains(got, "5672") {
+	if got := fmt.Sprint(places.Local); strings.Contains(got, "/var/") || strings.Contains(got, "/etc/") || strings.Contains(got, "5672") {
 		t.Errorf("tests use %s, want no directory and no port of the machine", got)
 	}
 }
