@@ -96,6 +96,8 @@ var installations = map[string]struct {
 
 	"shell":         {files{shell: "# c\nulimit -n 9\nN=a\nexport NODENAME=\"$N@${N}\"'$x' # c\nRABBITMQ_NODE_PORT=1\nX=$(date)"}, []string{"--name=a@a$x", "--amqp=0.0.0.0:1", "!risky"}},
 	"shell host":    {files{shell: "NODENAME=n@$(hostname -s)"}, []string{"--name=n@", "!$", "!risky"}},
+	"shell list":    {files{shell: "export A=1 NODENAME=a\nulimit -n 9; NODE_PORT=1\nB=1; . /more"}, []string{"risky rabbitmq-env.conf line 1", "risky rabbitmq-env.conf line 2", "risky rabbitmq-env.conf line 3"}},
+	"shell unknown": {files{shell: "P=$(cat /p)\nDEFAULT_PASS=$P"}, []string{"risky rabbitmq-env.conf line 2", "!cat"}},
 	"shell command": {files{shell: "DEFAULT_PASS=$(cat /p)\n. /more"}, []string{"risky rabbitmq-env.conf line 1", "risky rabbitmq-env.conf line 2"}},
 
 	"old format": {files{"rabbitmq.config": oldStyle, "RABBITMQ_ENABLED_PLUGINS": "rabbitmq_management"}, []string{

@@ -133,16 +133,45 @@ var (
 	shellName      = base.LazyRegexp(`^\$(?:\{(\w+)\}|(\w+))$`)
 	// harmlessLine matches the lines that set no variable.
 	harmlessLine = base.LazyRegexp(`^(#|$|(ulimit|umask|set|echo)\s|export(\s+\w+)+$)`)
+	// compoundLine matches a line that may do more than its first command. Comments don't match.
+	compoundLine = base.LazyRegexp(`^[^#].*([;&|]|\$\{\w+:?=)`)
+	// runsScript matches a command that runs other text in the same shell.
+	runsScript = base.LazyRegexp(`(^|[\s;&|()])(\.|source|eval)\s`)
+	// shellToken matches a name, or an expansion that only reads a variable.
+	shellToken = base.LazyRegexp(`\$\{\w+\}|\$?\w+`)
 )
+
+// maySet reports whether text that only a shell can evaluate may set a variable that has an effect.
+func (in *installation) maySet(text string) bool {
+	return runsScript().MatchString(text) || slices.ContainsFunc(shellToken().FindAllString(text, -1), func(token string) bool {
+		name := strings.TrimPrefix(token, variablePrefix)
+		return hasEffect(name) && in.variable(name).Value == ""
+	})
+}
+
+// shellVariables holds the variables that a script has set. A nil value means that only a shell could tell it.
+type shellVariables map[string]*string
+
+// forget marks each variable that the text may set as unknown.
+func (v shellVariables) forget(text string) {
+	for _, token := range shellToken().FindAllString(text, -1) {
+		v[token] = nil
+	}
+}
 
 // parseShell reads the assignments of rabbitmq-env.conf. RabbitMQ runs that file in a shell; the broker
 // runs nothing, so it reports each line that it can't evaluate.
 func (in *installation) parseShell(path, text string) {
-	assigned, found := map[string]string{"HOSTNAME": in.host}, map[string]Setting{}
+	assigned, found := shellVariables{"HOSTNAME": &in.host}, map[string]Setting{}
 	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
 		s, line := Setting{File: path, Line: i + 1}, strings.TrimSpace(lines[i])
-		if harmlessLine().MatchString(line) {
+		isHarmless := harmlessLine().MatchString(line)
+		if isHarmless && !compoundLine().MatchString(line) {
+			continue
+		}
+		if isHarmless && !in.maySet(line) {
+			assigned.forget(line)
 			continue
 		}
 		for strings.HasSuffix(line, `\`) && i+1 < len(lines) {
@@ -150,17 +179,30 @@ func (in *installation) parseShell(path, text string) {
 			line = line[:len(line)-1] + lines[i]
 		}
 		match := assignment().FindStringSubmatch(line)
-		if match == nil {
+		ok := false
+		if match != nil {
+			s.Value, ok = in.shellWord(match[2], assigned)
+		}
+		if !ok {
+			assigned.forget(line)
+		}
+		if match == nil || (!ok && in.maySet(match[2])) {
+			s.Value = ""
 			in.left = append(in.left, Left{s, "only lines of the form NAME=value are read: set the resulting variables in the environment", Risky})
 			continue
 		}
-		name, ok := strings.TrimPrefix(match[1], variablePrefix), false
+		name := strings.TrimPrefix(match[1], variablePrefix)
 		s.Key = match[1]
-		if s.Value, ok = in.shellWord(match[2], assigned); !ok && hasEffect(name) && in.variable(name).Value == "" {
+		if !ok && hasEffect(name) && in.variable(name).Value == "" {
 			in.left = append(in.left, Left{s, "only a shell can evaluate this value: set " + variablePrefix + name + " in the environment", Risky})
 			continue
 		}
-		assigned[match[1]], found[name] = s.Value, s
+		if ok {
+			assigned[s.Key] = &s.Value
+		}
+		if earlier := found[name]; s.Key != name || earlier.Key == name || earlier.Value == "" { // The name with the prefix wins.
+			found[name] = s
+		}
 	}
 	for name, s := range found {
 		if s.Value != "" && in.variable(name).Value == "" {
@@ -170,7 +212,7 @@ func (in *installation) parseShell(path, text string) {
 }
 
 // shellWord evaluates quotes, variables and calls of hostname. It returns false for any other syntax.
-func (in *installation) shellWord(text string, assigned map[string]string) (value string, ok bool) {
+func (in *installation) shellWord(text string, assigned shellVariables) (value string, ok bool) {
 	ok = true
 	expand := func(expansion string) string {
 		name := shellName().FindStringSubmatch(expansion)
@@ -178,10 +220,13 @@ func (in *installation) shellWord(text string, assigned map[string]string) (valu
 		case expansion[0] == '\\':
 			return expansion[1:]
 		case name != nil:
-			if value, there := assigned[name[1]+name[2]]; there {
-				return value
+			value, isSet := assigned[name[1]+name[2]]
+			if !isSet {
+				return os.Getenv(name[1] + name[2])
 			}
-			return os.Getenv(name[1] + name[2])
+			if value != nil {
+				return *value
+			}
 		case command == "hostname":
 			return in.host
 		case command == "hostname -s":

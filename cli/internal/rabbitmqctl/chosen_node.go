@@ -29,7 +29,16 @@ func chooseNode(option string) chosenNode {
 	return chosenNode{os.Getenv(rabbitconf.NodeVariable), rabbitconf.NodeVariable}
 }
 
-// chooseLocalNode is like chooseNode, but falls back to rabbitmq-env.conf, which describes this machine's node.
+// orInherited returns n, or the node that the variable NODENAME names if n has no name.
+func (n chosenNode) orInherited() chosenNode {
+	if n.name != "" {
+		return n
+	}
+	return chosenNode{os.Getenv(rabbitconf.ShortNodeVariable), rabbitconf.ShortNodeVariable}
+}
+
+// chooseLocalNode is like chooseNode, but falls back to rabbitmq-env.conf, which describes this machine's node,
+// and then to NODENAME.
 func chooseLocalNode(option string) (chosenNode, error) {
 	if node := chooseNode(option); node.name != "" {
 		return node, nil
@@ -40,7 +49,7 @@ func chooseLocalNode(option string) (chosenNode, error) {
 	if err != nil && (isFileNamed || !errors.Is(err, fs.ErrPermission)) { // RabbitMQ's package may hide its directory from this user.
 		return chosenNode{}, fail(exitUnavailable, "unable to tell which node is meant: %v; name it with --node or %s", err, rabbitconf.NodeVariable)
 	}
-	return chosenNode{found.Value, found.Place()}, nil
+	return chosenNode{found.Value, found.Place()}.orInherited(), nil
 }
 
 // names reports whether the name singles out the broker among all brokers. A broker that is named after its

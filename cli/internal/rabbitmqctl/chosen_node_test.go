@@ -36,6 +36,10 @@ func TestNoToolActsOnAnotherNodeThanTheChosenOne(t *testing.T) {
 	}{
 		"the variable":                  {variables{"RABBITMQ_NODENAME": "other"}, "", exitUnavailable},
 		"the variable with the API":     {variables{"RABBITMQ_NODENAME": "other", "MIRRORMQ_API": api}, "", exitUnavailable},
+		"the short variable":            {variables{"NODENAME": "other"}, "", exitUnavailable},
+		"the short one with the API":    {variables{"NODENAME": "other", "MIRRORMQ_API": api}, "", exitUnavailable},
+		"a line with two names":         {variables{"RABBITMQ_CONF_ENV_FILE": envFile("NODE_PORT=1; NODENAME=other\n")}, "", exitUnavailable},
+		"the API overrides the URL":     {variables{"MIRRORMQ_API": api, "MIRRORMQ_URL": otherURL}, "", exit.OK},
 		"another node of the host":      {nil, "-n other@b1", exitUnavailable},
 		"the name on another host":      {nil, "--node=b1@elsewhere", exitUnavailable},
 		"an empty option":               {nil, "--node=", exitUsage},

@@ -24,7 +24,7 @@ const startPoll = 100 * time.Millisecond
 // another broker than the user has chosen. If the last argument is true, connect waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv(brokerurl.APIVariable); list != "" {
-		x.node = chooseNode(x.options["node"])
+		x.node = chooseNode(x.options["node"]).orInherited()
 		return x.connectToAny(ctx, strings.Split(list, ","))
 	}
 	for {
