@@ -154,7 +154,11 @@ func (q *shownQueue) printAttention(out *ui.Lines) {
 		return
 	}
 	for _, a := range *q.AttentionDetails {
-		out.Line("\nNeeds attention: %s", spaced(a.Reason))
+		reason := spaced(a.Reason)
+		if a.Reason == apitypes.ReasonWaitsForRoom {
+			reason = "waits for " + awaited(q.WaitsFor.String())
+		}
+		out.Line("\nNeeds attention: %s", reason)
 		for _, sentence := range strings.SplitAfter(a.Advice, ". ") {
 			out.Line("  %s", strings.TrimSpace(sentence))
 		}

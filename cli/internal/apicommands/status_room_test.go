@@ -2,10 +2,27 @@ package apicommands
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
+
+func TestQueueShowSaysWhatTheQueueWaitsFor(t *testing.T) {
+	for cause, want := range map[string]string{"memory": "memory", "disk": "disk space", "target_full": "room in a full dead-letter queue"} {
+		var q shownQueue
+		if err := api.Decode([]byte(`{"waits_for":"`+cause+`","attention_details":[{"reason":"waits_for_room"}]}`), &q); err != nil {
+			t.Fatal(err)
+		}
+		var got strings.Builder
+		q.printAttention(&ui.Lines{W: &got})
+		if !strings.Contains(got.String(), "Needs attention: waits for "+want+"\n") {
+			t.Errorf("got %q, want the queue to wait for %s", got.String(), want)
+		}
+	}
+}
 
 func TestStatusSaysWhichQueuesWaitAndForWhat(t *testing.T) {
 	finding := &apitypes.Attention{Count: 6, Cases: []apitypes.Case{
