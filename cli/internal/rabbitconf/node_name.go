@@ -49,12 +49,15 @@ func NodeName(dir string) (Setting, error) {
 	if err != nil {
 		return Setting{}, err
 	}
-	in.parseShell(path, text)
+	assigned := in.parseShell(path, text)
 	i := slices.IndexFunc(in.left, func(l Left) bool {
 		return l.Key == "NODENAME" || l.Key == NodeVariable || (l.Key == "" && mayNameNode(text))
 	})
 	if i >= 0 {
 		return Setting{}, fmt.Errorf("%s: only a shell can evaluate this line", in.left[i].Place())
+	}
+	if long, short := assigned[NodeVariable], assigned[ShortNodeVariable]; long != nil && short != nil && *long != *short {
+		return Setting{}, fmt.Errorf("%s: %s and %s differ", path, NodeVariable, ShortNodeVariable)
 	}
 	return cmp.Or(in.variable("NODENAME"), inherited), nil
 }

@@ -160,8 +160,8 @@ func (v shellVariables) forget(text string) {
 }
 
 // parseShell reads the assignments of rabbitmq-env.conf. RabbitMQ runs that file in a shell; the broker
-// runs nothing, so it reports each line that it can't evaluate.
-func (in *installation) parseShell(path, text string) {
+// runs nothing, so it reports each line that it can't evaluate. It returns the script's variables.
+func (in *installation) parseShell(path, text string) shellVariables {
 	assigned, found := shellVariables{"HOSTNAME": &in.host}, map[string]Setting{}
 	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
@@ -200,15 +200,14 @@ func (in *installation) parseShell(path, text string) {
 		if ok {
 			assigned[s.Key] = &s.Value
 		}
-		if earlier := found[name]; s.Key != name || earlier.Key == name || earlier.Value == "" { // The name with the prefix wins.
-			found[name] = s
-		}
+		found[name] = s
 	}
 	for name, s := range found {
 		if s.Value != "" && in.variable(name).Value == "" {
 			in.variables[name] = s
 		}
 	}
+	return assigned
 }
 
 // shellWord evaluates quotes, variables and calls of hostname. It returns false for any other syntax.
