@@ -34,7 +34,7 @@ var kept = []string{
 
 // withheld lists the variables that AdmitTools leaves alone, because they change what a broker does
 // or what a program prints.
-var withheld = []string{"MIRRORMQ_*", "RABBITMQ_*", "NOTIFY_SOCKET", "WATCHDOG_*", "TZ", "LANG", "LANGUAGE", "LC_*"}
+var withheld = []string{"MIRRORMQ_*", "RABBITMQ_*", "NODENAME", "NOTIFY_SOCKET", "WATCHDOG_*", "TZ", "LANG", "LANGUAGE", "LC_*"}
 
 var (
 	removed  = map[string]string{} // the variables that were unset, with their values
