@@ -4,6 +4,7 @@ import (
 	"reflect"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -39,16 +40,39 @@ func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 
 func (g *Group) proposeSettings(queues []*topology.Queue) {
 	ops := raftgroup.TakeOps()
+	var proposed []proposedSettings
 	for _, q := range queues {
 		info, there := g.state.Queue(q.ID)
-		if next := info.Settings.Configured(g.config.Metadata.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
+		wanted := g.config.Metadata.Settings(q)
+		if next := info.Settings.Configured(wanted); there && !reflect.DeepEqual(next, info.Settings) {
 			ops = queue.AppendConfigure(ops, q.ID, next)
 			ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
+			proposed = append(proposed, proposedSettings{q.ID, wanted})
 		}
 	}
 	if len(ops) == 0 {
 		raftgroup.GiveOps(ops)
 		return
 	}
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops})
+	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { g.applyLaterPolicies(proposed) }}})
+}
+
+// proposedSettings are the settings that the topology wanted for a queue, when the leader proposed them.
+type proposedSettings struct {
+	queue  entry.QueueID
+	wanted queue.Settings
+}
+
+// applyLaterPolicies compares those queues again whose policies have changed since their settings were proposed.
+//
+// ApplyPolicies compares with the applied settings. If a policy is set and deleted before the first change is applied,
+// the second change looks like none. The queue would keep the deleted policy, and might drop messages by its limits.
+func (g *Group) applyLaterPolicies(proposed []proposedSettings) {
+	var changed []*topology.Queue
+	for _, p := range proposed {
+		if q := g.record(p.queue); q != nil && !reflect.DeepEqual(g.config.Metadata.Settings(q), p.wanted) {
+			changed = append(changed, q)
+		}
+	}
+	g.ApplyPolicies(changed)
 }
