@@ -1,6 +1,8 @@
 package lint
 
 import (
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -115,6 +117,25 @@ func checkPure(t *testing.T, s source, imported string) {
 	}
 	if helper, own := strings.CutPrefix(imported, module+"/"); own && within(helper, testHelpers...) && !within(s.room, harness...) && !within(s.room, testHelpers...) {
 		t.Errorf("%s: production code imports %s, which is for tests", s.path, helper)
+	}
+}
+
+// unwantedModules must stay out of the program and its tests. Each one has its reason.
+var unwantedModules = map[string]string{
+	"google.golang.org/grpc":              "the broker never speaks gRPC, and its 65 packages slow every build",
+	"go.opentelemetry.io/proto/slim/otlp": "a program that embeds a broker and links OpenTelemetry's exporter would panic at its start",
+}
+
+// The file go.mod lists every module that a package or a test links, also through another module.
+func TestNothingLinksAnUnwantedModule(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, word := range strings.Fields(string(text)) {
+		if why, found := unwantedModules[word]; found {
+			t.Errorf("go.mod requires %s: %s. `go mod why -m %[1]s` finds the import", word, why)
+		}
 	}
 }
 

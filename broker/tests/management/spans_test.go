@@ -8,11 +8,12 @@ import (
 	"net/http/httptest"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
-	collectorpb "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mirrormq/mirrormq/broker"
@@ -25,7 +26,11 @@ func TestATraceSendsSpansAndWaitsForNoCollector(t *testing.T) {
 	const parent = "00-" + traceID + "-" + parentID + "-01"
 	requests, asked := make(chan []byte), make(chan struct{})
 	noteAsked := sync.OnceFunc(func() { close(asked) })
+	var hasRestarted atomic.Bool
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if !hasRestarted.Swap(true) {
+			panic(http.ErrAbortHandler) // The first connection closes without an answer, which must lose no span.
+		}
 		body, _ := io.ReadAll(r.Body) // A short body fails the test.
 		noteAsked()
 		select {
@@ -56,7 +61,7 @@ func TestATraceSendsSpansAndWaitsForNoCollector(t *testing.T) {
 	var names []string
 	for len(names) < len(want) {
 		body := <-requests
-		var request collectorpb.ExportTraceServiceRequest
+		var request tracepb.TracesData
 		bt.Must(t, proto.Unmarshal(body, &request))
 		for _, span := range request.ResourceSpans[0].ScopeSpans[0].Spans {
 			names = append(names, span.Name)

@@ -2,14 +2,11 @@ package spans
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"strings"
 	"time"
 
-	"go.opentelemetry.io/otel/propagation"
-	"go.opentelemetry.io/otel/trace"
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
@@ -33,7 +30,7 @@ type Maker struct {
 type step struct {
 	traces.Step
 	position uint64
-	parent   trace.SpanContext
+	parent   parent
 }
 
 // stay is a message in a queue. Its number is 0 until its first step there, and then tells it from a retry's copy.
@@ -48,9 +45,7 @@ func NewMaker(stream string) *Maker { return &Maker{stream: stream} }
 
 // Add ignores a step whose message has no sampled traceparent.
 func (m *Maker) Add(position uint64, s traces.Step) {
-	carrier := propagation.MapCarrier{"traceparent": s.Parent}
-	parent := trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), carrier))
-	if parent.IsValid() && parent.IsSampled() {
+	if parent, ok := sampledParent(s.Parent); ok {
 		m.waiting = append(m.waiting, step{s, position, parent})
 	}
 }
@@ -112,7 +107,7 @@ func (m *Maker) spanOf(s *step) *tracepb.Span {
 		"mirrormq.vhost": s.Vhost, "mirrormq.broker": s.Broker, "mirrormq.reason": string(s.Reason),
 		"mirrormq.queues": strings.Join(s.Queues, ", "),
 	}
-	traceID, parentID, id := s.parent.TraceID(), s.parent.SpanID(), sha256.Sum256(fmt.Append(nil, m.stream, s.position))
+	traceID, parentID, id := s.parent.traceID, s.parent.spanID, sha256.Sum256(fmt.Append(nil, m.stream, s.position))
 	end := uint64(s.Time.UnixNano())
 	span := &tracepb.Span{
 		TraceId: traceID[:], ParentSpanId: parentID[:], SpanId: id[:len(parentID)], Kind: tracepb.Span_SPAN_KIND_INTERNAL,

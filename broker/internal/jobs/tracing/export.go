@@ -17,8 +17,10 @@ import (
 const (
 	exportReader = "otlp"
 	exportTime   = time.Second
-	// exportSteps bounds one request to the collector.
+	// exportSteps bounds the steps that one round reads. While the collector is away, all later ones stay on disk.
 	exportSteps = 2000
+	// streamTime bounds a round's reading, and the storing of its offset.
+	streamTime = time.Minute
 )
 
 func (s *Service) beginExports(all []definition) {
@@ -39,6 +41,7 @@ func (s *Service) beginExports(all []definition) {
 
 // export returns once the trace is deleted, or this broker no longer leads.
 func (s *Service) export(d definition) {
+	defer s.Collector.Disconnect()
 	e := exporter{Service: s, maker: spans.NewMaker(d.Stream)}
 	for isBehind := false; isBehind || base.Sleep(s.Context, exportTime) == nil; {
 		stream := s.Metadata.Queue(d.Vhost, d.Stream)
@@ -59,7 +62,7 @@ type exporter struct {
 }
 
 func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
-	ctx, cancel := context.WithTimeout(e.Context, time.Minute)
+	ctx, cancel := context.WithTimeout(e.Context, streamTime)
 	defer cancel()
 	group := e.Metadata.Gateways.Get(stream.Group)
 	info, err := group.Stream(ctx, stream.ID, exportReader)
@@ -85,8 +88,12 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 		e.next = position + 1
 		return nil
 	})
-	e.Collector.Send(ctx, e.maker.Take())
+	if err := e.Collector.Send(e.Context, e.maker.Take()); err != nil {
+		return false, err // The offset stays, so the next leader sends these spans.
+	}
 	if err == nil && begun > stored { // The maker has kept only steps of this round.
+		ctx, cancel := context.WithTimeout(e.Context, streamTime) // The collector may have used up the first deadline.
+		defer cancel()
 		_, err = group.SubmitAndWait(ctx, queue.AppendStoreOffset(raftgroup.TakeOps(), stream.ID, exportReader, begun-1))
 	}
 	return err == nil && e.next < info.Next, err
