@@ -7,12 +7,15 @@
 //   - The home directory and the default directories don't exist.
 //   - The commands' default addresses have a port at which nothing listens.
 //   - The time zone is UTC.
+//   - The processes that a test starts get SIGHUP and SIGINT, also under nohup or in a script's background.
 package isolate
 
 import (
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -55,6 +58,17 @@ func init() {
 	}
 	if os.Getenv(doneVariable) == "" {
 		replaceVariables()
+		stopPassingOnIgnoredSignals()
+	}
+}
+
+// stopPassingOnIgnoredSignals catches the signals that this process ignores, and drops them. A child
+// inherits that a signal is ignored, and a shell can't even trap it then. A child inherits no handler.
+func stopPassingOnIgnoredSignals() {
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
 	}
 }
 
