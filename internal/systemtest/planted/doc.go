@@ -20,14 +20,16 @@
 // The flags are optional, and go to `go test`. A test whose seeds repeat only roughly gets a range of seeds, and
 // -failfast. The test must run the product in its own process, because the program mirrormq is built without the bug.
 //
+// A bug with the flags "-short" is one that `make test` must catch, so its package links no whole broker.
+//
 // The hold is optional too. A bug that breaks a fence gives the first words of its row in the table "Holds and their
-// fences" of docs/contributing/architecture.md. `make test` demands a bug for each row.
+// fences" of docs/contributing/architecture.md. The gate demands a bug for each row.
 //
 // A bug whose name begins with "rights" breaks the check of a permission, a topic permission or a tag. Add one with each
 // new check, and with each new way in which a message gets a routing key.
 //
 // The test must pass without the bug, and fail with it. A bug that no longer applies or compiles fails the suite,
-// and so does a test that is missing, is skipped, or only hangs. `make test` checks just that each bug applies
+// and so does a test that is missing, is skipped, or only hangs. The gate checks just that each bug applies
 // and that its test exists. After a change of the code, adapt the bug; delete it only with the promise that it breaks.
 //
 //	make suite NAME=planted                          # all bugs
