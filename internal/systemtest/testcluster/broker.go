@@ -31,6 +31,7 @@ type Broker struct {
 	AMQP, HTTP, Backbone string
 	MQTT                 string // empty without Config.MQTT
 	Stream               string // empty without Config.Stream
+	STOMP                string // empty without Config.STOMP
 	// Data is the broker's data directory. Output is the file that collects the broker's output.
 	Data, Output string
 

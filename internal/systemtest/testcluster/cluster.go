@@ -38,6 +38,8 @@ type Config struct {
 	MQTT bool
 	// Stream does the same for the stream protocol.
 	Stream bool
+	// STOMP does the same for STOMP.
+	STOMP bool
 	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
 	// wires.
 	Hosts []Host
@@ -73,7 +75,7 @@ func prepare(config Config) (*Cluster, error) {
 	if len(config.Hosts) == 0 {
 		// Get all ports in one call: a second call might return a port that the first has released.
 		var err error
-		if addresses, err = freeport.On(host, 5*config.Brokers); err != nil {
+		if addresses, err = freeport.On(host, 6*config.Brokers); err != nil {
 			return nil, err
 		}
 	}
@@ -90,6 +92,9 @@ func prepare(config Config) (*Cluster, error) {
 		}
 		if config.Stream {
 			b.Stream = addresses[4*config.Brokers+i]
+		}
+		if config.STOMP {
+			b.STOMP = addresses[5*config.Brokers+i]
 		}
 		c.Brokers = append(c.Brokers, b)
 	}
@@ -160,6 +165,9 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 	}
 	if config.Stream {
 		b.args = append(b.args, "--stream", b.Stream)
+	}
+	if config.STOMP {
+		b.args = append(b.args, "--stomp", b.STOMP)
 	}
 	if !config.Alone {
 		b.args = append(b.args, "--cluster", strings.Join(list, ","))
