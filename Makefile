@@ -29,9 +29,10 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 # The build reads its version from the repository. Without a repository it uses VERSION.
 VERSION ?=
-LDFLAGS := $(if $(VERSION),-ldflags "-X main.version=$(VERSION)")
-# This leaves out urfave/cli's writer of man pages, which takes half a MiB in every idle broker.
-TAGS := -tags=urfave_cli_no_docs
+LDFLAGS := $(if $(VERSION),-ldflags "-w -X main.version=$(VERSION)")
+# The tag leaves out urfave/cli's writer of man pages, which takes half a MiB in every idle broker. Only a
+# debugger needs the debug information: build for it with plain `go build`. .ci/steps reads this line.
+BUILD_FLAGS := -trimpath -tags=urfave_cli_no_docs -gcflags=all=-dwarf=false -ldflags=-w
 
 # From 1.21 on, Go downloads the version that go.mod names. An older one can't read that file.
 GO_NEEDED := $(basename $(shell sed -n 's/^go //p' go.mod))
@@ -43,43 +44,42 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: help run build test check lint generate stress suite measure sim histories upgrade released bench no-worse page manual benchmarks benchmark-page packages release vulnerabilities clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Start here
 
 run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…15674, data in data)
 	./$(BINARY) cluster --data $(DATA) $(ARGS)
 
 build: ## build the static binary ./mirrormq
-	CGO_ENABLED=0 $(GO) build -trimpath $(TAGS) $(LDFLAGS) -o $(BINARY) .
+	CGO_ENABLED=0 $(GO) build $(BUILD_FLAGS) $(LDFLAGS) -o $(BINARY) .
 
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./elect ./queue ./log ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./bench
+SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/tour ./broker ./broker/tests/... ./client ./cli/internal/serve ./bench
 # `make suite NAME=system` and `make check` run these packages.
 OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
-LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsCutOff
+LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsPartitioned
 # This script makes the compiler and the linker cheaper.
 QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
 
-# make test plays the short form of the tests. The gate sets PLAY=all, and so runs all that is left out here.
-ifneq ($(PLAY),all)
-# These packages hold suites, which skip all or most of their tests without the flag -suite.
-OTHER_TESTS += $(addprefix ./internal/systemtest/,applications dashboards delays differential hosts image installed limits links logins migration page programs rabbitmqctl storagetest streamclient wine)
-SHORT := -short
-endif
-
-# The tests share the build cache of make build. make check runs vet.
-TESTING := test stress suite sim upgrade
+# The tests and the checks share the build cache of make build. make check runs vet.
+TESTING := test check stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
-$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath $(TAGS) -vet=off
+$(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(BUILD_FLAGS) -vet=off
 
-test: build ## run the tests; PLAY=all adds the long repetitions, as in the gate
+test: build ## run the quick tests, in about three minutes; PLAY=all adds those of whole brokers, as in the gate
 	$(if $(filter-out all short,$(PLAY)),$(error PLAY=$(PLAY): use all or short))
-	@echo "Running the tests. The results come in a fixed order, and the package broker takes about seven minutes."
-	@$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) $(SHORT) -timeout 20m -skip '$(LONG_SIMULATIONS)' $(SLOW_TESTS) \
-	$$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vxF "$$($(GO) list $(OTHER_TESTS))")
+	@$(GO) run ./internal/systemtest/runtests $(if $(filter all,$(PLAY)),-all) -first '$(SLOW_TESTS)' -except '$(OTHER_TESTS)' \
+	$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) -timeout 20m -skip '$(LONG_SIMULATIONS)'
+
+clean: ## remove the binary, the data of make run and the packages
+	rm -rf $(BINARY) data dist
+
+##@ Changing the code
 
 check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
@@ -91,10 +91,21 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 lint: ## lint the nested Go modules, the scripts, the page and the workflows; ARGS selects from: modules scripts page workflows
 	@STATICCHECK=$(STATICCHECK) .ci/lint $(ARGS)
 
-# make test runs the same tests without -update, and so fails if a page is stale.
+# The gate runs the same tests without -update, and so fails if a page is stale.
 generate: ## regenerate the generated code, the Kubernetes manifest, and the pages of commands, arguments and metrics
 	$(GO) generate ./...
 	$(GO) test ./cli/command ./internal/model/catalogue ./broker/internal/api/metrics ./internal/systemtest/kubernetes -run TestTheReferenceIsCurrent -update
+
+page: ## build the operators' page, which is committed (needs npm)
+	npm --prefix broker/internal/api/page/web ci
+	npm --prefix broker/internal/api/page/web run check
+	npm --prefix broker/internal/api/page/web run build
+
+manual: ## build the manual as a site with a search, into dist/manual (needs Node.js 20); BASE=/path/ if it is served below a path
+	npm --prefix packaging/manual ci --silent --prefer-offline
+	BASE='$(BASE)' npm --prefix packaging/manual run --silent build
+
+##@ Longer tests
 
 stress: build ## repeat the tests of whole brokers beside busy loops for DURATION (30m), and list the failures
 	@.ci/stress $(or $(DURATION),30m) $(ARGS)
@@ -102,11 +113,8 @@ stress: build ## repeat the tests of whole brokers beside busy loops for DURATIO
 suite: $(if $(NAME),build) ## run the test suite NAME; without NAME, list the suites
 	@.ci/suite suite '$(NAME)' $(ARGS)
 
-measure: $(if $(NAME),build) ## run the measurement NAME; without NAME, list the measurements
-	@.ci/suite measure '$(NAME)' $(ARGS)
-
 sim: ## simulate SEEDS clusters, or only SEED, for STEPS steps each
-	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed|RemovedWhileItIsCutOff' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
+	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed|RemovedWhileItIsPartitioned' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
 
 histories: ## print a hash of the history of 50 seeds; moving code must not change them
 	@played=$$($(MAKE) -s sim SEEDS=50 STEPS=20000) || { echo "$$played"; exit 1; }; \
@@ -115,8 +123,10 @@ histories: ## print a hash of the history of 50 seeds; moving code must not chan
 upgrade: build ## upgrade a cluster of the last release broker by broker, under load
 	$(GOTEST) -count=1 -v -timeout 10m -p 1 ./internal/systemtest/testcluster ./internal/systemtest/upgrade -run BrokerByBroker -released $(LAST_RELEASE)
 
-released: ## record test data with the program MIRRORMQ of RELEASE, which every later version must open
-	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run 'WriteDataSets/$(SETS)' -release '$(RELEASE)'
+##@ Measurements
+
+measure: $(if $(NAME),build) ## run the measurement NAME; without NAME, list the measurements
+	@.ci/suite measure '$(NAME)' $(ARGS)
 
 bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appends to bench/history.jsonl
 	.ci/with-peer ./$(BINARY) bench compare --against rabbitmq,jetstream,null --scenario typical,one-broker,cluster,latency --driver lean \
@@ -138,7 +148,7 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
 	if [ -z "$(OLD)" ]; then \
 		git archive --prefix source/ $(LAST_RELEASE) | tar -x -C "$$copies" || exit; \
-		CGO_ENABLED=0 $(GO) build -C "$$copies/source" -trimpath $(TAGS) -o "$$copies/$(LAST_RELEASE)" . || exit; \
+		CGO_ENABLED=0 $(GO) build -C "$$copies/source" $(BUILD_FLAGS) -o "$$copies/$(LAST_RELEASE)" . || exit; \
 	fi; \
 	for path in $(or $(OLD),"$$copies/$(LAST_RELEASE)"); do \
 		n=$$((n + 1)); cp "$$path" "$$copies/old$$n" || exit; echo "old$$n is $$path"; \
@@ -149,14 +159,10 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 	compare --scenario light --rounds 9 --warm-up 1s --duration 4s || failed=$$?; \
 	compare --scenario idle --rounds 5 --warm-up 8s && exit $$failed
 
-page: ## build the operators' page, which is committed (needs npm)
-	npm --prefix broker/internal/api/page/web ci
-	npm --prefix broker/internal/api/page/web run check
-	npm --prefix broker/internal/api/page/web run build
+##@ Releases
 
-manual: ## build the manual as a site with a search, into dist/manual (needs Node.js 20); BASE=/path/ if it is served below a path
-	npm --prefix packaging/manual ci --silent --prefer-offline
-	BASE='$(BASE)' npm --prefix packaging/manual run --silent build
+released: ## record test data with the program MIRRORMQ of RELEASE, which every later version must open
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run 'WriteDataSets/$(SETS)' -release '$(RELEASE)'
 
 packages release: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 packages: ## build the release files into dist: archives, .deb, .rpm, container images
@@ -169,6 +175,3 @@ release: ## build all files of the release whose tag is checked out, into dist/r
 
 vulnerabilities: ## look for known vulnerabilities in the code that the program and the SDK call (needs the internet)
 	$(GO) run $(GOVULNCHECK) ./...
-
-clean: ## remove the binary, the data of make run and the packages
-	rm -rf $(BINARY) data dist

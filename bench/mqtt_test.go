@@ -39,7 +39,7 @@ func TestMQTTBesideMosquittoAndRabbitMQ(t *testing.T) {
 	systemtest.Suite(t)
 	peer.RabbitMQ(t)
 	if err := launch.Installed(launch.Mosquitto{}); err != nil {
-		systemtest.Impossible(t, err.Error())
+		testsupport.Impossible(t, err.Error())
 	}
 	compareMQTT(t, "mosquitto,rabbitmq", "mirrormq", "mosquitto", "rabbitmq")
 }

@@ -84,7 +84,7 @@ var simPlans = []simPlan{
 	{name: "all", crash: 8, pause: 10, cut: 8, stop: 12, stall: 8, breaks: 30, transfer: 10, drop: 50, lose: 2000, full: 2000},
 }
 
-// Every seed that is a multiple of simLargeEvery plays nine brokers. `make test` plays no such seed.
+// Every seed that is a multiple of simLargeEvery plays nine brokers. Only `make sim` plays such a seed.
 const simLargeEvery = 20
 
 // drawPlan derives a complete plan from a seed.

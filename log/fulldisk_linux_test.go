@@ -6,15 +6,17 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("mounting a small tmpfs requires root")
+		testsupport.Impossible(t, "mounting a small tmpfs requires root")
 	}
 	mount := t.TempDir()
 	if err := syscall.Mount("tmpfs", mount, "tmpfs", 0, "size=192k"); err != nil {
-		t.Skipf("no tmpfs here: %v", err)
+		testsupport.Impossible(t, "no tmpfs here: "+err.Error())
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(mount, 0); err != nil {

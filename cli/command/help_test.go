@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/help"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // everyCommand returns all commands and subcommands by their path, including the hidden ones. The
@@ -110,7 +111,7 @@ func TestHelpBreaksNoWordAndLeavesNothingOut(t *testing.T) {
 
 func TestExamplesAreShellCommands(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("bash is not installed")
+		testsupport.Impossible(t, "bash is not installed")
 	}
 	block := regexp.MustCompile(`(?m)^Example.*:\n((?: .*\n|\n)+)`)
 	script := ""

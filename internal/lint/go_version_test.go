@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestUsersAreToldWhichGoTheyNeed(t *testing.T) {
@@ -24,7 +26,7 @@ func TestUsersAreToldWhichGoTheyNeed(t *testing.T) {
 		}
 	}
 	if _, err := exec.LookPath("make"); err != nil {
-		t.Skip("skipped:", err)
+		testsupport.Impossible(t, err.Error())
 	}
 	for _, c := range []struct {
 		command, target string

@@ -128,7 +128,7 @@ func TestTheIndexLinksToEveryPage(t *testing.T) {
 func TestPagesNamedInCodeExist(t *testing.T) {
 	tracked, err := exec.CommandContext(t.Context(), "git", "-C", root, "ls-files", "-z").Output()
 	if err != nil {
-		t.Skip("skipped, because git can't list the files:", err)
+		testsupport.Impossible(t, "git can't list the files: "+err.Error())
 	}
 	files := os.DirFS(root)
 	named := regexp.MustCompile(`(?:"([^"\\\n]+)\\?" in )?\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)

@@ -22,7 +22,7 @@ var firstCommands = map[string]struct {
 	runBy  string // the file below internal/systemtest that takes the commands from the page, by their heading
 	except string // says which commands don't run as they are written, and why
 }{
-	"README.md: MirrorMQ":              {1, startSuite, "make test is a step of the gate"},
+	"README.md: MirrorMQ":              {1, startSuite, "the gate runs make test with more packages"},
 	"README.md: A tour":                {2, "deployed/reader.sh", ""},
 	"README.md: Try it in a container": {2, startSuite, ""},
 	"quick-start.md: Quick start":      {2, startSuite, ""},

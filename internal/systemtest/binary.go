@@ -20,7 +20,7 @@ func init() { isolate.AdmitTools() }
 
 var suite = flag.Bool("suite", false, "run the tests that take long, or need other programs or root")
 
-// Suite skips a test unless the flag -suite is set. Such a test is not part of `make test`.
+// Suite skips a test unless the flag -suite is set. Such a test is not part of `make test PLAY=all`.
 func Suite(t testing.TB) {
 	t.Helper()
 	if !*suite {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // apt lets one test at a time install packages.
@@ -29,7 +31,7 @@ func InstallDebian(t *testing.T, packages []string) {
 		return
 	}
 	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
-		Impossible(t, "installing "+strings.Join(missing, " ")+" needs root on Debian")
+		testsupport.Impossible(t, "installing "+strings.Join(missing, " ")+" needs root on Debian")
 	}
 	apt.Lock()
 	defer apt.Unlock()

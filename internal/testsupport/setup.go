@@ -40,10 +40,7 @@ func SetUp(t testing.TB, limit time.Duration, start func(context.Context) error)
 	if !first || !timedOut || list == "" {
 		t.Fatal(err)
 	}
-	file, openErr := os.OpenFile(list, os.O_WRONLY|os.O_APPEND, 0)
-	Must(t, openErr)
-	_, writeErr := fmt.Fprintf(file, "%s %.500q\n", t.Name(), err)
-	Must(t, errors.Join(writeErr, file.Close()))
+	Must(t, appendLine(list, fmt.Sprintf("%s %.500q", t.Name(), err)))
 	t.Skipf("the set-up timed out after %v: %v", limit, err)
 }
 

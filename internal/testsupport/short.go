@@ -16,17 +16,18 @@ func Size[N cmp.Ordered](full, short N) N {
 	return full
 }
 
-// Long skips a test in `make test`, and leaves it to the gate. Use it for a test that takes over a second
-// of CPU time, if quicker ones cover the common cases. Runs with the race detector set -short too,
-// but they skip no test.
+// Long skips a test with -short, as in `make test`, and leaves it to the gate. Use it for a test that
+// takes over a second of CPU time, if quicker ones cover the common cases. Runs with the race detector
+// set -short too, but they skip no test.
 func Long(t testing.TB) {
 	t.Helper()
-	if testing.Short() && !hasRaceDetector() {
+	if testing.Short() && !HasRaceDetector() {
 		t.Skip("skipped with -short: `make test PLAY=all` runs this test")
 	}
 }
 
-func hasRaceDetector() bool {
+// HasRaceDetector reports whether this program was built with -race.
+func HasRaceDetector() bool {
 	info, known := debug.ReadBuildInfo()
 	return known && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var admission struct {
@@ -24,9 +26,12 @@ func Admit(t testing.TB) {
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
 	// A test adds load only after it is admitted, so the timers don't show that load at once. Therefore
-	// the number of tests has a limit too. Under the race detector (-short), one cluster can keep two
+	// the number of tests has a limit too. Under the race detector, one cluster can keep two
 	// processors busy.
-	limit := int32(Size(2*runtime.GOMAXPROCS(0), runtime.GOMAXPROCS(0)/2))
+	limit := int32(2 * runtime.GOMAXPROCS(0))
+	if testsupport.HasRaceDetector() {
+		limit = int32(runtime.GOMAXPROCS(0) / 2)
+	}
 	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)

@@ -72,7 +72,7 @@ func Numbers(n int) (bodies []string) {
 // Size returns full, or short if the flag -short is set: see testsupport.Size.
 func Size(full, short int) int { return testsupport.Size(full, short) }
 
-// Long skips a test in `make test`: see testsupport.Long.
+// Long skips a test with -short: see testsupport.Long.
 func Long(t testing.TB) {
 	t.Helper()
 	testsupport.Long(t)

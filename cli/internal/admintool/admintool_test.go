@@ -34,7 +34,7 @@ func program(t *testing.T) frontEnd {
 func download(t *testing.T, host string, options ...string) frontEnd {
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
-		t.Skipf("the script needs python3: %v", err)
+		testsupport.Impossible(t, "the script needs python3: "+err.Error())
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Get("http://" + host + "/cli/rabbitmqadmin")

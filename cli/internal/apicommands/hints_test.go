@@ -16,7 +16,7 @@ import (
 func paste(t *testing.T, command string) clitest.Result {
 	t.Helper()
 	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("bash is not installed")
+		testsupport.Impossible(t, "bash is not installed")
 	}
 	words, err := exec.Command("bash", "-c", `mirrormq() { printf '%s\0' "$@"; }; `+command).Output()
 	testsupport.Must(t, err)

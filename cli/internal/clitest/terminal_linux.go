@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // OnTerminal runs a script on a new pseudo-terminal, with this program as $0, and returns the
@@ -17,7 +19,7 @@ func OnTerminal(t *testing.T, script, typed string) string {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip(err)
+		testsupport.Impossible(t, "no pseudo-terminal: "+err.Error())
 	}
 	defer func() { _ = master.Close() }()
 	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // rabbitDirectory returns a directory with the given files. DIR in a file's text is replaced with
@@ -160,7 +161,7 @@ func TestATranslatedDirectoryConfiguresTheSameBroker(t *testing.T) {
 func TestListedNodesFormACluster(t *testing.T) {
 	free, err := freeport.On("127.0.0.2", 1)
 	if err != nil {
-		t.Skipf("the nodes share a port, so each needs a loopback address of its own: %v", err)
+		testsupport.Impossible(t, "the nodes share a port, so each needs a loopback address of its own: "+err.Error())
 	}
 	_, port, _ := net.SplitHostPort(free[0])
 	t.Setenv("RABBITMQ_DIST_PORT", port)

@@ -12,6 +12,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
@@ -110,6 +112,6 @@ func forbid(t *testing.T, call, code uint32) {
 	}
 	_, _, e := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program)))
 	if e != 0 {
-		t.Skip("skipped: cannot install a seccomp filter here: ", e)
+		testsupport.Impossible(t, "no seccomp filter can be installed: "+e.Error())
 	}
 }

@@ -94,7 +94,7 @@ func (i *installation) directory(t *testing.T) string {
 		}
 	})
 	if exit, is := errors.AsType[*exec.ExitError](i.err); is && exit.ExitCode() == unavailable {
-		systemtest.Impossible(t, i.err.Error())
+		testsupport.Impossible(t, i.err.Error())
 	}
 	testsupport.Must(t, i.err)
 	return i.dir

@@ -8,13 +8,14 @@ import (
 
 	azure "github.com/Azure/go-amqp"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestAMQP10Answers(t *testing.T) {
 	a := start(t)
 	if *onRabbitMQ && !onRabbitMQ4() {
-		t.Skip("the test holds the answers of RabbitMQ 4")
+		testsupport.Impossible(t, "the test holds the answers of RabbitMQ 4")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()

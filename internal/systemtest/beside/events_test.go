@@ -76,7 +76,7 @@ func startEventScript(t *testing.T) *eventScript {
 	if *onRabbitMQ {
 		program = peer.RabbitMQ(t)
 		if !onRabbitMQ4() {
-			t.Skip("the file holds the events of RabbitMQ 4")
+			testsupport.Impossible(t, "the file holds the events of RabbitMQ 4")
 		}
 		config.Plugins = []string{"rabbitmq_event_exchange", "rabbitmq_shovel", "rabbitmq_federation"}
 	} else {

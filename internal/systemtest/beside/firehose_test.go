@@ -13,6 +13,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -79,7 +80,7 @@ func (h hose) expectCopy(title string) {
 
 func TestTheFirehoseCopiesPublishesAndDeliveries(t *testing.T) {
 	if *onRabbitMQ && !onRabbitMQ4() {
-		t.Skip("the expected copies come from RabbitMQ 4")
+		testsupport.Impossible(t, "the expected copies come from RabbitMQ 4")
 	}
 	a, at := startSTOMP(t, true)
 	h := hose{a, a.channel()}

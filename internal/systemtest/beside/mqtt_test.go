@@ -53,14 +53,14 @@ func TestMQTTSessionsWithSparkplug(t *testing.T) {
 func rabbitMQForMQTT(t *testing.T) launch.Program {
 	program := peer.RabbitMQ(t)
 	if !onRabbitMQ4() {
-		t.Skip("the scripts hold the answers of RabbitMQ 4")
+		testsupport.Impossible(t, "the scripts hold the answers of RabbitMQ 4")
 	}
 	return program
 }
 
 func mosquitto(t *testing.T) launch.Program {
 	if err := launch.Installed(launch.Mosquitto{}); err != nil {
-		systemtest.Impossible(t, err.Error())
+		testsupport.Impossible(t, err.Error())
 	}
 	return launch.Mosquitto{}
 }

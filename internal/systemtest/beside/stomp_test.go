@@ -29,7 +29,7 @@ func startSTOMP(t *testing.T, withMQTT bool) (asked, []string) {
 	if *onRabbitMQ {
 		program = peer.RabbitMQ(t)
 		if !onRabbitMQ4() {
-			t.Skip("the scripts hold the answers of RabbitMQ 4")
+			testsupport.Impossible(t, "the scripts hold the answers of RabbitMQ 4")
 		}
 		host, port, _ := strings.Cut(at[1], ":")
 		config.Plugins = []string{"rabbitmq_stomp", "rabbitmq_web_stomp"}

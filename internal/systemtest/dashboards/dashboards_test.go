@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -32,7 +33,7 @@ const (
 func TestDashboardsMatchClientCounts(t *testing.T) {
 	systemtest.Suite(t)
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		systemtest.Impossible(t, "prometheus is not installed (apt-get install prometheus)")
+		testsupport.Impossible(t, "prometheus is not installed (apt-get install prometheus)")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -23,7 +23,7 @@ type server struct {
 func startServers(t *testing.T) (theirs, ours *server) {
 	rabbit, binary := peer.RabbitMQ(t), systemtest.Binary(t)
 	if peer.Major() != "4" {
-		systemtest.Impossible(t, "the scripts need RabbitMQ 4, which micromamba installs")
+		testsupport.Impossible(t, "the scripts need RabbitMQ 4, which micromamba installs")
 	}
 	theirs = startServer(t, rabbit, "collect_statistics_interval = 500\n")
 	theirs.rabbitmqctl = func(ctx context.Context, args ...string) *exec.Cmd {

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var (
@@ -77,7 +78,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	t.Helper()
 	systemtest.Suite(t)
 	if lacks := missing(); lacks != "" {
-		systemtest.Impossible(t, "creating separate hosts needs "+lacks)
+		testsupport.Impossible(t, "creating separate hosts needs "+lacks)
 	}
 	b := &bed{t: t, size: 256, stall: cutStall}
 	var err error

@@ -38,7 +38,7 @@ type siteBroker struct {
 
 func newTwoSites(t *testing.T) *twoSites {
 	if lacks := missing(); lacks != "" {
-		systemtest.Impossible(t, "two sites need "+lacks)
+		testsupport.Impossible(t, "two sites need "+lacks)
 	}
 	line, err := NewLine(80 * time.Millisecond)
 	testsupport.Must(t, err)

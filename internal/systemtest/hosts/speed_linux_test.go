@@ -42,7 +42,7 @@ func TestMeasureNetwork(t *testing.T) {
 		t.Skip(`skipped: "make measure NAME=network" runs this measurement`)
 	}
 	if lacks := missing(); lacks != "" {
-		systemtest.Impossible(t, "a slow network needs "+lacks)
+		testsupport.Impossible(t, "a slow network needs "+lacks)
 	}
 	programs := []launch.Program{launch.MirrorMQ{Binary: systemtest.Binary(t)}}
 	if *oldBuild != "" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // service has the keys of a compose service that the tests know. Any other key fails the test.
@@ -51,7 +52,7 @@ func newProject(t *testing.T) *project {
 	t.Helper()
 	systemtest.Suite(t)
 	if obstacle != "" {
-		systemtest.Impossible(t, obstacle)
+		testsupport.Impossible(t, obstacle)
 	}
 	t.Parallel()
 	p := &project{t: t, number: projects.Add(1), addresses: map[string]string{}}

@@ -6,9 +6,10 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestTheImage(t *testing.T) {
 	systemtest.Suite(t)
-	systemtest.Impossible(t, "this system is not Linux")
+	testsupport.Impossible(t, "this system is not Linux")
 }

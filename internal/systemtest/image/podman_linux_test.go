@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func hasPodman() bool {
@@ -65,7 +66,7 @@ func (p podman) start(image, volume string, flags ...string) {
 func TestPodmanRunsBothImages(t *testing.T) {
 	p := podman{dir: newProject(t).dir}
 	if !hasPodman() {
-		t.Skip("Podman is not installed")
+		testsupport.Impossible(t, "Podman is not installed")
 	}
 	for kind, volume := range map[string]string{"image": "/var/lib/mirrormq", "image-rabbitmq": "/var/lib/rabbitmq"} {
 		t.Run(kind, func(t *testing.T) {

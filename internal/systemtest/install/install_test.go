@@ -128,7 +128,7 @@ type user struct {
 func newUser(t *testing.T) *user {
 	t.Helper()
 	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip(err)
+		testsupport.Impossible(t, err.Error())
 	}
 	u := &user{home: t.TempDir(), modules: t.TempDir(), environment: os.Environ()}
 	if out, err := exec.CommandContext(t.Context(), "go", "mod", "download").CombinedOutput(); err != nil {

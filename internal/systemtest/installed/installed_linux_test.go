@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -33,7 +32,7 @@ func TestThePackageOnThisMachine(t *testing.T) {
 		t.Skip("skipped: run this test with make suite NAME=installed")
 	}
 	if lacks := missing(); lacks != "" {
-		systemtest.Impossible(t, lacks)
+		testsupport.Impossible(t, lacks)
 	}
 	dir := t.TempDir()
 	pack(t, filepath.Join(dir, "released"), "-binary", testcluster.BuildRelease(t, *released))

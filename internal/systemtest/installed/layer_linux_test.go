@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -57,7 +56,7 @@ func playInLayer(t *testing.T, test, packages string) {
 		t.Errorf("%s failed in the overlay: %v", test, err)
 	}
 	if strings.Contains(said.String(), "--- SKIP: "+test) {
-		t.Skip("skipped: see above")
+		testsupport.Impossible(t, test+" was skipped in the overlay")
 	}
 }
 
@@ -77,10 +76,10 @@ func enterLayer(t *testing.T) {
 	}
 	testsupport.Must(t, err)
 	if err := syscall.Mount("overlay", root, "overlay", 0, fmt.Sprintf("lowerdir=/,upperdir=%s/upper,workdir=%[1]s/work", layer)); err != nil {
-		systemtest.Impossible(t, "can't mount an overlay on the root file system: "+err.Error())
+		testsupport.Impossible(t, "can't mount an overlay on the root file system: "+err.Error())
 	}
 	if _, err := os.Stat(root + "/var/lib/dpkg/status"); err != nil {
-		systemtest.Impossible(t, "the overlay covers only the root file system, and /var is a separate mount: "+err.Error())
+		testsupport.Impossible(t, "the overlay covers only the root file system, and /var is a separate mount: "+err.Error())
 	}
 	for _, m := range []struct {
 		source, target, kind string

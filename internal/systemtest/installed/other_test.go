@@ -5,12 +5,12 @@ package installed
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: run this test with make suite NAME=installed")
 	}
-	systemtest.Impossible(t, "this system is not Debian")
+	testsupport.Impossible(t, "this system is not Debian")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/pods"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 var (
@@ -62,7 +63,7 @@ func TestTheFirstStart(t *testing.T) {
 func newReleasedSite(t *testing.T, name string) *site {
 	systemtest.Suite(t)
 	if *released == "" {
-		t.Skip("skipped: this clone has no history")
+		testsupport.Impossible(t, "this clone has no history")
 	}
 	s := newNamedSite(t, name)
 	s.copyPackaging(*released)

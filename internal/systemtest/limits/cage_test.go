@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // cage is a control group that bounds the memory of the processes in it.
@@ -38,7 +39,7 @@ func newCage(t *testing.T, bytes int64) *cage {
 		}
 	}
 	if resident(os.Getpid(), "VmRSS:") == 0 {
-		systemtest.Impossible(t, fmt.Sprintf("this system can neither limit nor report a process's memory: %v", err))
+		testsupport.Impossible(t, fmt.Sprintf("this system can neither limit nor report a process's memory: %v", err))
 	}
 	t.Logf("no control group, so the broker's resident size is watched: %v", err)
 	return &cage{bytes: bytes}

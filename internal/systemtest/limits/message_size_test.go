@@ -10,6 +10,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // TestMessagesBeyondMemory sets a size limit of 128 MiB on a broker with 512 MiB of memory. The
@@ -20,7 +21,7 @@ func TestMessagesBeyondMemory(t *testing.T) {
 	binary := systemtest.Binary(t)
 	b := start(t, binary, 512<<20, "--max-message-size", "128MiB")
 	if b.cage.dir == "" {
-		t.Skip("skipped: without a control group the broker doesn't know its limit")
+		testsupport.Impossible(t, "without a control group the broker doesn't know its limit")
 	}
 	check := append(b.cage.enter(0), binary, "serve", "--check", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--max-message-size", "128MiB")
 	said, err := exec.Command(check[0], check[1:]...).CombinedOutput()

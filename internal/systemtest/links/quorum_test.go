@@ -7,8 +7,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -87,7 +87,7 @@ func TestRestartsOfAShovelWithoutARouteCountAgainstTwoMessages(t *testing.T) {
 			t.Parallel()
 			theirs, ours := onRabbitMQ(t), onMirrorMQ(t)
 			if name == "AMQP 1.0" && peer.Major() != "4" {
-				systemtest.Impossible(t, "the test needs RabbitMQ 4")
+				testsupport.Impossible(t, "the test needs RabbitMQ 4")
 			}
 			_, err := theirs.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
 			must(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
@@ -78,7 +79,7 @@ func TestBothBrokersGiveTheSameUsersTheSameRights(t *testing.T) {
 	systemtest.Suite(t)
 	rabbit := peer.RabbitMQ(t)
 	if peer.Major() != "4" {
-		t.Skip("skipped: only RabbitMQ 4 takes LDAP's queries in rabbitmq.conf")
+		testsupport.Impossible(t, "only RabbitMQ 4 takes LDAP's queries in rabbitmq.conf")
 	}
 	issuer, ca, secure := tl.NewIssuer(t, "k"), testcert.NewAuthority(t), fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	own := ca.Issue("broker")

@@ -119,7 +119,7 @@ func onBoth(t *testing.T, test func(t *testing.T, program launch.Program, ours b
 	t.Run("rabbitmq", func(t *testing.T) {
 		rabbit := peer.RabbitMQ(t)
 		if peer.Major() != "4" {
-			t.Skip("skipped: the test holds the answers of RabbitMQ 4")
+			testsupport.Impossible(t, "the test holds the answers of RabbitMQ 4")
 		}
 		test(t, rabbit, false)
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
@@ -79,7 +80,7 @@ func TestBothBrokersAcceptTheSameHandshakes(t *testing.T) {
 	systemtest.Suite(t)
 	rabbit := peer.RabbitMQ(t)
 	if peer.Major() != "4" {
-		t.Skip("skipped: only RabbitMQ 4 has crl_sources")
+		testsupport.Impossible(t, "only RabbitMQ 4 has crl_sources")
 	}
 	lists := t.TempDir()
 	site := httptest.NewServer(http.FileServer(http.Dir(lists)))

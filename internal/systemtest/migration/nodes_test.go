@@ -28,7 +28,7 @@ func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 	systemtest.Suite(t)
 	peer.RabbitMQ(t)
 	if peer.Major() != "4" {
-		systemtest.Impossible(t, "the test needs RabbitMQ 4")
+		testsupport.Impossible(t, "the test needs RabbitMQ 4")
 	}
 	ours := launch.MirrorMQ{Binary: systemtest.Binary(t)}
 	old := startSiteWith(t, peer.RabbitMQ(t), busyCluster, 3).addUsers()

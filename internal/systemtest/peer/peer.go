@@ -8,16 +8,16 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/host/launch"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // RabbitMQ returns the program, set up to save CPU time, and logs its version. If RabbitMQ is not
-// installed, the test is [systemtest.Impossible].
+// installed, the test is [testsupport.Impossible].
 func RabbitMQ(t testing.TB) launch.RabbitMQ {
 	t.Helper()
 	program := launch.RabbitMQ{Frugal: true}
 	if err := launch.Installed(program); err != nil {
-		systemtest.Impossible(t, err.Error())
+		testsupport.Impossible(t, err.Error())
 	}
 	t.Log("the peer is", launch.Version(t.Context(), program))
 	return program

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -14,7 +15,7 @@ func TestChangesOfStreamsAgreeWithRabbitMQs(t *testing.T) {
 	systemtest.Suite(t)
 	program := peer.RabbitMQ(t)
 	if peer.Major() != "4" {
-		t.Skip("older releases of RabbitMQ lack these commands")
+		testsupport.Impossible(t, "older releases of RabbitMQ lack these commands")
 	}
 	config := launch.Config{Stream: true}
 	theirs, ours := startWith(t, program, config), startWith(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, config)

@@ -54,7 +54,7 @@ func TestManyQueuesOnAQuarterOfACore(t *testing.T) {
 	systemtest.Suite(t)
 	group, err := systemtest.NewControlGroup(t, "cpu")
 	if err != nil {
-		systemtest.Impossible(t, "a control group needs root: "+err.Error())
+		testsupport.Impossible(t, "a control group needs root: "+err.Error())
 	}
 	cluster := startOurs(t, 3)
 	testsupport.Must(t, errors.Join(group.LimitCPU(0.25, 100*time.Millisecond), group.PreferForCPU()))

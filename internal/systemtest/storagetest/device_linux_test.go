@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -47,10 +46,10 @@ func newDevice(t *testing.T) *device {
 		testsupport.Must(t, os.Mkdir(dir, 0o755))
 	}
 	if os.Getuid() != 0 {
-		systemtest.Impossible(t, "mounting file systems needs root")
+		testsupport.Impossible(t, "mounting file systems needs root")
 	}
 	if err := syscall.Mount("tmpfs", d.room, "tmpfs", 0, fmt.Sprintf("size=%d", roomBytes)); err != nil {
-		systemtest.Impossible(t, fmt.Sprintf("no tmpfs can be mounted: %v", err))
+		testsupport.Impossible(t, fmt.Sprintf("no tmpfs can be mounted: %v", err))
 	}
 	unmountAtEnd(t, d.room)
 	image, err := os.Create(d.image)
@@ -66,7 +65,7 @@ func newDevice(t *testing.T) *device {
 		"btrfs": {"-q", "-f", "-K", d.image},
 	}[*fileSystem]
 	if out, err := exec.Command("mkfs."+*fileSystem, options...).CombinedOutput(); err != nil {
-		systemtest.Impossible(t, fmt.Sprintf("mkfs.%s: %v: %s", *fileSystem, err, out))
+		testsupport.Impossible(t, fmt.Sprintf("mkfs.%s: %v: %s", *fileSystem, err, out))
 	}
 	if image, err = os.OpenFile(d.image, os.O_RDWR, 0); err == nil {
 		err = errors.Join(unix.Fallocate(int(image.Fd()), 0, 0, metadataBytes), image.Close())
@@ -81,7 +80,7 @@ func mountImage(t *testing.T, image, at string) {
 	t.Helper()
 	// commit=300 keeps the kernel from writing in the background during a test.
 	if out, err := exec.Command("mount", "-t", *fileSystem, "-o", "loop,commit=300", image, at).CombinedOutput(); err != nil {
-		systemtest.Impossible(t, fmt.Sprintf("mount -o loop: %v: %s", err, out))
+		testsupport.Impossible(t, fmt.Sprintf("mount -o loop: %v: %s", err, out))
 	}
 	unmountAtEnd(t, at)
 }

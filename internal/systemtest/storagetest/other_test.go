@@ -5,9 +5,9 @@ package storagetest
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
-	systemtest.Impossible(t, "simulating a full device needs Linux loop devices")
+	testsupport.Impossible(t, "simulating a full device needs Linux loop devices")
 }

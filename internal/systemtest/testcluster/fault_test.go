@@ -161,7 +161,7 @@ func (r *run) history(b *Broker) (seen []Promotion) {
 	return seen
 }
 
-// onlyLong skips a test that is too slow for `make test`, unless -long is set.
+// onlyLong skips a test that is too slow for the gate, unless -long is set.
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {

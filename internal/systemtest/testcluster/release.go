@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // BuildRelease builds the broker of a commit. It skips the test if a shallow clone lacks the
@@ -32,7 +33,7 @@ func BuildRelease(t *testing.T, commit string) string {
 	}
 	if _, err := git("cat-file", "-e", commit); err != nil {
 		if shallow, _ := git("rev-parse", "--is-shallow-repository"); strings.TrimSpace(string(shallow)) != "false" {
-			t.Skipf("skipped: this clone has no history: %v", err)
+			testsupport.Impossible(t, "this clone has no history: "+err.Error())
 		}
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 	}
 	quota, err := newCPUQuota(t)
 	if err != nil {
-		t.Skip("skipped: it needs root and a control group with a CPU quota:", err)
+		testsupport.Impossible(t, "it needs root and a control group with a CPU quota: "+err.Error())
 	}
 	r := startConfig(t, Config{Dir: directory(t), Brokers: 3, Direct: true})
 	for _, b := range r.cluster.Brokers {

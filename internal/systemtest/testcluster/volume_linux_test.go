@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // volume is a separate file system, mounted at one broker's data directory.
@@ -74,7 +76,7 @@ func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*
 			t.Fatal(err)
 		}
 		if err := mount(v.dir); err != nil {
-			t.Skipf("skipped: file systems can't be mounted here: %v", err)
+			testsupport.Impossible(t, "file systems can't be mounted here: "+err.Error())
 		}
 		if err := v.protect(); err != nil {
 			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // Even if the unmount fails too, the first error is the one to report.

@@ -20,7 +20,7 @@ import (
 func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	systemtest.Suite(t)
 	if runtime.GOARCH != "amd64" {
-		systemtest.Impossible(t, "the Windows build is tested only on amd64")
+		testsupport.Impossible(t, "the Windows build is tested only on amd64")
 	}
 	systemtest.InstallDebian(t, []string{"wine64"})
 	w := newWindows(t)

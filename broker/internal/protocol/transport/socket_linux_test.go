@@ -41,7 +41,7 @@ func TestArrivalsTellWhichInputWasWaiting(t *testing.T) {
 	client.Write([]byte("ab"))
 	waiting, _ := readOne()
 	if waiting == 0 {
-		t.Skip("this kernel doesn't count a socket's bytes")
+		testsupport.Impossible(t, "this kernel doesn't count a socket's bytes")
 	}
 	if _, read := readOne(); read > waiting {
 		t.Errorf("the byte that was waiting ends at %d, want at most %d", read, waiting)

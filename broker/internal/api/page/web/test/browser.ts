@@ -1,5 +1,5 @@
 // Test helpers that drive a browser and the broker at HTTP_URL.
-import { existsSync } from "node:fs";
+import { appendFileSync, existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { type Browser, chromium, type Page } from "playwright-core";
@@ -17,6 +17,11 @@ export const program =
     .flatMap((dir) => names.map((name) => join(dir, name)))
     .find(existsSync) ??
   "";
+
+// Without a browser, the step of CI counts as skipped: see .ci/skip.
+if (!program && process.env.MIRRORMQ_TEST_SKIPS) {
+  appendFileSync(process.env.MIRRORMQ_TEST_SKIPS, "the tests in a browser need Chromium\n");
+}
 
 // Without a graphics card, an emulated one takes most of the browser's time.
 const args = [
