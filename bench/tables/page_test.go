@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/trips"
+	"github.com/mirrormq/mirrormq/internal/trips"
 )
 
 func read(t *testing.T, root, name string) string {

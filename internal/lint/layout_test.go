@@ -9,7 +9,7 @@ import (
 // layouts lists the folders of each tree from top to bottom. docs/contributing/architecture.md draws them.
 var layouts = map[string][]string{
 	"broker/internal/": {"simulation", "brokertest", "api", "jobs", "protocol", "messaging", "login", "node", "storage"},
-	"internal/":        {"systemtest", "lint", "testsupport", "backbone", "streamfiles", "rabbitmqadmin", "model", "wire", "host", "text", "base"},
+	"internal/":        {"systemtest", "lint", "testsupport", "trips", "backbone", "streamfiles", "rabbitmqadmin", "model", "wire", "host", "text", "base"},
 }
 
 func TestAFolderImportsOnlyThoseBelowIt(t *testing.T) {

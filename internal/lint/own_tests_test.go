@@ -11,6 +11,7 @@ var withoutTests = map[string]string{
 	"broker/internal/protocol/servers": "it only starts the servers, as each test of a whole broker does",
 	"internal/host/network":            "it only passes calls on to package net",
 	"internal/host/places":             "it only lists defaults",
+	"internal/trips":                   "it only calls a client library, and needs a whole broker for that",
 	"bench/peer":                       "it has the brokers that the benchmarks compare with",
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
-	"github.com/mirrormq/mirrormq/internal/testsupport/trips"
+	"github.com/mirrormq/mirrormq/internal/trips"
 )
 
 // mostTrips holds the round trips between brokers that each step may take, at its queue's leader and elsewhere.

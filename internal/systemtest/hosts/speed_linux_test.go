@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/trips"
+	"github.com/mirrormq/mirrormq/internal/trips"
 )
 
 var (

@@ -1,5 +1,5 @@
 // Package trips has single steps of a client whose time depends on the round trips between brokers. A simulation
-// counts them in virtual time, and a measurement takes them beside RabbitMQ.
+// counts them in virtual time, and measurements take them beside RabbitMQ and beside other builds.
 package trips
 
 import (
