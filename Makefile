@@ -141,10 +141,8 @@ benchmark-page: ## write those tables and the chart again, from the results in d
 	$(GO) run ./bench/tables
 
 # All builds run from fresh copies, because the number of a binary's resident pages depends on the page cache.
-# The verdict shows those pages, but doesn't judge them. With five rounds, a build failed against its own copy.
-# Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
-# measurement that included this moment only sometimes varied by 20 %. The light load ends before it.
-no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD (19 minutes for one)
+# The verdict shows those pages, but doesn't judge them. docs/contributing/performance.md tells how long it takes.
+no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD
 	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
 	if [ -z "$(OLD)" ]; then \
 		git archive --prefix source/ $(LAST_RELEASE) | tar -x -C "$$copies" || exit; \
@@ -154,10 +152,8 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 		n=$$((n + 1)); cp "$$path" "$$copies/old$$n" || exit; echo "old$$n is $$path"; \
 		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
 	done; \
-	compare() { "$$copies/new" bench compare --against "$$against" --no-worse --driver lean --duration 5s "$$@" $(ARGS); }; \
-	failed=0; compare --scenario typical,one-broker,cluster,steady --rounds 9 --warm-up 2s || failed=$$?; \
-	compare --scenario light --rounds 9 --warm-up 1s --duration 4s || failed=$$?; \
-	compare --scenario idle --rounds 5 --warm-up 8s && exit $$failed
+	"$$copies/new" bench compare --against "$$against" --no-worse --driver lean \
+	--scenario typical,one-broker,cluster,steady,light,typical-100,round-trips,idle $(ARGS)
 
 ##@ Releases
 

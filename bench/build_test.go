@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -78,17 +77,22 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 	old := "old=" + script(t, "echo mirrormq 0.1.0")
 	for _, c := range []struct {
 		arguments string
-		rounds    int
+		rounds    roundLimits
 	}{
-		{"--against " + old, 2},
-		{"--against " + old + " --rounds 1", 1},
-		{"--against " + old + " --rounds 0", 0},
-		{"--against " + old + " --no-worse", judgedRounds},
-		{"--against " + old + " --no-worse --rounds 7", 7},
-		{"--against " + old + " --no-worse --rounds 4", 0},
-		{"--against null --no-worse", 0},
+		{"--against " + old, roundLimits{2, 2}},
+		{"--against " + old + " --rounds 1", roundLimits{1, 1}},
+		{"--against " + old + " --rounds 0", roundLimits{}},
+		{"--against " + old + " --max-rounds 8", roundLimits{}},
+		{"--against " + old + " --no-worse", roundLimits{6, 30}},
+		{"--against " + old + " --no-worse --rounds 5", roundLimits{5, 30}},
+		{"--against " + old + " --no-worse --rounds 40", roundLimits{40, 40}},
+		{"--against " + old + " --no-worse --max-rounds 8", roundLimits{6, 8}},
+		{"--against " + old + " --no-worse --rounds 9 --max-rounds 8", roundLimits{}},
+		{"--against " + old + " --no-worse --rounds 5 --max-rounds 5", roundLimits{}},
+		{"--against " + old + " --no-worse --rounds 4", roundLimits{}},
+		{"--against null --no-worse", roundLimits{}},
 	} {
-		rounds := 0
+		var rounds roundLimits
 		command := compareCommand("./mirrormq")
 		command.Action = func(c *cli.Context) error {
 			peers, _, err := peersOf(c.Context, c.String("against"), "/bin/sh")
@@ -99,8 +103,8 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		}
 		app := &cli.App{Commands: []*cli.Command{command}}
 		err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, strings.Fields(c.arguments)...))
-		if rounds != c.rounds || (err == nil) != (c.rounds > 0) {
-			t.Errorf("%s: got %d rounds and error %v, want %d rounds (0 means that an error is expected)", c.arguments, rounds, err, c.rounds)
+		if rounds != c.rounds || (err == nil) != (c.rounds.least > 0) {
+			t.Errorf("%s: got %+v rounds and error %v, want %+v rounds (0 means that an error is expected)", c.arguments, rounds, err, c.rounds)
 		}
 	}
 }
@@ -113,13 +117,51 @@ func TestNoWorseJudgesAgainstEachBuild(t *testing.T) {
 		for i, name := range names {
 			peers = append(peers, mirrorMQ(launch.MirrorMQ{Label: name}))
 			r := report.Report{Broker: name, Measured: time.Second, Confirmed: rates[i], Consumed: rates[i], BrokerCPU: time.Second}
-			c.Reports = append(c.Reports, []report.Report{r})
+			c.Reports = append(c.Reports, slices.Repeat([]report.Report{r}, report.RoundsToFail))
 		}
 		err := judge(io.Discard, peers, report.Document{Comparisons: []report.Comparison{c}})
 		for i, name := range names {
 			if blamed := err != nil && strings.Contains(err.Error(), "("+name+")"); blamed != (rates[i] > rates[0]) {
 				t.Errorf("rates %v: got error %v, want it to name exactly the faster builds", rates, err)
 			}
+		}
+	}
+}
+
+func TestRoundsAreAddedOnlyWhileAFigureIsUndecided(t *testing.T) {
+	peers := []Peer{mirrorMQ(launch.MirrorMQ{Label: "new"}), mirrorMQ(launch.MirrorMQ{Label: "old"})}
+	round := func(name string, messages uint64, cpu time.Duration) report.Report {
+		return report.Report{Broker: name, Measured: time.Second, Confirmed: messages, BrokerCPU: time.Duration(messages) * cpu, Allocations: -1}
+	}
+	for name, c := range map[string]struct {
+		messages   uint64
+		cpu        []time.Duration // of our build, in turn; the other build takes 1000
+		rounds     int
+		worse      bool
+		lastOutput string
+	}{
+		"clearly the same": {100, []time.Duration{990, 1010}, 6, false, "verdict: no worse (figures: 2 passed, 0 failed, 0 undecided, 1 unknown)"},
+		"clearly worse":    {100, []time.Duration{1090, 1110}, 14, true, "verdict: WORSE (figures: 1 passed, 1 failed, 0 undecided, 1 unknown)"},
+		"a failure ends the rounds for the other figures": {
+			50, []time.Duration{800, 1250}, 14, true, "verdict: WORSE (figures: 0 passed, 1 failed, 1 undecided, 1 unknown)",
+		},
+		"too noisy": {
+			100, []time.Duration{800, 1250, 2000, 500}, 30, false,
+			"undecided: cluster (old): broker CPU µs/msg is 1.000 times as much (0.632 to 1.265 in 30 rounds), must be at most 1.03\n" +
+				"not known: cluster (old): allocations/msg was not measured\n" +
+				"verdict: UNDECIDED (figures: 1 passed, 0 failed, 1 undecided, 1 unknown)",
+		},
+	} {
+		var out strings.Builder
+		comparison := report.Comparison{Scenario: "cluster", Reports: make([][]report.Report, 2)}
+		needs, done := roundLimits{5, 30}.needs(peers, &out), 0
+		for ; needs(comparison, done); done++ {
+			comparison.Reports[0] = append(comparison.Reports[0], round("new", c.messages, c.cpu[done%len(c.cpu)]))
+			comparison.Reports[1] = append(comparison.Reports[1], round("old", 100, 1000))
+		}
+		err := judge(&out, peers, report.Document{Comparisons: []report.Comparison{comparison}})
+		if done != c.rounds || (err != nil) != c.worse || !strings.HasSuffix(out.String(), c.lastOutput+"\n") {
+			t.Errorf("%s: got %d rounds and error %v, want %d rounds, worse=%v and %q at the end of\n%s", name, done, err, c.rounds, c.worse, c.lastOutput, &out)
 		}
 	}
 }
@@ -132,24 +174,20 @@ func TestEveryOtherRoundReversesThePeers(t *testing.T) {
 	}
 }
 
-// The program is compared with itself. The run is so short that either verdict is possible. The
-// returned error must match the printed verdict.
+// The program is compared with itself, in too few rounds to fail.
 func TestCompareTwoBuildsAndJudge(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	app := &cli.App{Name: "bench", Commands: Command(program(t)).Subcommands, Writer: &out}
 	err := app.RunContext(t.Context(), []string{
-		"bench", "compare", "--against", "old=" + program(t), "--no-worse", "--dir", t.TempDir(),
+		"bench", "compare", "--against", "old=" + program(t), "--no-worse", "--max-rounds", "6", "--dir", t.TempDir(),
 		"--driver", "lean", "--warm-up", "0", "--duration", "0", "--count", "5000",
 	})
-	if err != nil && !errors.Is(err, report.ErrWorse) {
+	if err != nil {
 		t.Fatal(marked(err))
 	}
 	text := out.String()
-	if missed := strings.Contains(text, "NO, by") || strings.Contains(text, "NOT MEASURED"); missed != (err != nil) {
-		t.Errorf("error %v does not match the printed verdict:\n%s", err, text)
-	}
-	for what, times := range map[string]int{"mirrormq (1): one-broker": 5, "old (1): one-broker": 5, "one-broker, no worse than old?": 1, "not known": 0} {
+	for what, times := range map[string]int{"mirrormq (1): one-broker": 6, "old (1): one-broker": 6, "\nverdict: ": 1, "one-broker, no worse than old?": 1, "not known": 0} {
 		if got := strings.Count(text, what); got != times {
 			t.Errorf("%q appears %d times, want %d:\n%s", what, got, times, text)
 		}

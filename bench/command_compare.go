@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,8 +25,7 @@ func compareCommand(binary string) *cli.Command {
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
 		"   mirrormq bench compare --against old=/usr/bin/mirrormq --driver lean --no-worse\n\n" +
-		"With --no-worse the command fails unless the ratios of this build to the other build are:\n" +
-		report.Bounds() + ".\n\n" +
+		noWorseHelp() + "\n\n" +
 		"NAME=URL is any running AMQP 0-9-1 broker. Add the URLs of the other brokers in its\n" +
 		"cluster, and the process ids if they run on this machine. Without process ids, its\n" +
 		"CPU time and memory are not known (-). That broker keeps running while the others are\n" +
@@ -54,8 +52,9 @@ func compareCommand(binary string) *cli.Command {
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster, such as 1 or 3"},
 			connectionsFlag(),
 			&cli.StringFlag{Name: "patterns", DefaultText: "all", Usage: "comma-separated `LIST` of rows of the scenario everyday, such as redeclare,quorum_redeclare"},
-			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "number of rounds (A B, B A, …)"},
-			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and list the figures that are worse"},
+			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", report.RoundsToPass), Usage: "number of rounds (A B, B A, …); --no-worse adds more while a figure is undecided"},
+			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and list the figures that are worse or undecided"},
+			&cli.IntFlag{Name: "max-rounds", Value: 30, Usage: fmt.Sprintf("with --no-worse, add no rounds beyond this number; a figure needs %d rounds to fail", report.RoundsToFail)},
 			&cli.StringFlag{Name: "binary", Value: binary, DefaultText: "this program", Usage: "`PATH` of the mirrormq program to start"},
 			&cli.StringFlag{Name: "json", Usage: "write everything measured to this `FILE` (durations in nanoseconds, sizes in bytes)"},
 			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; the page needs no web server"},
@@ -105,7 +104,7 @@ func compareAction(c *cli.Context) error {
 	}
 	for _, s := range scenarios {
 		var comparison report.Comparison
-		comparison, err = Compare(c.Context, peers, c.String("dir"), s, rounds, c.App.Writer)
+		comparison, err = compareWhile(c.Context, peers, c.String("dir"), s, rounds.needs(peers, c.App.Writer), c.App.Writer)
 		document.Comparisons = append(document.Comparisons, comparison)
 		if err != nil {
 			break
@@ -122,44 +121,6 @@ func connectionsFlag() cli.Flag {
 	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of connections in the scenarios idle and mqtt-devices"}
 }
 
-// judgedRounds is the minimum number of rounds for --no-worse. With fewer, one outlier decides the
-// result.
-const judgedRounds = 5
-
-// roundsOf returns the number of rounds to run.
-func roundsOf(c *cli.Context, peers []Peer) (int, error) {
-	rounds := c.Int("rounds")
-	if rounds < 1 {
-		return 0, fmt.Errorf("bench: --rounds is %d, must be at least 1", rounds)
-	}
-	if !c.Bool("no-worse") {
-		return rounds, nil
-	}
-	if !slices.ContainsFunc(peers[1:], Peer.isBuild) {
-		return 0, errors.New("bench: --no-worse needs another build to compare with: --against old=PATH")
-	}
-	if !c.IsSet("rounds") {
-		return judgedRounds, nil
-	}
-	if rounds < judgedRounds {
-		return 0, fmt.Errorf("bench: --no-worse needs at least %d rounds, not %d", judgedRounds, rounds)
-	}
-	return rounds, nil
-}
-
-// judge checks in every scenario that our build is no worse than each other build.
-func judge(w io.Writer, peers []Peer, d report.Document) error {
-	var worse error
-	for _, comparison := range d.Comparisons {
-		for i, peer := range peers {
-			if i > 0 && peer.isBuild() {
-				worse = errors.Join(worse, comparison.NoWorse(w, i))
-			}
-		}
-	}
-	return worse
-}
-
 // scenariosOf returns the scenarios named by --scenario, with the other flags applied.
 func scenariosOf(c *cli.Context) ([]Named, error) {
 	scenarios, err := named(c.String("scenario"))
@@ -168,6 +129,9 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 	}
 	for i := range scenarios {
 		s := &scenarios[i]
+		if c.Bool("no-worse") {
+			s.prepareForJudging()
+		}
 		if err := apply(c, &s.Scenario); err != nil {
 			return nil, err
 		}

@@ -72,6 +72,14 @@ func useAndEnd(ctx context.Context, cluster *launch.Cluster, do func(*launch.Clu
 // Verification failures appear in the reports. The first peer is the one under test, so its
 // failures are also returned as an error at the end, except in a failover scenario.
 func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, rounds int, w io.Writer) (report.Comparison, error) {
+	return compareWhile(ctx, peers, dir, scenario, func(_ report.Comparison, done int) bool { return done < rounds }, w)
+}
+
+// needsRound reports whether a comparison needs another round after the given number of them.
+type needsRound func(c report.Comparison, done int) bool
+
+// compareWhile is like Compare, but asks before each round whether it is needed.
+func compareWhile(ctx context.Context, peers []Peer, dir string, scenario Named, needs needsRound, w io.Writer) (report.Comparison, error) {
 	if err := FilesFor(scenario.Publishers + scenario.Consumers + scenario.Connections); err != nil {
 		return report.Comparison{}, err
 	}
@@ -84,7 +92,7 @@ func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, roun
 		comparison.What += fmt.Sprintf("; one fsync takes %.2f ms", took.Seconds()*1000)
 	}
 	var broken error
-	for round := range rounds {
+	for round := 0; needs(comparison, round); round++ {
 		for _, i := range turns(len(peers), round) {
 			peer := peers[i]
 			if !peer.supports(scenario.Scenario) {

@@ -12,6 +12,8 @@ type Named struct {
 	// Brokers is the size of the cluster.
 	Brokers int
 	What    string // describes the scenario, for help texts and reports
+	// countsOutside makes each run also count the disk's flushes and the packets between brokers.
+	countsOutside bool
 }
 
 // Scenarios returns the named scenarios with their default settings.
@@ -27,15 +29,17 @@ func vary(name, what string, brokers int, change func(*Scenario)) Named {
 	return Named{Scenario: s, Brokers: brokers, What: what}
 }
 
+func typical(s *Scenario) {
+	s.Publishers, s.Window, s.Sizes = 60, 1, Fixed(600)
+	s.FanOut, s.Topics, s.Queues = true, 4, 12
+	s.Consumers, s.Prefetch = 24, 20
+}
+
 func queueScenarios() []Named {
 	return []Named{
 		vary("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed, 2 consumers", 1, func(*Scenario) {}),
 		vary("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed, 2 consumers", 3, func(*Scenario) {}),
-		vary("typical", "three brokers, 60 publishers that wait for each confirm, 600 bytes, a topic exchange to 3 of 12 queues, 24 consumers", 3, func(s *Scenario) {
-			s.Publishers, s.Window, s.Sizes = 60, 1, Fixed(600)
-			s.FanOut, s.Topics, s.Queues = true, 4, 12
-			s.Consumers, s.Prefetch = 24, 20
-		}),
+		vary("typical", "three brokers, 60 publishers that wait for each confirm, 600 bytes, a topic exchange to 3 of 12 queues, 24 consumers", 3, typical),
 		vary("latency", "three brokers, one publisher that waits for each confirm", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window = 1, 1, 1
 		}),
@@ -44,6 +48,13 @@ func queueScenarios() []Named {
 		}),
 		vary(report.Light, "one broker at a fixed 500 messages a second, one publisher and one consumer", 1, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Rate = 1, 1, 500
+		}),
+		vary(report.LightTypical, "the scenario \"typical\" at a fixed 100 events a second", 3, func(s *Scenario) {
+			typical(s)
+			s.Rate = 100
+		}),
+		vary(report.RoundTrips, "three brokers 20 ms apart: the round trips of single steps, at the best and at the worst broker; only for mirrormq", 3, func(s *Scenario) {
+			s.Distance = 20 * time.Millisecond
 		}),
 		vary("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000

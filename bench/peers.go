@@ -93,8 +93,11 @@ func (p Peer) version(ctx context.Context) (string, error) {
 
 // supports reports whether the peer can run the scenario. The null broker supports neither backlog
 // nor failover scenarios. Brokers that were already running must not be killed, which excludes failover.
-// The patterns, topics and AMQP 1.0 need a complete AMQP broker.
+// The patterns, topics and AMQP 1.0 need a complete AMQP broker. Only builds of mirrormq can be started far apart.
 func (p Peer) supports(s Scenario) bool {
+	if s.Distance > 0 {
+		return p.isBuild()
+	}
 	if s.MQTT != 0 || p.onlyMQTT {
 		return s.MQTT != 0 && p.mqtt != nil
 	}
@@ -121,7 +124,18 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 		config = *p.mqtt
 	}
 	config.Dir, config.Stream = dir, s.Streams && p.driver == nil
-	return WithCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error { return do(p.target(c)) })
+	if s.Distance > 0 {
+		network := newSlowNetwork(s.Distance)
+		defer network.close()
+		config.Relay = network.relay
+	}
+	return WithCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error {
+		target := p.target(c)
+		if s.countsOutside {
+			target.outside = func(ctx context.Context) outsideCounts { return countOutside(ctx, c) }
+		}
+		return do(target)
+	})
 }
 
 // target returns the Target for a started cluster of the peer.

@@ -40,6 +40,8 @@ type Target struct {
 	Kill   func(broker int)
 	// Counters reads the brokers' counters. It is nil if they have none.
 	Counters func(context.Context) (Counters, error)
+	// outside reads the counts that the kernel keeps. It is nil if they aren't needed.
+	outside func(context.Context) outsideCounts
 }
 
 // Counters holds the brokers' own counters since they started, summed over all brokers. -1 means
@@ -55,7 +57,7 @@ func (t Target) without(broker int) Target {
 	if broker < len(t.PIDs) {
 		t.PIDs = slices.Delete(slices.Clone(t.PIDs), broker, broker+1)
 	}
-	t.Counters = nil
+	t.Counters, t.outside = nil, nil
 	return t
 }
 
@@ -140,6 +142,8 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 		return r.measureStreams(ctx, target)
 	case r.AMQP10:
 		return r.measureVersions(ctx, target)
+	case r.Distance > 0:
+		return r.measureTrips(ctx, target)
 	case r.Connections > 0:
 		return r.measureIdle(ctx, target)
 	case r.Patterns:

@@ -47,6 +47,9 @@ type Scenario struct {
 	// AMQP10 makes the run play twice on the same brokers: with driver.Lean, and with driver.AMQP10
 	// (amqp10.go). It doesn't use Driver.
 	AMQP10 bool
+	// Distance is the round-trip time between the brokers. If it is set, the run counts the round trips of single
+	// steps (trips.go), and of the other fields only WarmUp applies. Compare starts its brokers that far apart.
+	Distance time.Duration `json:",omitempty"`
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.

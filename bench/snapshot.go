@@ -15,11 +15,16 @@ type snapshot struct {
 	at                  int64
 	confirmed, consumed uint64
 	counters            Counters
+	outside             outsideCounts
 	broker, load        procstat.Usage
 }
 
 func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
-	s := snapshot{at: now(), confirmed: sum(r.publishers, confirmedOf), consumed: sum(r.consumers, receivedOf), counters: Counters{-1, -1}}
+	s := snapshot{counters: Counters{-1, -1}, outside: outsideCounts{-1, -1}}
+	if target.outside != nil {
+		s.outside = target.outside(ctx) // This comes first, because it takes long to find the sockets.
+	}
+	s.at, s.confirmed, s.consumed = now(), sum(r.publishers, confirmedOf), sum(r.consumers, receivedOf)
 	var err error
 	if target.Counters != nil {
 		if s.counters, err = target.Counters(ctx); err != nil {
@@ -57,6 +62,8 @@ func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, 
 	}
 	result.Fsyncs = grown(before.counters.Fsyncs, s.counters.Fsyncs)
 	result.Allocations = grown(before.counters.Allocations, s.counters.Allocations)
+	result.Flushes = max(grown(before.outside.flushes, s.outside.flushes), 0)
+	result.Packets = max(grown(before.outside.packets, s.outside.packets), 0)
 	return nil
 }
 

@@ -1,5 +1,6 @@
 // Package procstat reads the resource use of processes from Linux's /proc: CPU time,
-// thread switches, memory, and the bytes that they write to disks. It also counts the traffic between them.
+// thread switches, memory, and the bytes that they write to disks. It also counts the traffic between them,
+// and the flushes of a disk.
 package procstat
 
 import (

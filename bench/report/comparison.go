@@ -55,6 +55,8 @@ var Figures = []Figure{
 	{"allocations/msg", "allocations", Report.AllocationsPerMessage, "%.2f"},
 	{"written bytes/msg", "written_bytes", Report.WrittenPerMessage, "%.0f"},
 	{"fsyncs/msg", "fsyncs", Report.FsyncsPerMessage, "%.4f"},
+	{"disk flushes/msg", "flushes", func(r Report) float64 { return positiveOrUnknown(eachMessage(r.Flushes, r.through())) }, "%.2f"},
+	{"packets between brokers/msg", "packets", func(r Report) float64 { return positiveOrUnknown(eachMessage(r.Packets, r.through())) }, "%.2f"},
 	{"client CPU µs/msg", "load_cpu_us", func(r Report) float64 { return positiveOrUnknown(microseconds(perMessage(r.LoadCPU, r.through()))) }, "%.1f"},
 }
 

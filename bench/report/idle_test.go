@@ -95,7 +95,7 @@ func TestNoWorseChecksIdleBounds(t *testing.T) {
 		"a larger program after load": {restedWith(10, 140), restedWith(10, 90), ""},
 		"more data after load":        {restedWith(12, 88), restedWith(10, 90), "data MiB, after load is 1.200"},
 	} {
-		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)
+		err := repeated("idle", []Report{c.now}, []Report{c.before}).NoWorse(&strings.Builder{}, 1)
 		if (err == nil) != (c.missed == "") || (err != nil && !strings.Contains(err.Error(), c.missed)) {
 			t.Errorf("%s: NoWorse returned %v, want %q", name, err, c.missed)
 		}
@@ -104,8 +104,8 @@ func TestNoWorseChecksIdleBounds(t *testing.T) {
 
 func TestNoWorseShowsTheTotalOfIdleMemory(t *testing.T) {
 	var out strings.Builder
-	testsupport.Must(t, Comparison{Reports: [][]Report{{idleWith(10, 10, 140)}, {idleWith(10, 10, 90)}}}.NoWorse(&out, 1))
-	const want = "data MiB, no client 1.000 at most 1.05 yes memory MiB, no client 1.500 with the program not judged"
+	testsupport.Must(t, repeated("idle", []Report{idleWith(10, 10, 140)}, []Report{idleWith(10, 10, 90)}).NoWorse(&out, 1))
+	const want = "data MiB, no client 1.000 at most 1.05 yes 1.000 to 1.000 in 30 rounds memory MiB, no client 1.500 with the program not judged"
 	if !strings.Contains(words(out.String()), want) {
 		t.Errorf("NoWorse printed\n%s\nwant the rows %q", out.String(), want)
 	}

@@ -4,150 +4,186 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
 )
 
-// ErrWorse is wrapped in NoWorse's error when a ratio is outside its allowed range.
+// ErrWorse is wrapped in NoWorse's error when a figure is outside its allowed range.
 var ErrWorse = errors.New("worse than before")
 
-// bound limits how far the ratio of two builds' figures may differ from 1.
-type bound struct {
-	key string // a Figure.Key
-	// least and most are the smallest and the largest ratio allowed. Only one of them is set.
-	least, most float64
-	// optional is set for a figure that some builds don't report.
-	optional bool
-	// total is the key of the figure that includes this one, or "". NoWorse shows it, but does not judge it.
-	total string
-}
-
-// allocationNoise is the tolerance for allocations per message. Most allocations happen once per log
-// entry, and the number of messages in an entry depends on timing. On a quiet machine, the medians
-// of two identical builds differ by 0.4 %, and the results of single rounds differ by up to 3 %.
-const allocationNoise = 0.02
-
-// These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little
-// CPU, so their figures are noisy. The medians of two identical builds differed by 11 % in CPU time
-// on a shared machine.
-//
-// The bounds on memory leave out the pages of the program. Those grow with every feature, their number
-// depends on the page cache, and the kernel can drop them at any time.
+// These are the risks that one look at a figure's interval passes or fails it wrongly. They differ, because a build
+// fails if any of about 50 figures fails at any of 9 looks, but passes only if all figures pass. The tests simulate
+// the risks of a whole run.
 const (
-	idleCPUMost    = 1.2
-	idleMemoryMost = 1.05
+	passRisk = 1.0 / 64
+	failRisk = 1.0 / 10_000
 )
 
-// Light names the scenario of one lightly loaded broker.
-const Light = "light"
-
-// These are the largest ratios allowed under light load. Waking threads and single fsyncs dominate
-// the figures there, and their cost varies more than that of the work itself (docs/contributing/performance.md).
+// These are the fewest rounds in which a figure can pass and fail. They follow from the risks: n rounds fall on
+// the same side of a bound by chance in one of 2ⁿ runs.
 const (
-	lightCPUMost     = 1.1
-	lightLatencyMost = 1.2
+	RoundsToPass = 6
+	RoundsToFail = 14
 )
 
-var (
-	bounds = []bound{
-		{key: "rate", least: 0.97},
-		{key: "cpu_us", most: 1.03},
-		{key: "allocations", most: 1 + allocationNoise, optional: true},
-	}
-	// lightBounds apply to the scenario Light. Its few messages don't give a steady p99.
-	lightBounds = []bound{
-		{key: "rate", least: 0.97},
-		{key: "cpu_us", most: lightCPUMost},
-		{key: "confirm_p50_ms", most: lightLatencyMost},
-		{key: "end_p50_ms", most: lightLatencyMost},
-	}
-	// idleBounds apply to scenarios without messages.
-	idleBounds = []bound{
-		{key: "idle_cpu_percent", most: idleCPUMost},
-		{key: "connected_cpu_percent", most: idleCPUMost},
-		{key: "idle_data_mib", most: idleMemoryMost, total: "idle_mib"},
-		{key: "connected_data_mib", most: idleMemoryMost, total: "connected_mib"},
-	}
-	// restedBound is added to the other bounds if memory was measured after the load.
-	restedBound = bound{key: "rested_data_mib", most: idleMemoryMost, total: "rested_mib"}
+// Outcome says how a figure compares with its bound.
+type Outcome int
+
+const (
+	// Undecided means that the figure's interval includes its bound.
+	Undecided Outcome = iota
+	// Passed means that the whole interval meets the bound.
+	Passed
+	// Failed means that the whole interval misses the bound.
+	Failed
+	// NotKnown is for an optional figure that a build or the machine doesn't report.
+	NotKnown
+	// NotMeasured is for any other figure that is missing. It fails the build.
+	NotMeasured
 )
 
-// bounds returns the bounds that apply to the scenario.
-func (c Comparison) bounds() []bound {
-	ours := c.Reports[0]
-	if slices.ContainsFunc(ours, func(r Report) bool { return r.Connections > 0 }) {
-		return idleBounds
-	}
-	loaded := bounds
-	if c.Scenario == Light {
-		loaded = lightBounds
-	}
-	if slices.ContainsFunc(ours, func(r Report) bool { return r.RestedRSS > 0 }) {
-		return append(slices.Clone(loaded), restedBound)
-	}
-	return loaded
+// Verdict is the judgement of one figure.
+type Verdict struct {
+	// Name is the figure's label.
+	Name    string
+	Outcome Outcome
+
+	bound    bound
+	interval interval // of the ratio or the difference
+	rounds   int      // the number of rounds behind the interval
 }
 
-// Bounds describes the bounds of NoWorse, for help texts.
-func Bounds() string {
-	var all []string
-	for _, b := range bounds {
-		all = append(all, figureOf(b.key).Name+" "+b.String())
-	}
-	return fmt.Sprintf("%s;\nin the scenario %s, CPU time %s and median latencies %s;\n"+
-		"for idle brokers, CPU time %s, and memory without the program's pages\n(also after a load) %s",
-		strings.Join(all, ", "), Light, lightBounds[1], lightBounds[2], idleBounds[0], restedBound)
-}
+// Fails reports whether the verdict fails the build.
+func (v Verdict) Fails() bool { return v.Outcome == Failed || v.Outcome == NotMeasured }
 
-func figureOf(key string) Figure {
-	return Figures[slices.IndexFunc(Figures, func(f Figure) bool { return f.Key == key })]
-}
-
-func (b bound) String() string {
-	if b.least > 0 {
-		return fmt.Sprintf("at least %.2f", b.least)
-	}
-	return fmt.Sprintf("at most %.2f", b.most)
-}
-
-// missedBy returns how far the ratio is past the bound, or 0 or less if the ratio meets the bound.
-func (b bound) missedBy(ratio float64) float64 {
-	if b.least > 0 {
-		return b.least - ratio
-	}
-	return ratio - b.most
-}
-
-// NoWorse compares the first broker with an earlier build. The last argument is that build's index in
-// c.Reports. NoWorse prints each ratio beside its bound. The error lists each missed bound, and by how
-// much it was missed. If a figure was not measured, its bound counts as missed, unless the figure is
-// optional.
+// Verdicts compares the first broker with an earlier build, whose index in c.Reports is the argument.
 //
-// It judges the median of the rounds' ratios. A shared machine's speed drifts by far more than the
+// It compares the builds within each round. A shared machine's speed drifts by far more than the
 // bounds within minutes, so the two builds' own medians may come from moments that can't be compared.
+func (c Comparison) Verdicts(before int) (verdicts []Verdict) {
+	figures := c.figures()
+	for _, b := range c.bounds() {
+		figure := figureOf(figures, b.key)
+		verdict := b.judge(b.samples(figure, c.Reports[0], c.Reports[before]))
+		verdict.Name = figure.Name
+		verdicts = append(verdicts, verdict)
+	}
+	return verdicts
+}
+
+// Open names the figures for which more rounds are needed. It returns none once the build has failed.
+func (c Comparison) Open(before int) (names []string) {
+	verdicts := c.Verdicts(before)
+	if slices.ContainsFunc(verdicts, Verdict.Fails) {
+		return nil
+	}
+	for _, v := range verdicts {
+		if v.Outcome == Undecided {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// judge returns the verdict of the latest look that decides. So a figure that has passed stays passed while
+// others need more rounds, unless those rounds fail it. A look follows every second round, when each build has been
+// the first equally often.
+func (b bound) judge(samples []float64) Verdict {
+	switch {
+	case len(samples) == 0 && b.optional:
+		return Verdict{Outcome: NotKnown, bound: b}
+	case len(samples) == 0:
+		return Verdict{Outcome: NotMeasured, bound: b}
+	}
+	even := len(samples) - len(samples)%2
+	for rounds := even; rounds >= RoundsToPass; rounds -= 2 {
+		if verdict := b.look(samples[:rounds]); verdict.Outcome != Undecided {
+			return verdict
+		}
+	}
+	return b.look(samples[:max(even, 1)])
+}
+
+// look judges the interval of the samples.
+func (b bound) look(samples []float64) Verdict {
+	lowRisk, highRisk := failRisk, passRisk
+	if b.least > 0 {
+		lowRisk, highRisk = passRisk, failRisk
+	}
+	raw := intervalOf(samples, lowRisk, highRisk)
+	v := Verdict{bound: b, rounds: len(samples)}
+	v.interval = interval{low: b.fromSample(raw.low), centre: b.fromSample(raw.centre), high: b.fromSample(raw.high)}
+	lowMisses, highMisses := b.missedBy(v.interval.low) > 0, b.missedBy(v.interval.high) > 0
+	switch {
+	case lowMisses && highMisses:
+		v.Outcome = Failed
+	case !lowMisses && !highMisses:
+		v.Outcome = Passed
+	}
+	return v
+}
+
+// String names the figure, its value, its interval and its bound.
+func (v Verdict) String() string {
+	if v.rounds == 0 {
+		return v.Name + " was not measured"
+	}
+	unit := "times as much"
+	if v.bound.plus > 0 {
+		unit = "round trips"
+	}
+	return fmt.Sprintf("%s is %s %s (%s), must be %s", v.Name, v.bound.format(v.interval.centre), unit, v.spread(), v.bound)
+}
+
+// spread describes the interval.
+func (v Verdict) spread() string {
+	end := func(value float64) string {
+		if math.IsInf(value, 0) {
+			return "?"
+		}
+		return v.bound.format(value)
+	}
+	return fmt.Sprintf("%s to %s in %d rounds", end(v.interval.low), end(v.interval.high), v.rounds)
+}
+
+func (v Verdict) missedBy() float64 { return v.bound.missedBy(v.interval.centre) }
+
+// row returns the verdict's cells in the table of NoWorse.
+func (v Verdict) row() []string {
+	value, answer := v.bound.format(v.interval.centre), "undecided"
+	switch v.Outcome {
+	case NotKnown:
+		return []string{v.Name, "-", v.bound.String(), "not known", ""}
+	case NotMeasured:
+		return []string{v.Name, "-", v.bound.String(), "NOT MEASURED", ""}
+	case Passed:
+		answer = "yes"
+	case Failed:
+		answer = fmt.Sprintf("NO, by %.3f", v.missedBy())
+	}
+	return []string{v.Name, value, v.bound.String(), answer, v.spread()}
+}
+
+// NoWorse prints c.Verdicts(before) as a table. The error lists each missed bound, and by how much it was missed.
+// An undecided figure is no error.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\n%s, no worse than %s?\n", c.Scenario, c.broker(before))
-	for _, b := range c.bounds() {
-		figure, verdict := figureOf(b.key), "yes"
-		ratio := figure.Ratio(c.Reports[0], c.Reports[before]).Paired
-		switch by := b.missedBy(ratio); {
-		case ratio == 0 && b.optional:
-			verdict = "not known"
-		case ratio == 0:
-			verdict = "NOT MEASURED"
-			missed = append(missed, figure.Name+" was not measured")
-		case by > 0:
-			verdict = fmt.Sprintf("NO, by %.3f", by)
-			missed = append(missed, fmt.Sprintf("%s is %.3f times as much, must be %s: missed by %.3f", figure.Name, ratio, b, by))
+	for _, v := range c.Verdicts(before) {
+		switch v.Outcome {
+		case NotMeasured:
+			missed = append(missed, v.String())
+		case Failed:
+			missed = append(missed, fmt.Sprintf("%s: missed by %.3f", v, v.missedBy()))
 		}
-		fmt.Fprintf(table, "  %s\t%s\t%s\t%s\n", figure.Name, known("%.3f", positiveOrUnknown(ratio)), b, verdict)
-		if b.total != "" {
-			total := figureOf(b.total)
+		fmt.Fprintf(table, "  %s\n", strings.Join(v.row(), "\t"))
+		if v.bound.total != "" {
+			total := figureOf(Figures, v.bound.total)
 			ratio := total.Ratio(c.Reports[0], c.Reports[before]).Paired
-			fmt.Fprintf(table, "  %s\t%s\twith the program\tnot judged\n", total.Name, known("%.3f", positiveOrUnknown(ratio)))
+			fmt.Fprintf(table, "  %s\t%s\twith the program\tnot judged\t\n", total.Name, known("%.3f", positiveOrUnknown(ratio)))
 		}
 	}
 	if err := table.Flush(); err != nil || len(missed) == 0 {

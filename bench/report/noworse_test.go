@@ -2,10 +2,14 @@ package report
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // build returns one report for each message count. Each report describes a round of one second. The
@@ -22,15 +26,24 @@ func build(name string, cpu time.Duration, allocations int64, messages ...int64)
 	return reports
 }
 
+// repeated returns a comparison whose rounds are repeated often enough for any verdict.
+func repeated(scenario string, builds ...[]Report) Comparison {
+	c := Comparison{Scenario: scenario}
+	for _, reports := range builds {
+		c.Reports = append(c.Reports, slices.Repeat(reports, (30+len(reports)-1)/len(reports)))
+	}
+	return c
+}
+
 func TestNoWorseChecksLoadBounds(t *testing.T) {
-	before := build("old", 1000, 100, 900, 1000, 1000, 1100, 5000) // the outlier doesn't count
+	before := build("old", 1000, 100, 1000, 1000, 1000, 1000, 1000)
 	for name, c := range map[string]struct {
 		now    []Report
 		missed []string // fragments of the expected error; empty if the new build is no worse than the old
 	}{
 		"same figures":              {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
 		"better":                    {build("new", 500, 10, 2000, 2000, 2000, 2000, 2000), nil},
-		"at the bounds":             {build("new", 1030, 102, 970, 970, 970, 970, 970), nil},
+		"near the bounds":           {build("new", 1029, 101, 971, 971, 971, 971, 971), nil},
 		"slow in two rounds":        {build("new", 1000, 100, 1000, 1000, 1000, 10, 10), nil},
 		"slower":                    {build("new", 1000, 100, 960, 960, 960, 960, 960), []string{"msgs/s is 0.960", "missed by 0.010"}},
 		"more CPU time":             {build("new", 1050, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.050", "missed by 0.020"}},
@@ -41,7 +54,7 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			err := Comparison{Scenario: "cluster", Reports: [][]Report{c.now, before}}.NoWorse(&out, 1)
+			err := repeated("cluster", c.now, before).NoWorse(&out, 1)
 			if (len(c.missed) == 0 && err != nil) || (len(c.missed) > 0 && !errors.Is(err, ErrWorse)) {
 				t.Fatalf("NoWorse returned %v, want these bounds missed: %q\n%s", err, c.missed, out.String())
 			}
@@ -67,7 +80,7 @@ func TestNoWorseComparesEachRoundWithItself(t *testing.T) {
 		"slower, but lucky in the middle round":      {build("new", 1000, 100, 540, 720, 1000, 1080, 1260), true},
 	} {
 		var out strings.Builder
-		err := Comparison{Scenario: "cluster", Reports: [][]Report{c.now, before}}.NoWorse(&out, 1)
+		err := repeated("cluster", c.now, before).NoWorse(&out, 1)
 		if errors.Is(err, ErrWorse) != c.worse {
 			t.Errorf("%s: NoWorse returned %v, want worse=%v\n%s", name, err, c.worse, out.String())
 		}
@@ -86,7 +99,7 @@ func TestNoWorseChecksCPUAndLatencyUnderLightLoad(t *testing.T) {
 		"confirm p50 ms is 1.210":    light(1000, 1210, 1000),
 		"end to end p50 ms is 1.210": light(1000, 1000, 1210),
 	} {
-		err := Comparison{Scenario: Light, Reports: [][]Report{now, light(1000, 1000, 1000)}}.NoWorse(io.Discard, 1)
+		err := repeated(Light, now, light(1000, 1000, 1000)).NoWorse(io.Discard, 1)
 		if (err == nil) != (missed == "") || (err != nil && !strings.Contains(err.Error(), missed)) {
 			t.Errorf("NoWorse returned %v, want %q", err, missed)
 		}
@@ -94,11 +107,57 @@ func TestNoWorseChecksCPUAndLatencyUnderLightLoad(t *testing.T) {
 }
 
 func TestNoWorseComparesOnlyWithTheGivenBuild(t *testing.T) {
-	c := Comparison{Reports: [][]Report{build("new", 1000, 1, 500), build("null", 1, 1, 9000), build("old", 1000, 1, 500)}}
+	c := repeated("", build("new", 1000, 1, 500), build("null", 1, 1, 9000), build("old", 1000, 1, 500))
 	if err := c.NoWorse(io.Discard, 2); err != nil {
 		t.Error(err)
 	}
 	if err := c.NoWorse(io.Discard, 1); !errors.Is(err, ErrWorse) {
 		t.Errorf("NoWorse returned %v, want ErrWorse", err)
+	}
+}
+
+func TestCountsAreJudgedOnlyUnderLightLoad(t *testing.T) {
+	counted := func(change func(*Report)) []Report {
+		reports := build("b", 1000, 100, 500)
+		r := &reports[0]
+		r.Brokers, r.Confirm.P50, r.EndToEnd.P50 = 3, time.Millisecond, time.Millisecond
+		r.Fsyncs, r.Flushes, r.Written, r.Packets = 1000, 1000, 1000, 1000
+		change(r)
+		return reports
+	}
+	before := counted(func(*Report) {})
+	for missed, change := range map[string]func(*Report){
+		"fsyncs/msg is 1.060":                  func(r *Report) { r.Fsyncs = 1060 },
+		"disk flushes/msg is 2.000":            func(r *Report) { r.Flushes = 2000 },
+		"written bytes/msg is 1.060":           func(r *Report) { r.Written = 1060 },
+		"packets between brokers/msg is 1.060": func(r *Report) { r.Packets = 1060 },
+	} {
+		testsupport.ExpectText(t, "the verdict", fmt.Sprint(repeated(LightTypical, counted(change), before).NoWorse(io.Discard, 1)), missed)
+		testsupport.Must(t, repeated("steady", counted(change), before).NoWorse(io.Discard, 1))
+	}
+	var out strings.Builder
+	unknown := counted(func(r *Report) { r.Packets = 0 })
+	testsupport.Must(t, repeated(LightTypical, unknown, before).NoWorse(&out, 1))
+	testsupport.ExpectText(t, "the verdict", words(out.String()), "packets between brokers/msg - at most 1.05 not known")
+}
+
+func TestRoundTripsAreJudgedByTheirDifference(t *testing.T) {
+	took := func(trips float64) []Report {
+		return []Report{{Patterns: []Pattern{{Key: "step", Name: "a step", Rate: trips}}}}
+	}
+	testsupport.Must(t, repeated(RoundTrips, took(0.06), took(0.02)).NoWorse(io.Discard, 1))
+	testsupport.Must(t, repeated(RoundTrips, took(1), took(2)).NoWorse(io.Discard, 1))
+	for _, before := range []float64{0, 2.5} {
+		err := repeated(RoundTrips, took(before+0.5), took(before)).NoWorse(io.Discard, 1)
+		testsupport.ExpectText(t, "the verdict", fmt.Sprint(err), "a step is +0.500 round trips")
+	}
+}
+
+func TestAPassStandsUnlessLaterRoundsFailTheFigure(t *testing.T) {
+	passing := make([]float64, RoundsToPass)
+	for want, later := range map[Outcome][]float64{Passed: {1, 1}, Failed: slices.Repeat([]float64{1}, 24)} {
+		if got := (bound{most: 1.03}).judge(slices.Concat(passing, later)); got.Outcome != want {
+			t.Errorf("the outcome is %d, want %d: %s", got.Outcome, want, got)
+		}
 	}
 }

@@ -20,14 +20,22 @@ func (c Comparison) figures() []Figure {
 	if len(all) == 0 || len(all[0].Patterns) == 0 {
 		return Figures
 	}
+	format := "%.0f"
+	if c.Scenario == RoundTrips {
+		format = "%.2f"
+	}
 	var figures []Figure
 	for i, p := range all[0].Patterns { // Every report of a scenario has the same patterns.
-		figures = append(figures, Figure{p.Name, p.Key, func(r Report) float64 { return r.Patterns[i].Rate }, "%.0f"})
+		figures = append(figures, Figure{p.Name, p.Key, func(r Report) float64 { return r.Patterns[i].Rate }, format})
 	}
 	return figures
 }
 
 // patternText formats a report with patterns for Write. The rates appear in the comparison's table.
 func (r Report) patternText() string {
-	return fmt.Sprintf("%s (%d): %s, %d rows\n  verified     %s\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns), r.verdict())
+	head := fmt.Sprintf("%s (%d): %s, %d rows\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns))
+	if r.Scenario == RoundTrips { // Its steps verify no messages.
+		return head
+	}
+	return fmt.Sprintf("%s  verified     %s\n", head, r.verdict())
 }

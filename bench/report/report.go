@@ -85,6 +85,9 @@ type Report struct {
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1
 	// means unknown.
 	Written, Fsyncs int64
+	// Flushes counts the flushes of the brokers' disk, also those that other programs asked for. Packets counts
+	// the TCP segments with data between the brokers. Only --no-worse measures them; 0 means unknown.
+	Flushes, Packets int64 `json:",omitempty"`
 	// Allocations is the number of the brokers' heap allocations; -1 means unknown.
 	Allocations int64
 	// KilledAt is when a broker was killed. ConfirmGap and DeliveryGap are the longest times without

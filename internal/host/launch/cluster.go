@@ -73,6 +73,13 @@ func plan(c Config, n int) ([]Config, error) {
 			return nil, err
 		}
 		configs[i], members[i] = own, member{own.name, own.AMQPPort, own.peerPort}
+		if c.Relay != nil {
+			relayed, err := c.Relay(own.peerPort)
+			if err != nil {
+				return nil, err
+			}
+			members[i].peerPort = relayed
+		}
 	}
 	for i := range configs {
 		configs[i].members = members

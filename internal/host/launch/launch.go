@@ -84,6 +84,9 @@ type Config struct {
 	// Enter, if set, returns a command that runs the broker, such as one that sets limits. It is called
 	// once for each broker, in order.
 	Enter func() []string
+	// Relay, if set, is called with each member's port for its peers. It returns the port of 127.0.0.1 that the
+	// peers dial instead. It works only for MirrorMQ.
+	Relay func(port int) (int, error)
 	// name is the broker's name in its cluster. members lists all brokers including this one, and is
 	// empty for a standalone broker. secret is shared by all members.
 	name    string
