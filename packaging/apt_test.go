@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 )
 
 func TestSourcesComeFromTheMirrorsOfThePackages(t *testing.T) {
-	if _, err := exec.LookPath("apt-get"); err != nil {
-		t.Skip("this test needs apt-get")
-	}
+	needs(t, "apt-get")
 	const content = "the source\n"
 	for list, entry := range map[string]string{
 		"sources.list":             "deb [trusted=yes] copy:%s ./\n",

@@ -38,8 +38,7 @@ const applets = `[ awk base64 basename cat chgrp chmod chown clear cmp cp cut da
 // platforms. Without apt it builds nothing, and says so.
 func rabbitmqImage(r *release, out string) (names []string, err error) {
 	if _, err := exec.LookPath("apt-get"); err != nil {
-		fmt.Fprintln(os.Stderr, "packaging: skipped image-rabbitmq: its shell comes from Debian's packages, and this machine has no apt-get")
-		return nil, nil
+		return nil, skip(r.root, "image-rabbitmq takes its shell from Debian's packages, and this machine has no apt-get")
 	}
 	vendor, err := distribution()
 	if err != nil {
@@ -67,7 +66,9 @@ func rabbitmqImage(r *release, out string) (names []string, err error) {
 	return append(names, image...), err
 }
 
-func (r *release) sourcesArchive() string { return "mirrormq_" + r.version + "_tool-sources.tar" }
+func (r *release) sourcesArchive() string {
+	return fileName("mirrormq_" + r.version + "_tool-sources.tar")
+}
 
 // toolSources writes the archive of the tools' source packages, which the GPL requires of anyone who
 // distributes the image. A link to Debian's mirrors would not do, because the mirrors drop superseded

@@ -19,8 +19,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -81,6 +83,17 @@ func run(ctx context.Context, r *release, out string, kinds, platforms []string)
 	return writeSums(out, made)
 }
 
+// skip reports work that this machine can't do, so that a test step doesn't count as passed. The parameter
+// root is the directory of the source.
+func skip(root, reason string) error {
+	script := exec.Command("bash", filepath.Join(root, ".ci", "skip"), reason)
+	script.Stdout, script.Stderr = os.Stderr, os.Stderr
+	if err := script.Run(); err != nil {
+		return fmt.Errorf("%s: %w", reason, err)
+	}
+	return nil
+}
+
 // removeEarlier removes the files of an earlier run, so that mirrormq_*.deb matches only the new
 // version.
 func removeEarlier(out string) error {
@@ -117,9 +130,16 @@ func writeSums(out string, names []string) error {
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }
 
-// save creates a file in the output directory, and calls the given function to fill it. It removes
-// the file on failure.
+var specialCharacters = regexp.MustCompile(`[^A-Za-z0-9._-]`)
+
+// fileName replaces each special character with a hyphen, such as the ~ and the + of a version. GitHub
+// would replace them on upload, and SHA256SUMS would then list files that don't exist.
+func fileName(name string) string { return specialCharacters.ReplaceAllString(name, "-") }
+
+// save creates a file in the output directory, and calls the given function to fill it. It returns
+// the file's name, as fileName has changed it. It removes the file on failure.
 func save(out, name string, write func(io.Writer) error) ([]string, error) {
+	name = fileName(name)
 	path := filepath.Join(out, name)
 	f, err := os.Create(path)
 	if err != nil {

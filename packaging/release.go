@@ -106,5 +106,5 @@ func (r *release) source(name string) string { return filepath.Join(r.root, file
 
 // name returns the file name for a platform, without an extension.
 func (r *release) name(p program) string {
-	return "mirrormq_" + r.version + "_" + p.system + "_" + p.processor
+	return fileName("mirrormq_" + r.version + "_" + p.system + "_" + p.processor)
 }
