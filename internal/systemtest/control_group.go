@@ -1,16 +1,22 @@
 package systemtest
 
 import (
-	"context"
+	"crypto/rand"
+	_ "embed" // for controlGroupScript
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
-
-	"github.com/mirrormq/mirrormq/internal/base"
 )
+
+// controlGroupScript knows where a group can lie in each version. It is a script, because .ci/kube needs it too.
+//
+//go:embed control-group
+var controlGroupScript string
 
 // ControlGroup is a Linux control group that a test has made.
 type ControlGroup struct {
@@ -22,26 +28,30 @@ type ControlGroup struct {
 // when the test ends. This needs root. The test must end the group's processes in a Cleanup function,
 // and must register that function after this call, so that it runs before the removal.
 func NewControlGroup(t testing.TB, controller string) (ControlGroup, error) {
-	parent := ControlGroup{Dir: "/sys/fs/cgroup", Version: 2}
-	unified := parent.Set("cgroup.subtree_control", "+"+controller)
-	if unified != nil {
-		parent = ControlGroup{Dir: filepath.Join(parent.Dir, controller), Version: 1}
-	}
-	dir, err := os.MkdirTemp(parent.Dir, "mirrormq-test-")
+	dir, err := runControlGroupScript("make", "test-"+rand.Text(), controller)
 	if err != nil {
-		return ControlGroup{}, errors.Join(unified, err)
+		return ControlGroup{}, err
 	}
 	t.Cleanup(func() {
-		// The kernel refuses the removal until every killed process has left the group.
-		for range 100 {
-			if err = os.Remove(dir); err == nil {
-				return
-			}
-			_ = base.Sleep(context.Background(), 20*time.Millisecond)
+		if _, err := runControlGroupScript("remove", dir); err != nil {
+			t.Errorf("the control group should be empty after the test: %v", err)
 		}
-		t.Errorf("the control group should be empty after the test: %v", err)
 	})
-	return ControlGroup{Dir: dir, Version: parent.Version}, nil
+	if _, err := os.Stat(filepath.Join(dir, "cgroup.controllers")); err == nil {
+		return ControlGroup{Dir: dir, Version: 2}, nil
+	}
+	return ControlGroup{Dir: dir, Version: 1}, nil
+}
+
+func runControlGroupScript(arguments ...string) (output string, err error) {
+	var complaints strings.Builder
+	command := exec.Command("bash", append([]string{"-c", controlGroupScript, "control-group"}, arguments...)...)
+	command.Stderr = &complaints
+	out, err := command.Output()
+	if err != nil {
+		return "", fmt.Errorf("control-group %s: %w: %s", strings.Join(arguments, " "), err, strings.TrimSpace(complaints.String()))
+	}
+	return strings.TrimSpace(string(out)), nil
 }
 
 // Set writes a value to one of the group's files.
@@ -52,6 +62,20 @@ func (g ControlGroup) Set(file, value string) error {
 	}
 	_, err = f.WriteString(value)
 	return errors.Join(err, f.Close())
+}
+
+// LimitMemory makes Linux kill a process of the group when the group needs more bytes than these. Swap doesn't help it.
+func (g ControlGroup) LimitMemory(bytes int64) error {
+	most := fmt.Sprint(bytes)
+	limit, swap, noSwap := "memory.max", "memory.swap.max", "0"
+	if g.Version == 1 {
+		limit, swap, noSwap = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", most
+	}
+	if err := g.Set(limit, most); err != nil {
+		return err
+	}
+	_ = g.Set(swap, noSwap) // There may be no swap.
+	return nil
 }
 
 // LimitCPU limits the group to a number of cores, such as 0.5. A group that has used its time pauses until

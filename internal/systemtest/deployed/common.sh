@@ -16,7 +16,7 @@ fail() { echo "$suite: FAILED: $*" >&2; exit 1; }
 # the suite, it skips the suite. After a failure, the script's function "explain" prints the logs.
 prepare_work() {
     local why
-    why=$("$kube" check) || { echo "$suite: skipped: $why"; exit 0; }
+    why=$("$kube" check) || exec .ci/skip "$suite: $why"
     work=$(mktemp -d)
     export work NAME=mq-$suite-$$
     trap 'rm -rf --one-file-system "$work"' EXIT

@@ -24,6 +24,8 @@ const (
 	work = "/run/image"
 	// imageRoot holds the image's files.
 	imageRoot = work + "/root"
+	// controlGroup is the script that makes control groups.
+	controlGroup = "../control-group"
 )
 
 // imageConfig is the part of an image's configuration that says how to run it.
@@ -93,7 +95,29 @@ func buildAndEnclose() error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("packaging: %w\n%s", err, out)
 	}
-	enclosed := exec.Command("/proc/self/exe", os.Args[1:]...)
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	command := append([]string{self}, os.Args[1:]...)
+	if !hasPodman() {
+		return enclose(dir, command...)
+	}
+	// Podman makes groups at the root of /sys/fs/cgroup, and leaves some behind. So it gets a root of its own.
+	making := exec.Command(controlGroup, "make", filepath.Base(dir))
+	making.Stderr = os.Stderr
+	group, err := making.Output()
+	if err != nil {
+		return fmt.Errorf("the control group for Podman: %w", err)
+	}
+	dirs := strings.TrimSpace(string(group))
+	err = enclose(dir, append([]string{controlGroup, "enter", dirs}, command...)...)
+	return errors.Join(err, run(controlGroup, "remove", dirs))
+}
+
+// enclose runs a command in private namespaces, for the image in dir.
+func enclose(dir string, command ...string) error {
+	enclosed := exec.Command(command[0], command[1:]...)
 	enclosed.Env, enclosed.Stdout, enclosed.Stderr = append(os.Environ(), builtIn+"="+dir), os.Stdout, os.Stderr
 	enclosed.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL,

@@ -28,15 +28,14 @@ func newCage(t *testing.T, bytes int64) *cage {
 	t.Helper()
 	group, err := systemtest.NewControlGroup(t, "memory")
 	if err == nil {
-		most := strconv.FormatInt(bytes, 10)
-		limit, swap, noSwap, peak := "memory.max", "memory.swap.max", "0", "memory.peak"
+		err = group.LimitMemory(bytes)
+	}
+	if err == nil {
+		peak := "memory.peak"
 		if group.Version == 1 {
-			limit, swap, noSwap, peak = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", most, "memory.max_usage_in_bytes"
+			peak = "memory.max_usage_in_bytes"
 		}
-		if err = group.Set(limit, most); err == nil {
-			_ = group.Set(swap, noSwap) // There may be no swap.
-			return &cage{dir: group.Dir, peak: filepath.Join(group.Dir, peak), bytes: bytes}
-		}
+		return &cage{dir: group.Dir, peak: filepath.Join(group.Dir, peak), bytes: bytes}
 	}
 	if resident(os.Getpid(), "VmRSS:") == 0 {
 		testsupport.Impossible(t, fmt.Sprintf("this system can neither limit nor report a process's memory: %v", err))
