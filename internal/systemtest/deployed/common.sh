@@ -7,7 +7,8 @@ self=$(readlink -f "$0")
 suite=${self##*/}
 cd "${self%/*}/../../.." || exit
 kube=$PWD/.ci/kube
-unset "${!MIRRORMQ_@}" # The caller's variables may name another broker.
+# The caller's variables may name another broker. Those of the tests stay, because .ci/skip needs one.
+for variable in "${!MIRRORMQ_@}"; do [[ $variable = MIRRORMQ_TEST_* ]] || unset "$variable"; done
 
 say() { echo "$suite: $(date +%T) $*"; }
 fail() { echo "$suite: FAILED: $*" >&2; exit 1; }
