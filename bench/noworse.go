@@ -23,8 +23,8 @@ func noWorseHelp() string {
 // prepareForJudging sets the defaults of --no-worse. Many short runs decide sooner than a few long ones, because
 // most noise lies between runs, and the machine drifts less within a short round.
 //
-// About 6 s after its start, a broker releases memory once. A measurement that only sometimes included this moment
-// varied by 20 %. So a load ends before it, and idle brokers are measured after it.
+// Idle brokers get a longer warm-up: after about 6 s of rest, a broker releases memory once. A measurement that only
+// sometimes included this moment varied by 20 %. The scenario "light" ends before it.
 func (s *Named) prepareForJudging() {
 	s.countsOutside = report.IsLight(s.Name)
 	switch {

@@ -48,7 +48,7 @@ type Scenario struct {
 	// (amqp10.go). It doesn't use Driver.
 	AMQP10 bool
 	// Distance is the round-trip time between the brokers. If it is set, the run counts the round trips of single
-	// steps (trips.go), and of the other fields only WarmUp applies. Compare starts its brokers that far apart.
+	// steps (trips.go), and no other field applies. Compare starts its brokers that far apart.
 	Distance time.Duration `json:",omitempty"`
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes

@@ -12,13 +12,13 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench/report"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/trips"
 )
 
 const (
-	// tripRepeats is how often a step runs at each broker. Its median time counts.
-	tripRepeats = 3
+	// tripRepeats is how often a step runs at each broker. Its median time counts, because a broker's first
+	// publishes through an exchange take longer. A step in bulk runs once, as it has several windows.
+	tripRepeats = 5
 	// tripPatience bounds the time for all steps at one broker.
 	tripPatience = 2 * time.Minute
 )
@@ -27,9 +27,6 @@ const (
 // because those figures don't depend on which brokers happen to lead.
 func (r *run) measureTrips(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
-	if err := base.Sleep(ctx, r.WarmUp); err != nil { // A broker's first publishes through an exchange take longer.
-		return result, err
-	}
 	took := make([][]float64, len(trips.Steps)) // by step and broker
 	for _, url := range target.URLs {
 		times, err := timeSteps(ctx, url)
@@ -69,7 +66,11 @@ func timeSteps(ctx context.Context, url string) (times []time.Duration, err erro
 		return nil, err
 	}
 	for _, step := range trips.Steps {
-		took, err := step.Time(connection, tripRepeats)
+		repeats := tripRepeats
+		if step.Messages > 0 {
+			repeats = 1
+		}
+		took, err := step.Time(connection, repeats)
 		if err != nil {
 			return nil, fmt.Errorf("bench: %s: %w", step.Name, err)
 		}
