@@ -1,0 +1,37 @@
+package gateway
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// uncommittingMachine never completes a submission, like that of a leader whose mirrors are silent.
+type uncommittingMachine struct{ completingMachine }
+
+func (uncommittingMachine) Apply(_, _ uint64, _ []byte) error { return nil }
+
+type queuesHandler struct {
+	NoHandler
+	exist bool
+}
+
+func (h queuesHandler) HasQueuesOf(*Message) bool { return h.exist }
+
+func TestAWeakQuorumConfirmsNothingForADeletedQueue(t *testing.T) {
+	for _, exists := range []bool{true, false} {
+		l := newTestLoop(time.Now)
+		l.SetMachine(uncommittingMachine{})
+		srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
+		srv.Handle(queuesHandler{exist: exists})
+		l.Round()
+		s := &Session{server: srv, id: 1}
+		s.submit(NewSubmit(&Submission{seq: 1, Quorum: replicate.QuorumLeader, weak: true}))
+		l.Round()
+		if confirmed := len(s.results) > 0; confirmed != exists {
+			t.Errorf("BROKEN PROMISE: the queue exists: %t; confirmed before the commit: %t", exists, confirmed)
+		}
+	}
+}
