@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -13,17 +14,17 @@ import (
 // countingStandby counts the catch-ups that are under way.
 type countingStandby struct {
 	refusal error
-	running int
+	running atomic.Int32
 }
 
 func (s *countingStandby) BeginCatchUp(context.Context, entry.GroupID) (uint64, error) {
 	if s.refusal == nil {
-		s.running++
+		s.running.Add(1)
 	}
 	return 0, s.refusal
 }
 
-func (s *countingStandby) EndCatchUp() { s.running-- }
+func (s *countingStandby) EndCatchUp() { s.running.Add(-1) }
 
 func TestATransferRunsOnlyWithinItsStandbysCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -35,16 +36,16 @@ func TestATransferRunsOnlyWithinItsStandbysCatchUp(t *testing.T) {
 			ended <- err
 		}()
 		synctest.Wait()
-		if standby.running != 1 {
-			t.Errorf("BROKEN PROMISE: a transfer runs in %d catch-ups, want 1", standby.running)
+		if standby.running.Load() != 1 {
+			t.Errorf("BROKEN PROMISE: a transfer runs in %d catch-ups, want 1", standby.running.Load())
 		}
 		testsupport.ExpectError(t, "a transfer without messages", <-ended, errTransferLost)
 
 		standby.refusal = errors.New("the state is not saved")
 		_, err := s.receive()
 		testsupport.ExpectError(t, "a refused transfer", err, standby.refusal)
-		if standby.running != 0 {
-			t.Errorf("%d catch-ups are left, want none", standby.running)
+		if standby.running.Load() != 0 {
+			t.Errorf("%d catch-ups are left, want none", standby.running.Load())
 		}
 	})
 }
