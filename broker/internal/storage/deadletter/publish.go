@@ -2,6 +2,7 @@ package deadletter
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -17,6 +18,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
+
+// errNoRecord ends a job whose messages are deleted, or whose vhost is.
+var errNoRecord = errors.New("the queue has no record")
 
 // deadLetters are dead letters of one job that are submitted together.
 type deadLetters struct {
@@ -77,23 +81,23 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	if err := p.Parse(content.Properties); err != nil {
 		return nil, err
 	}
-	keys := []string{key}
-	var bcc entry.Keys
-	if !keyed {
-		key, bcc = string(content.RoutingKey), content.BCC
-		keys = routingKeys(key, p.Headers, bcc)
-	}
+	keys, bcc := keysOfDeadLetter(key, keyed, &content, p.Headers)
 	died := death{
 		queue: j.record.Name, exchange: string(content.Exchange), reason: reasonOf(j.Cause), key: string(content.RoutingKey), at: w.config.Now(),
 	}
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	d.passed = nil
-	queues, ifNone := w.route(j.record.Vhost, exchange, topology.Message{
+	queues, ifNone, registered := w.route(j, exchange, topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
 		Passed: &d.passed,
 	})
+	if !registered {
+		if blocked, err := w.checkRecord(ctx, j, fresh); blocked != nil || err != nil {
+			return blocked, err
+		}
+	}
 	if j.Cause != queue.Rejected && len(queues) > 0 {
 		queues, ifNone = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) }), figures.Cycle
 	}
@@ -116,18 +120,40 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 		return nil, err
 	}
 	if w.config.Tap.IsOn() {
-		w.trace(d, m.ID, &content, way{exchange, key, d.passed, queues, ifNone})
+		w.trace(d, m.ID, &content, way{exchange, keys[0], d.passed, queues, ifNone})
 	}
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)
 	} else {
 		content.Properties = properties
 		content.BCC = bcc
-		d.append(m, exchange, key, content.Field(), content.Body)
+		d.append(m, exchange, keys[0], content.Field(), content.Body)
 	}
 	d.planSettle(m.ID, queues)
 	d.size += 16
 	return nil, nil
+}
+
+// keysOfDeadLetter returns the source queue's key if it has one, and else the message's own keys.
+func keysOfDeadLetter(key string, keyed bool, content *entry.Content, headers amqp.Table) (keys []string, bcc entry.Keys) {
+	if keyed {
+		return []string{key}, bcc
+	}
+	return routingKeys(string(content.RoutingKey), headers, content.BCC), content.BCC
+}
+
+// checkRecord asks the group whether a queue that has left the topology still has dead letters to send. A route goes by
+// the vhost's name, and a new vhost may have taken that name since findQueue. The group learns of a vhost's deletion
+// before the topology shows it, so call this after the routing.
+func (w *Worker) checkRecord(ctx context.Context, j *Job, fresh bool) (*blocker, error) {
+	record, there := j.Source.LastRecord(ctx, j.Queue)
+	switch {
+	case record != nil:
+		return nil, nil
+	case there && !fresh:
+		return &w.mu.staleTopology, nil
+	}
+	return nil, errNoRecord
 }
 
 // admits reports whether the brokers have room for a dead letter, which is longer than its message by the given bytes.
@@ -209,16 +235,18 @@ func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 }
 
 // route returns a dead letter's distinct target queues, and the cause to count if there are none. It checks
-// no permissions, because they were checked when the source queue was declared.
-func (w *Worker) route(vhost, exchange string, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard) {
+// no permissions, because they were checked when the source queue was declared. It also reports whether
+// the topology still has the source queue.
+func (w *Worker) route(j *Job, exchange string, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard, registered bool) {
 	var err error
 	w.config.View(func(s *topology.State) {
-		queues, _, err = s.RouteMessage(vhost, []byte(exchange), m, nil)
+		queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
+		registered = s.QueueByID(j.Queue) != nil
 	})
 	if err != nil {
-		return nil, figures.NoSuchExchange
+		return nil, figures.NoSuchExchange, registered
 	}
-	return queues, figures.NoRoute
+	return queues, figures.NoRoute, registered
 }
 
 // submit sends dead letters to their groups; d must not change afterwards. The submissions have no

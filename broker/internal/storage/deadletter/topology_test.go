@@ -202,3 +202,43 @@ func TestInAClusterOnlyADurableSourceWaitsForARefresh(t *testing.T) {
 		}
 	}
 }
+
+// heldBodies stops the worker while it reads a body, until the test lets it go on.
+type heldBodies struct {
+	groupBodies
+	reading, goOn chan struct{}
+}
+
+func (b heldBodies) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
+	close(b.reading)
+	<-b.goOn
+	return b.groupBodies.Content(g, ref)
+}
+
+// Regression: the worker looked up the source queue, read the body, and then routed by the vhost's name.
+func TestADeadLetterOutlivesItsQueueButNotItsVhost(t *testing.T) {
+	for replacesVhost, want := range map[bool]uint64{false: 1, true: 0} {
+		bodies := heldBodies{reading: make(chan struct{}), goOn: make(chan struct{})}
+		u := newWorkerTest(t, 1, func(u *workerTest, c *deadletter.Config) {
+			bodies.u = u
+			c.Bodies = bodies
+		})
+		u.worker.TopologyReady()
+		q := u.declare(1, "q", deadTo("dead"))
+		done := u.reject(q)
+		<-bodies.reading
+
+		// The topology can't tell the two cases apart: it lacks the queue, and has a vhost of that name.
+		u.View(func(s *topology.State) { u.groups[1].Discard(s.QueueByID(q)) })
+		u.change(topology.AppendPutVhost(topology.AppendDeleteVhost(nil, "/"), topology.Vhost{Name: "/"}), nil)
+		if replacesVhost {
+			u.groups[1].DiscardDeadLetters("/")
+		}
+		dead := u.declare(1, "dead", nil)
+		close(bodies.goOn)
+		<-done
+		if c, err := u.gateways[1].Count(t.Context(), dead); err != nil || c.Ready != want {
+			t.Errorf("BROKEN PROMISE: the vhost is replaced: %t; got %d dead letters (error: %v), want %d", replacesVhost, c.Ready, err, want)
+		}
+	}
+}

@@ -198,6 +198,10 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 				j.rest = append(rangesFrom(lookup, m.ID), rest...)
 				return blocked, nil
 			}
+			if err == errNoRecord {
+				w.submit(out)
+				return nil, nil
+			}
 			if err != nil {
 				if _, there := j.Source.LastRecord(ctx, j.Queue); !there {
 					return nil, nil
