@@ -58,7 +58,7 @@ build: ## build the static binary ./mirrormq
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/tour ./broker ./broker/tests/... ./client ./cli/internal/serve ./bench
+SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/tour ./broker ./broker/internal/simulation ./broker/tests/... ./client ./cli/internal/serve ./bench
 # `make suite NAME=system` and `make check` run these packages.
 OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
