@@ -11,7 +11,7 @@ import (
 // newRoom returns the gate at which the broker's own publishers wait during an alarm.
 func (b *Broker) newRoom() *room.Gate {
 	return room.New(room.Config{
-		Brokers: b.alarmsByBroker, NextChange: b.cluster.NextChange, BrokersOf: b.layout.BrokersOf, Lengths: b.queueLengths,
+		Brokers: b.alarmsByBroker, NextChange: b.cluster.Peers.NextChange, BrokersOf: b.layout.BrokersOf, Lengths: b.queueLengths,
 		Measure: func(ctx context.Context) { b.alarms.CheckIfDue(ctx) },
 		OnWait: func(from room.Source) {
 			if g := b.groups.Get(from.Group); g != nil {
@@ -24,7 +24,7 @@ func (b *Broker) newRoom() *room.Gate {
 // alarmsByBroker returns the alarms of each broker of the cluster, beginning with this one.
 func (b *Broker) alarmsByBroker() []room.Broker {
 	all := []room.Broker{{Name: b.config.Name, Alarm: b.alarms.Alarm(), IsDiskNearlyFull: b.alarms.IsDiskNearlyFull()}}
-	for _, p := range b.cluster.Peers() {
+	for _, p := range b.cluster.Health.Peers() {
 		all = append(all, room.Broker{Name: p.Name, Alarm: p.Alarm, IsDiskNearlyFull: p.IsDiskNearlyFull})
 	}
 	return all

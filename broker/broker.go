@@ -21,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
@@ -47,11 +48,11 @@ var ErrNewcomer = cluster.ErrDataLost
 
 // ErrRemoved is the fatal error of a broker that was removed from its cluster. The broker can't
 // restart with its data.
-var ErrRemoved = cluster.ErrRemoved
+var ErrRemoved = placement.ErrRemoved
 
 // ErrLost is the fatal error of a broker whose cluster was recovered without it, from the data of
 // another broker. See Survivor.
-var ErrLost = cluster.ErrLost
+var ErrLost = placement.ErrLost
 
 // ErrLostEntries is the fatal error of a broker whose log lacks entries that it has acknowledged, for
 // example because its data directory is an old copy. The broker must be replaced.
@@ -94,7 +95,7 @@ type Broker struct {
 	http          *httpserver.Server
 	migrations    *migration.Service
 	endpoint      *membership.Endpoint
-	layout        *cluster.Layout
+	layout        *placement.Layout
 	site          *standby.Site
 	cluster       *cluster.Cluster
 	bodies        *bodies.Source

@@ -60,7 +60,7 @@ func (c Config) hosts() (own string, all []string) {
 func (b *Broker) joinedHosts() (hosts []string) {
 	if c := b.life.Cluster(); c != nil {
 		for _, name := range c.Layout.BothSites() {
-			if host, _, err := net.SplitHostPort(c.Address(name)); err == nil {
+			if host, _, err := net.SplitHostPort(c.Roster.Address(name)); err == nil {
 				hosts = append(hosts, host)
 			}
 		}

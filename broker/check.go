@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -89,14 +89,14 @@ func (o *Outlook) checkData() error {
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
-	if found.Incarnation == 0 && !cluster.IsNew(c.dataDirectory()) {
+	if found.Incarnation == 0 && !datadir.IsNew(c.dataDirectory()) {
 		return setting.Errorf("data", "data directory: %w", log.Missing(c.logDirectory()))
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {
 		return nil // The broker learns the numbers of replicas and groups when it joins.
 	}
-	layout, _, err := cluster.ReadLayout(c.dataDirectory(), c.layout(), found.Incarnation, found.Group, logger)
+	layout, _, err := datadir.ReadLayout(c.dataDirectory(), c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}

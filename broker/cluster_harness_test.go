@@ -11,8 +11,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -63,7 +64,7 @@ func startLeaderAndMirrors(t testing.TB) (c *testCluster, leader string, mirrors
 }
 
 // connectBackbone starts a real backbone, with a raftFilter in front of the broker.
-func (c *testCluster) connectBackbone(ctx context.Context, config backbone.Config) (cluster.Backbone, error) {
+func (c *testCluster) connectBackbone(ctx context.Context, config backbone.Config) (lanes.Backbone, error) {
 	filter := &raftFilter{Handler: config.Handler, to: config.Name, dropped: &c.dropped}
 	config.Handler = filter
 	started, err := backbone.Start(ctx, config)
@@ -127,7 +128,7 @@ func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (firs
 	c.T.Helper()
 	cluster := c.Brokers[name].Cluster()
 	c.Eventually("the record of the promotion", func() bool {
-		promotions, _, _ := cluster.Promotions()
+		promotions, _, _ := cluster.Promotions.Recent()
 		for _, p := range promotions {
 			if p.Group == g && p.Term > term && (first.Term == 0 || p.Term < first.Term) {
 				first = p
@@ -142,7 +143,7 @@ func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (firs
 func (c *testCluster) enter(name string) {
 	c.T.Helper()
 	err := c.Brokers["b1"].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Join(m, name, bt.FreeAddress(c.T), 12345)
+		return placement.Join(m, name, bt.FreeAddress(c.T), 12345)
 	})
 	bt.Must(c.T, err)
 }

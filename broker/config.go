@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
@@ -285,11 +286,11 @@ func setDefault[T comparable](field *T, value T) {
 }
 
 // layout returns the part of c that describes the cluster and this broker's place in it.
-func (c Config) layout() cluster.LayoutConfig {
+func (c Config) layout() placement.LayoutConfig {
 	if c.beginsAlone() {
-		return cluster.LayoutConfig{Self: c.Name}
+		return placement.LayoutConfig{Self: c.Name}
 	}
-	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Replicas: c.Copies, Groups: c.Groups}
+	return placement.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Replicas: c.Copies, Groups: c.Groups}
 }
 
 // clustered reports whether the broker is configured as part of a cluster.
@@ -318,7 +319,7 @@ func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil
 	}
-	at, secret, err := cluster.ReadOpened(c.dataDirectory())
+	at, secret, err := datadir.ReadOpened(c.dataDirectory())
 	if err != nil {
 		return c, setting.Errorf("data", "data directory: %w", err)
 	}
@@ -333,14 +334,14 @@ func (c Config) withOpened() (Config, error) {
 // peers returns the backbone addresses of all brokers by name, including this broker's current
 // address. It returns none if the broker is alone or has not joined yet.
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
-	peers, err := cluster.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0 || c.Discover != "", logger)
+	peers, err := datadir.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0 || c.Discover != "", logger)
 	if err != nil || len(c.Join) == 0 || c.NATS != "" {
 		return peers, setting.AboutFlag("data", err)
 	}
 	if len(peers) == 0 {
 		return nil, setting.AboutFlag("backbone", address.CheckJoin(c.Backbone, c.Join))
 	}
-	if cluster.IsFounder(c.dataDirectory(), c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
+	if datadir.IsFounder(c.dataDirectory(), c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
 		return peers, nil
 	}
 	peers[c.Name] = address.Current(c.Backbone, peers[c.Name], slices.Concat(c.Join, slices.Sorted(maps.Values(peers))))

@@ -4,7 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -20,9 +21,9 @@ func TestFounderKeepsHostNameOrNATAddressWithJoinFlag(t *testing.T) {
 		{"0.0.0.0:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
 	} {
 		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: at}
-		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().NextVersion()
+		m := placement.NewLayout(placement.LayoutConfig{Self: "b1"}, nil, 1).Members().NextVersion()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
-		testsupport.Must(t, cluster.KeepSurvivor(cluster.RealDirectory(config.Data), m))
+		testsupport.Must(t, datadir.KeepSurvivor(datadir.RealDirectory(config.Data), m))
 		if peers, err := config.peers(nil); peers["b1"] != c.want {
 			t.Errorf("listening on %s, formerly at %s: the broker's address is %s (error %v), want %s", c.listens, c.former, peers["b1"], err, c.want)
 		}

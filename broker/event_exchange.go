@@ -87,7 +87,7 @@ func (b *Broker) authenticateClient(ctx context.Context, given login.Credentials
 
 // ownAlarmChanged takes each new state of this broker's alarms.
 func (b *Broker) ownAlarmChanged(alarm apitypes.Alarm) {
-	b.cluster.SetAlarm(alarm)
+	b.cluster.Statuses.SetAlarm(alarm)
 	if b.eventExchange != nil {
 		b.eventExchange.OnAlarm(alarm)
 	}

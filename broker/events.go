@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -24,15 +24,15 @@ type events struct{ *Broker }
 
 // catchUp handles the events that were dropped before the broker became ready.
 func (b events) catchUp() {
-	b.cluster.ApplyAlarms()
-	for _, p := range b.cluster.Peers() {
+	b.cluster.Statuses.ApplyAlarms()
+	for _, p := range b.cluster.Health.Peers() {
 		if !p.Up { // The cluster sends no OnPeerDown for a peer that never connected.
 			b.OnPeerDown(p.Name)
 		}
 	}
 	for _, m := range b.layout.Members().Brokers {
 		if !m.Serves() { // The cluster may have stopped before it had deleted that broker's queues.
-			b.life.Spawn(func() { b.member.DeleteMemoryQueues(m.Name, cluster.VolatileGroup(m.Number)) })
+			b.life.Spawn(func() { b.member.DeleteMemoryQueues(m.Name, placement.VolatileGroup(m.Number)) })
 		}
 	}
 	b.messaging.CloseOrphans(nil, nil)
@@ -154,7 +154,7 @@ func (b *Broker) watchLog() {
 // the other brokers are still joining. Such a broker keeps running and serves the messages that it
 // can read.
 func (b *Broker) readFailed(err error) {
-	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
+	if b.cluster.Elections.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.life.Fail(err)
 	}
 }
@@ -201,4 +201,4 @@ func (b *Broker) memoryUses(ctx context.Context) (all []queue.MemoryUse) {
 	return all
 }
 
-func (e events) OnVouched(answer gateway.Vouch) { e.metadata.Vouched(answer) }
+func (e events) OnVouched(answer peermsg.Vouch) { e.metadata.Vouched(answer) }

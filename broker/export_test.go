@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
@@ -45,7 +46,7 @@ var NewMessages = (*Broker).newMessages
 func (b *Broker) Config() Config                                        { return b.config }
 func (b *Broker) Log() *log.Log                                         { return b.log }
 func (b *Broker) Metadata() *metadata.Store                             { return b.metadata }
-func (b *Broker) Layout() *cluster.Layout                               { return b.layout }
+func (b *Broker) Layout() *placement.Layout                             { return b.layout }
 func (b *Broker) Cluster() *cluster.Cluster                             { return b.cluster }
 func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return &b.groups }
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
@@ -54,7 +55,7 @@ func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return
 func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}, 0) }
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) SetStopping()                      { b.life.SetStopping() }
-func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(apitypes.Alarm(reason)) }
+func (b *Broker) Alarmed(reason string)             { b.cluster.Statuses.SetAlarm(apitypes.Alarm(reason)) }
 func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) FailWith(err error)                { b.life.Fail(err) }
@@ -127,7 +128,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	b := newBroker(t.Context(), config.withDefaults(), tuning{})
 	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
-	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
+	b.layout = placement.NewLayout(b.config.layout(), nil, 1)
 	b.alarms = alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
 	var err error
 	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, nil)); err == nil {

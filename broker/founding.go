@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
@@ -44,7 +44,7 @@ func (b *Broker) founding() membership.Founding {
 
 // awaitFounders returns when a listed broker with an empty log may vote.
 func (b *Broker) awaitFounders(ctx context.Context) error {
-	if !b.cluster.IsFounding() {
+	if !b.cluster.Founding.IsActive() {
 		return nil
 	}
 	b.life.SetNotReady("this broker has no data, and asks the other brokers")
@@ -63,7 +63,7 @@ func (c Config) beginsAlone() bool {
 	if !c.mayGrow() {
 		return false
 	}
-	return cluster.IsStandalone(c.dataDirectory()) || (len(c.Cluster) == 1 && cluster.IsNew(c.dataDirectory()))
+	return datadir.IsStandalone(c.dataDirectory()) || (len(c.Cluster) == 1 && datadir.IsNew(c.dataDirectory()))
 }
 
 // enterCluster does what needs other brokers before the layout can be read.
@@ -74,12 +74,12 @@ func (b *Broker) enterCluster(ctx context.Context, endpoint *membership.Endpoint
 		err = setting.AboutFlag("join", b.awaitOthers(func() error { return endpoint.Join(ctx, b.config.Join, b.log.Incarnation()) }))
 	case b.config.beginsAlone():
 		b.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
-		hasData := !cluster.IsNew(b.config.dataDirectory())
+		hasData := !datadir.IsNew(b.config.dataDirectory())
 		err = b.awaitOthers(func() error { return endpoint.FoundAlone(ctx, b.founding(), hasData) })
 	case len(b.config.Cluster) != 1:
 		return nil
 	}
-	if err == nil && len(b.config.Cluster) == 1 && cluster.IsNew(b.config.dataDirectory()) {
+	if err == nil && len(b.config.Cluster) == 1 && datadir.IsNew(b.config.dataDirectory()) {
 		b.life.SetNotReady("this broker has no data, and listens for other brokers")
 		err = b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return endpoint.AwaitFormerCluster(ctx, b.founding()) })
 		err = setting.AboutFlag("backbone", err)

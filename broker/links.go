@@ -54,7 +54,7 @@ func (b *Broker) stopLinks(ctx context.Context) {
 	}
 	b.links.Stop()
 	if b.life.Failure() == nil && !b.cluster.Alone() {
-		ctx, cancel := b.cluster.UntilMinority(ctx, entry.Topology)
+		ctx, cancel := b.cluster.Elections.UntilMinority(ctx, entry.Topology)
 		defer cancel()
 		b.links.HandOver(ctx)
 	}

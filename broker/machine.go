@@ -3,7 +3,7 @@ package broker
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -59,8 +59,8 @@ func (c Config) network() network.Network {
 	return c.Machine.Network
 }
 
-func (c Config) dataDirectory() cluster.Directory {
-	return cluster.Directory{Files: c.files(), Path: c.Data}
+func (c Config) dataDirectory() datadir.Directory {
+	return datadir.Directory{Files: c.files(), Path: c.Data}
 }
 
 // sharedRaft returns the settings that all durable groups share. Each call makes a new budget for their caches.

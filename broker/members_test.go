@@ -16,7 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -63,7 +63,7 @@ func TestClientsReceiveAllBrokerAddresses(t *testing.T) {
 		c.Eventually(name+" to advertise the current addresses", all(name))
 	}
 	// Loopback addresses are useless to a remote client.
-	if urls := c.Brokers["b1"].Cluster().ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
+	if urls := c.Brokers["b1"].Cluster().Statuses.ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
 		t.Errorf("a remote client gets the addresses %v, want none", urls)
 	}
 }
@@ -86,7 +86,7 @@ func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	c.Start("b2", "b3")
 	for name, b := range c.Brokers {
 		c.Eventually(name+" to know the new addresses", func() bool {
-			return b.Cluster().Address("b2") == b2.Cluster["b2"] && b.Cluster().Address("b3") == b3.Backbone
+			return b.Cluster().Roster.Address("b2") == b2.Cluster["b2"] && b.Cluster().Roster.Address("b3") == b3.Backbone
 		})
 	}
 	c.Stop("b1")
@@ -145,10 +145,10 @@ func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
 	data := c.Configs["b1"].Data
 	found, err := log.Describe(filepath.Join(data, "log"))
 	bt.Must(t, err)
-	layout, err := cluster.ReadSurvivor(cluster.RealDirectory(data), "b1", found.Incarnation, found.Group)
+	layout, err := datadir.ReadSurvivor(datadir.RealDirectory(data), "b1", found.Incarnation, found.Group)
 	bt.Must(t, err)
 	members, err := layout.Survivor("")
-	if err = errors.Join(err, cluster.KeepSurvivor(cluster.RealDirectory(data), members)); err != nil {
+	if err = errors.Join(err, datadir.KeepSurvivor(datadir.RealDirectory(data), members)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

@@ -6,8 +6,12 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -44,7 +48,7 @@ func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 type stores struct {
 	entries     replicate.Log
 	checkpoints raftgroup.CheckpointLog
-	promises    *cluster.Promises // the last log position of each replica that this broker has dropped
+	promises    *datadir.Promises // the last log position of each replica that this broker has dropped
 }
 
 // openRaft creates a durable group's raft node and checkpointer.
@@ -54,14 +58,14 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.History, c.Applied = from.Members, from.History, from.At
 	c.Notify, c.Logger = l.Notify, b.logger
-	c.Transport, c.Feeder = b.cluster.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
+	c.Transport, c.Feeder = b.cluster.Elections.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
 	// The topology group sends appends and commit indexes without delay, because each topology change
 	// waits until all brokers have applied the change.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
 	if g == entry.Topology {
 		c.IsLandmark = topology.ChangesAdmissions
 	}
-	c.HasRoom = b.cluster.HasRoom
+	c.HasRoom = b.cluster.Sites.HasRoom
 	if b.beganAsStandby {
 		c.CommitLimit = func() uint64 { return b.site.CommitLimit(g) }
 	}
@@ -74,11 +78,11 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	l.SetConsensus(raftgroup.Raft{Node: node})
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
-		AllPresent: func() bool { return b.cluster.ReachesAllOf(g) },
+		AllPresent: func() bool { return b.cluster.Peers.ReachesAllOf(g) },
 		// Release 0.5.0 must be able to read the topology's head. It then refuses the data, and names their level.
 		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.LowestLevel },
 	})
-	if err := b.cluster.AddGroup(l, checkpoints); err != nil {
+	if err := b.cluster.Elections.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
 	}
 	return node, checkpoints, nil
@@ -94,7 +98,7 @@ func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
 	return endpoint
 }
 
-func (b *Broker) clusterConfig(layout *cluster.Layout, endpoint *membership.Endpoint, pauses *pause.Detector, configured map[string]string) cluster.Config {
+func (b *Broker) clusterConfig(layout *placement.Layout, endpoint *membership.Endpoint, pauses *pause.Detector, configured map[string]string) cluster.Config {
 	c := b.config
 	config := cluster.Config{
 		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
@@ -125,7 +129,7 @@ func (b *Broker) openGateways(m *topology.Members) {
 			return
 		}
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
-			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster,
+			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster.Lanes,
 			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.tickSoon,
 			OnAccepted: b.cluster.NoteSession, AfterFunc: b.tuning.afterFunc,
 		}))
@@ -134,7 +138,7 @@ func (b *Broker) openGateways(m *topology.Members) {
 		open(entry.GroupID(id), len(m.Groups[id].Brokers))
 	}
 	for i := range m.Brokers {
-		open(cluster.VolatileGroup(m.Brokers[i].Number), 1)
+		open(placement.VolatileGroup(m.Brokers[i].Number), 1)
 	}
 }
 
@@ -176,7 +180,7 @@ func (b *Broker) newThinner(id entry.GroupID, store thinning.Store) *thinning.Th
 // newGroupLoop creates the loop of a queue group, and the server that answers the group's gateways.
 func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgroup.Loop {
 	l := raftgroup.New(config)
-	server := gateway.NewServer(l, id, b.cluster.Serving)
+	server := gateway.NewServer(l, id, b.cluster.Peers.Serving)
 	server.SetGrace(b.config.UnackedGrace)
 	b.servers.Put(id, server)
 	return l
@@ -187,11 +191,11 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
 	c.Server, c.OnFreed = b.servers.Get(id), b.config.OnFreed
 	if c.Node != nil {
-		c.Cluster, c.Gateway = b.cluster, b.gateways.Get(id)
+		c.Cluster, c.Gateway = groupCluster{b.cluster.Lanes, b.cluster.Elections}, b.gateways.Get(id)
 	}
 	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
-	c.MayHaveClients = b.cluster.MayHaveClients
+	c.MayHaveClients = b.cluster.Health.MayHaveClients
 	c.Tap, c.Spawn, c.Room = &b.tap, b.life.Spawn, b.room
 	c.IsEnding = func() bool { return b.life.Failure() != nil || b.life.Context().Err() != nil }
 	if b.config.MemoryLimit > 0 {
@@ -225,4 +229,10 @@ func (b *Broker) newRelocator() *relocation.Worker {
 		},
 		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
 	})
+}
+
+// groupCluster implements queuegroup.Cluster.
+type groupCluster struct {
+	*lanes.Lanes
+	*leaders.Elections
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -49,12 +49,12 @@ func (b *Broker) watchPartition(ctx context.Context) {
 // awaitPartition returns true once the majority has been missing for lifecycle.PartitionTimeout. It returns false
 // when all brokers are reachable, or ctx has ended.
 func (b *Broker) awaitPartition(ctx context.Context) bool {
-	isAway := func(p cluster.PeerInfo) bool { return !p.Up }
+	isAway := func(p peers.PeerInfo) bool { return !p.Up }
 	for polls := 0; base.Sleep(ctx, partitionPoll) == nil; {
 		switch {
 		case b.life.Ready() && b.life.Partitioned() != nil:
 			polls++
-		case slices.ContainsFunc(b.cluster.Peers(), isAway):
+		case slices.ContainsFunc(b.cluster.Health.Peers(), isAway):
 			polls = 0
 		default:
 			return false

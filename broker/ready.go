@@ -81,7 +81,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		if err := b.awaitMirrors(ctx); err != nil {
 			return err
 		}
-		return b.cluster.AwaitVote(ctx)
+		return b.cluster.Elections.AwaitVote(ctx)
 	}
 	for _, g := range b.groups.All() {
 		if g.Node() != nil {
@@ -131,7 +131,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 		if w.AwaitLeader(brief) == nil {
 			continue
 		}
-		quorate, cancel := b.cluster.UntilMinority(ctx, id)
+		quorate, cancel := b.cluster.Elections.UntilMinority(ctx, id)
 		err := w.AwaitLeader(quorate)
 		cancel()
 		if ctx.Err() != nil {
@@ -148,7 +148,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 // awaitTopology waits until the topology has a leader. If there is no majority after
 // leaderTimeout, the broker refuses clients for the rest of the wait.
 func (b *Broker) awaitTopology(ctx context.Context) error {
-	if b.cluster.AwaitsReplace() {
+	if b.cluster.Replacements.AwaitsReplace() {
 		b.listeners.Refuse()
 		b.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + b.config.Name)
 		if err := b.awaitOthers(func() error { return b.awaitReplace(ctx) }); err != nil {
@@ -163,7 +163,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if b.life.Partitioned() != nil || b.cluster.AwaitsFirstEntry() {
+		if b.life.Partitioned() != nil || b.cluster.Founding.AwaitsFirstEntry() {
 			b.refuseClients()
 		}
 	}
@@ -179,10 +179,10 @@ func (b *Broker) awaitReplace(ctx context.Context) error {
 // a majority. Without this wait, clients would wait for bodies that are still being replicated.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
-		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {
+		if g.Node() == nil || !b.cluster.Elections.IsVoter(g.ID()) {
 			continue // A new replica needs no wait, because it reads missing bodies from other brokers.
 		}
-		quorate, cancel := b.cluster.UntilMinority(ctx, g.ID())
+		quorate, cancel := b.cluster.Elections.UntilMinority(ctx, g.ID())
 		var o raftgroup.Outcome
 		err := retryOnTimeout(func() (err error) {
 			o, err = b.gateways.Get(g.ID()).SubmitAndWait(quorate, raftgroup.TakeOps())

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -33,7 +33,9 @@ func (c *catchupTest) loseData() <-chan error {
 	}()
 	for _, name := range []string{c.leader, c.third} {
 		seen := c.Brokers[name].Cluster()
-		c.Eventually("the replacement to await approval", func() bool { return cluster.IsReplacement(seen.Incarnation(c.away)) && !seen.Trusted(c.away) })
+		c.Eventually("the replacement to await approval", func() bool {
+			return placement.IsReplacement(seen.Peers.Incarnation(c.away)) && !seen.Peers.Trusted(c.away)
+		})
 	}
 	return started
 }
@@ -57,7 +59,7 @@ func (c *catchupTest) replace(started <-chan error) {
 	c.T.Helper()
 	c.approve(started)
 	for _, name := range c.Names {
-		err := c.Brokers[name].Cluster().AwaitMembers(c.T.Context(), c.away, func(m replicate.Members) bool {
+		err := c.Brokers[name].Cluster().Elections.AwaitMembers(c.T.Context(), c.away, func(m replicate.Members) bool {
 			return len(m.Voters) == 3 && slices.Contains(m.Voters, c.Brokers[c.away].Layout().ID()) && len(m.Learners) == 0
 		})
 		bt.Must(c.T, err)

@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp10server"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
@@ -115,7 +117,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
 		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause},
 		Stream: streamserver.Server{
-			Advertised: b.cluster.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
+			Advertised: b.cluster.Statuses.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
 		},
 	})
@@ -149,7 +151,7 @@ func (b *Broker) serverSettings() transport.Settings {
 // amqpConfig returns the settings that only the server of AMQP 0-9-1 needs.
 func (b *Broker) amqpConfig() amqp091server.Config {
 	return amqp091server.Config{
-		Ports: b.listeners.Ports(), ClientAddresses: b.cluster.ClientAddresses,
+		Ports: b.listeners.Ports(), ClientAddresses: b.cluster.Statuses.ClientAddresses,
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
 	}
 }
@@ -162,7 +164,8 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		Name: b.config.Name, Replicas: b.layout.PresentReplicas(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
-		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",
+		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause,
+		Cluster: messagingCluster{b.cluster.Peers, b.cluster.Statuses, b.cluster.Elections}, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {
 				return w
@@ -194,4 +197,11 @@ func (b *Broker) subscriberBound() func(entry.QueueID, messaging.Subscriber) {
 		}
 		b.groups.Get(b.metadata.MemoryGroup()).Bound(q, bound)
 	}
+}
+
+// messagingCluster implements messaging.Cluster.
+type messagingCluster struct {
+	*peers.Table
+	*peers.Statuses
+	*leaders.Elections
 }

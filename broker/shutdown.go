@@ -82,7 +82,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)
 	cancel()
-	b.cluster.HandOver(ctx)
+	b.cluster.Elections.HandOver(ctx)
 	if b.server != nil {
 		b.server.Stop(ctx, stopReason)
 		b.messaging.AwaitEnded(ctx) // The HTTP API has connections too.
@@ -91,7 +91,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 		b.flushEvents(ctx)
 		b.awaitCommits(ctx)
 	}
-	committing, cancel := b.cluster.UntilMinority(ctx, b.gateways.Keys()...)
+	committing, cancel := b.cluster.Elections.UntilMinority(ctx, b.gateways.Keys()...)
 	if b.deadLetters.IsTopologyReady() {
 		for _, g := range b.groups.All() {
 			g.AwaitDeadLetters(committing)
@@ -139,7 +139,7 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 		if id >= entry.Volatile && b.groups.Get(id) == nil {
 			continue
 		}
-		ctx, cancel := b.cluster.UntilMinority(ctx, id)
+		ctx, cancel := b.cluster.Elections.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, raftgroup.TakeOps()); err != nil {
 			b.logger.Warn("stopping before all submissions are committed", "group", id, "err", err)
 		}
@@ -155,7 +155,7 @@ func (b *Broker) removeRecipients(ctx context.Context) {
 		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {
 			continue
 		}
-		ctx, cancel := b.cluster.UntilMinority(ctx, id)
+		ctx, cancel := b.cluster.Elections.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, queue.AppendRemoveRecipient(raftgroup.TakeOps(), w.Session)); err != nil {
 			b.logger.Debug("stopping without telling a group that this broker's clients hold no deliveries", "group", id, "err", err)
 		}

@@ -14,6 +14,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -40,7 +43,7 @@ type simBroker struct {
 	// The flag "founder" marks an initial member, and "joins" marks a broker that joins the running
 	// cluster. The flag "asks" is set while that broker's join request is pending.
 	founder, joins, asks bool
-	promises             *cluster.Promises
+	promises             *datadir.Promises
 	process              *simProcess // nil while the broker is down
 	// upgraded is true if the broker can read formats that the previous release can't.
 	upgraded bool
@@ -99,7 +102,7 @@ func (b *simBroker) empty() {
 	s := b.s
 	s.incarnations++
 	b.incarnation, b.members = s.incarnations, nil
-	b.disk, b.promises = newSimDisk(s, b), new(cluster.Promises)
+	b.disk, b.promises = newSimDisk(s, b), new(datadir.Promises)
 	b.files = memdisk.New(0).Mount()
 	if err := b.files.MkdirAll(simData, 0o700); err != nil {
 		s.fatalf("making the data directory of %s: %v", b.name, err)
@@ -162,12 +165,12 @@ func (p *simProcess) open() error {
 		}},
 	}, tuning{afterFunc: p.later})
 	p.broker, b.alarms = b, alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
-	b.layout = cluster.NewLayout(b.config.layout(), p.of.members, 0)
+	b.layout = placement.NewLayout(b.config.layout(), p.of.members, 0)
 	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
 	config := b.clusterConfig(b.layout, b.endpoint, b.pause, nil)
 	config.Log, config.Jitter = simClusterLog{b.log, p.of.disk}, s.random.Float64
 	config.StartsAlone = len(s.brokers) == 1
-	config.Connect = func(_ context.Context, c backbone.Config) (cluster.Backbone, error) {
+	config.Connect = func(_ context.Context, c backbone.Config) (lanes.Backbone, error) {
 		p.backbone.begin(c)
 		return p.backbone, nil
 	}

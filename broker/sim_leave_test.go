@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -19,7 +19,7 @@ func (s *simulation) leave(by *simProcess, name string) {
 		for i := range m.Brokers {
 			if b := &m.Brokers[i]; b.State == topology.Draining {
 				if stays {
-					return cluster.Undrain(m, b.Name)
+					return placement.Undrain(m, b.Name)
 				}
 				return nil, nil
 			}
@@ -27,7 +27,7 @@ func (s *simulation) leave(by *simProcess, name string) {
 		if countActive(m) <= 3 {
 			return nil, nil
 		}
-		return cluster.Drain(m, name, true)
+		return placement.Drain(m, name, true)
 	})
 }
 

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -21,7 +22,7 @@ func (b *simBroker) start() {
 	if b.process != nil {
 		return
 	}
-	if b.members != nil && !slices.Contains(cluster.NewLayout(cluster.LayoutConfig{Self: b.name}, b.members, 0).Names(), b.name) {
+	if b.members != nil && !slices.Contains(placement.NewLayout(placement.LayoutConfig{Self: b.name}, b.members, 0).Names(), b.name) {
 		b.anew()
 	}
 	if b.joins && b.members == nil {
@@ -84,16 +85,19 @@ func (b *simBroker) upgrade() {
 // asReleased rewrites an outgoing message in the format of the previous release, unless this broker
 // was upgraded.
 func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
-	if b.upgraded || c != backbone.Gateway || payload[0] != gateway.ToGateway || payload[2] != byte(gateway.MsgApplied) {
+	if b.upgraded || c != backbone.Gateway || payload[0] != gateway.ToGateway || !peermsg.Is(payload[1:]) {
 		return payload
 	}
-	m, err := gateway.ParseMessage(payload[1:])
+	m, err := peermsg.Parse(payload[1:])
 	if err != nil {
 		b.s.fatalf("%s sent the unparsable message %q: %v", b.name, payload, err)
 	}
-	a := m.Applied()
+	a, isApplied := m.(peermsg.Applied)
+	if !isApplied {
+		return payload
+	}
 	a.FormatLevel = topology.LowestLevel
-	return gateway.NewApplied(a).Append([]byte{gateway.ToGateway})
+	return peermsg.Append([]byte{gateway.ToGateway}, a)
 }
 
 // beside starts the broker's background goroutines.
@@ -203,7 +207,7 @@ func (p *simProcess) resume(d time.Duration) {
 
 // die stops all of the process's activity.
 func (p *simProcess) die() {
-	_, _, unclean := p.broker.cluster.Promotions()
+	_, _, unclean := p.broker.cluster.Promotions.Recent()
 	p.s.counts.unclean += int(unclean)
 	p.dead = true
 	p.of.disk.crash()
@@ -232,7 +236,7 @@ func (p *simProcess) stop() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 		defer cancel()
 		context.AfterFunc(b.life.Context(), cancel)
-		b.cluster.HandOver(ctx)
+		b.cluster.Elections.HandOver(ctx)
 		if p.dead {
 			return // The process was killed meanwhile.
 		}

@@ -303,7 +303,7 @@ func (b *simBackbone) begin(c backbone.Config) {
 	}
 }
 
-// AddPeer implements cluster.Backbone.
+// AddPeer implements lanes.Backbone.
 func (b *simBackbone) AddPeer(name string, place uint8, _ string) error {
 	b.s.beside()
 	defer b.s.besides()
@@ -311,7 +311,7 @@ func (b *simBackbone) AddPeer(name string, place uint8, _ string) error {
 	return nil
 }
 
-// RemovePeer implements cluster.Backbone.
+// RemovePeer implements lanes.Backbone.
 func (b *simBackbone) RemovePeer(name string) {
 	_ = b.p.played("forgets "+name, func() error {
 		if b.p.up[name] {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -49,7 +49,7 @@ func (s *simulation) playPart() {
 	s.playFor(2 * time.Second)
 	for _, part := range [][2]*simBroker{{other, alone}, {alone, other}} {
 		part[0].process.changeMembers(func(m *topology.Members) (*topology.Members, error) {
-			return cluster.Drain(m, part[1].name, true)
+			return placement.Drain(m, part[1].name, true)
 		})
 	}
 	s.until(15*time.Second, "the majority removes a broker", func() string {

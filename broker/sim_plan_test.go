@@ -299,8 +299,8 @@ func (s *simulation) tryFault() {
 		b.disk.broken = true
 	case up && p.groups[group] != nil && s.chance(s.plan.transfer):
 		to := s.brokers[s.random.IntN(len(s.brokers))].name
-		if to != b.name && p.broker.groups.Get(group) != nil && p.broker.cluster.Leads(group) {
-			err := p.broker.cluster.TransferLeader(group, to)
+		if to != b.name && p.broker.groups.Get(group) != nil && p.broker.cluster.Elections.Leads(group) {
+			err := p.broker.cluster.Elections.TransferLeader(group, to)
 			s.counts.transfers++
 			s.tell("transfer of group %d from %s to %s: %v", group, b.name, to, err)
 			p.groups[group].Loop().Wake()

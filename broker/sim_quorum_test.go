@@ -82,7 +82,7 @@ func (l *simLog) contains(content string) bool {
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {
-		_, _, n := b.process.broker.cluster.Promotions()
+		_, _, n := b.process.broker.cluster.Promotions.Recent()
 		unclean += int(n)
 	}
 	for _, c := range m.confirms {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -68,7 +68,7 @@ func (b *simBroker) join() {
 			}
 			ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
 			err := p.broker.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-				return cluster.Join(m, b.name, b.name, uint64(b.incarnation))
+				return placement.Join(m, b.name, b.name, uint64(b.incarnation))
 			})
 			cancel()
 			if err != nil {
@@ -163,7 +163,7 @@ func (p *simProcess) forget(id entry.GroupID, reached entry.Position) error {
 // readsFrom returns the process from which this broker reads a group's message bodies, or nil.
 func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 	for _, from := range append([]*simBroker{p.of}, p.s.brokers...) {
-		if q := from.process; q != nil && q.groups[g] != nil && q.broker.groups.Get(g) != nil && q.broker.cluster.IsVoter(g) {
+		if q := from.process; q != nil && q.groups[g] != nil && q.broker.groups.Get(g) != nil && q.broker.cluster.Elections.IsVoter(g) {
 			return q
 		}
 	}

@@ -83,7 +83,7 @@ func (b *Broker) openSite() error {
 
 // awaitRole returns once this broker belongs to the active site, which most do from their start.
 func (b *Broker) awaitRole(ctx context.Context) error {
-	if b.beganAsStandby && b.cluster.AwaitsReplace() {
+	if b.beganAsStandby && b.cluster.Replacements.AwaitsReplace() {
 		return setting.Errorf("standby", "this broker is a standby that has lost its data: empty the data directory again, and start it with --standby --join in place of --cluster")
 	}
 	if b.beganAsStandby {
@@ -107,8 +107,8 @@ func (b *Broker) awaitRole(ctx context.Context) error {
 
 // restartAsStandby ends this run once a planned switch has taken the broker's vote.
 func (b *Broker) restartAsStandby(ctx context.Context) {
-	isDemoted := func() bool { return b.layout.StandsBy() && !b.cluster.IsVoter(entry.Topology) }
-	if base.Await(ctx, b.cluster.NextChange, isDemoted) != nil {
+	isDemoted := func() bool { return b.layout.StandsBy() && !b.cluster.Elections.IsVoter(entry.Topology) }
+	if base.Await(ctx, b.cluster.Peers.NextChange, isDemoted) != nil {
 		return
 	}
 	if err := b.member.KeepMembers(b.layout.Members()); err != nil {

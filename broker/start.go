@@ -123,7 +123,7 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 // run connects to the other brokers, runs the groups and their workers, and waits until the broker
 // has caught up.
 func (b *Broker) run(ctx context.Context, member *membership.Member) error {
-	b.cluster.BeginFounding()
+	b.cluster.Founding.Begin()
 	if err := b.awaitOthers(func() error { return member.Connect(ctx) }); err != nil {
 		return setting.AboutFlag("backbone", err)
 	}

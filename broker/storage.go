@@ -6,8 +6,9 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
@@ -27,14 +28,14 @@ func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 	}
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger, Observe: registry.ObserveFsync,
-		MustExist: !cluster.IsNew(c.dataDirectory()), // The layout is written after the log.
+		MustExist: !datadir.IsNew(c.dataDirectory()), // The layout is written after the log.
 		Files:     c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
 	})
 }
 
 // openLayout reads the cluster's members from the data directory. A new broker with Config.Join
 // first joins its cluster.
-func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, store *log.Log) (*cluster.Layout, error) {
+func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, store *log.Log) (*placement.Layout, error) {
 	if err := b.config.dataDirectory().Repair(b.logger); err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
@@ -45,7 +46,7 @@ func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, 
 	if logged := store.Groups(); len(logged) > 0 {
 		lastGroup = int(logged[len(logged)-1])
 	}
-	layout, err := cluster.OpenLayout(b.config.dataDirectory(), b.config.layout(), store.Incarnation(), lastGroup, b.logger)
+	layout, err := datadir.OpenLayout(b.config.dataDirectory(), b.config.layout(), store.Incarnation(), lastGroup, b.logger)
 	if err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
@@ -64,8 +65,8 @@ func (b *Broker) trustShadows(ctx context.Context) {
 
 // openGroups restores all groups from the log, and creates b.member, which manages them. It starts
 // none of them.
-func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
-	promises, err := cluster.OpenPromises(b.config.dataDirectory())
+func (b *Broker) openGroups(layout *placement.Layout, store *log.Log) error {
+	promises, err := datadir.OpenPromises(b.config.dataDirectory())
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	if err := replicas.openTopology(); err != nil {
 		return err
 	}
-	b.member = b.newMember(b.metadata, replicas, cluster.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
+	b.member = b.newMember(b.metadata, replicas, datadir.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
 	if m := b.metadata.Members(); m != nil { // After a crash, the data directory's list of members may be stale.
 		events{b}.OnMembers(m)
 	}

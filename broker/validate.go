@@ -8,8 +8,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
@@ -77,8 +77,8 @@ func (c Config) validate() error {
 	if c.Founders != "" && c.Founders != foundersAll && c.Founders != foundersMajority {
 		refuse("founders", "founders %q: want all or majority", c.Founders)
 	}
-	if c.Groups < 0 || c.Groups > cluster.MaxGroups {
-		refuse("groups", "groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
+	if c.Groups < 0 || c.Groups > placement.MaxGroups {
+		refuse("groups", "groups %d: must be from 1 to %d", c.Groups, placement.MaxGroups)
 	}
 	switch brokers := len(c.Cluster); {
 	case len(c.Join) > 0: // The cluster determines the number of replicas.

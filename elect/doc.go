@@ -3,7 +3,7 @@
 // group's owner when to make raft forget the leader, campaign, or transfer leadership.
 //
 // The package is pure: it has no goroutine, clock, I/O or randomness of its own. Each input carries
-// the time, and the output is a list of actions. The owner is package cluster, which passes the
+// the time, and the output is a list of actions. The owner is package leaders, which passes the
 // actions to package replicate.
 //
 //	beats of other brokers ──▶ ParseBeats ──▶ Elector.Beat ┐

@@ -17,7 +17,7 @@ import (
 
 const (
 	// detourAfter is how long the direct route must be silent to count as cut. It is shorter than the
-	// time after which package cluster moves leadership away from a partly reachable broker.
+	// time after which package leaders moves leadership away from a partly reachable broker.
 	detourAfter = 300 * time.Millisecond
 	// provedAfter is how long a peer's hellos must arrive only through relays before a detour is used.
 	// If the peer was merely paused or slow, its direct hellos arrive together with the relayed ones.

@@ -48,6 +48,10 @@ var arrows = []forbidden{
 		[]string{"broker/internal/protocol"}, []string{"broker/internal/storage", "queue", "log", "replicate"}, true,
 		"a protocol reaches the queues only through package messaging",
 	},
+	{
+		[]string{"broker/internal/node/placement", "broker/internal/node/peermsg"}, []string{"broker", "log", "internal/backbone"}, false,
+		"the placement and the messages between brokers need no running broker",
+	},
 	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},
 	{[]string{"queue", "internal/model/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
@@ -302,7 +302,7 @@ func (c *Checker) admitPage(id *Identity, origin string) error {
 
 // Admit returns nil if the user may connect from remote.
 func (c *Checker) Admit(user string, remote net.Addr) error {
-	if user == topology.Guest && !c.remoteGuest.Load() && !cluster.IsLoopback(remote) {
+	if user == topology.Guest && !c.remoteGuest.Load() && !peers.IsLoopback(remote) {
 		return errLoopback
 	}
 	return nil

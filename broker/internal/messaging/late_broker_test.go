@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -50,7 +51,7 @@ func newAdmittedTopology(t *testing.T) *admittedTopology {
 
 func (*admittedTopology) MayLag() bool                     { return true }
 func (*admittedTopology) ReachesVoter(uint64) bool         { return true }
-func (*admittedTopology) AskToVouch(uint64, gateway.Vouch) {}
+func (*admittedTopology) AskToVouch(uint64, peermsg.Vouch) {}
 func (m *admittedTopology) Version() uint64                { return m.version.Load() }
 func (m *admittedTopology) BeginProof() *freshness.Proof   { return m.prover.Begin() }
 func (m *admittedTopology) BeginRefresh() <-chan struct{}  { return m.current }
@@ -78,7 +79,7 @@ func (m *admittedTopology) admit(token uint64) {
 // vouch completes the proofs that have begun.
 func (m *admittedTopology) vouch() {
 	<-time.After(10 * time.Millisecond)
-	m.prover.Vouched(gateway.Vouch{Voter: 1, Round: math.MaxUint64})
+	m.prover.Vouched(peermsg.Vouch{Voter: 1, Round: math.MaxUint64})
 	synctest.Wait()
 }
 
@@ -86,7 +87,7 @@ func (m *admittedTopology) vouch() {
 func (m *admittedTopology) noticeSkip() {
 	<-time.After(10 * time.Millisecond)
 	m.admit(0)
-	m.prover.Vouched(gateway.Vouch{})
+	m.prover.Vouched(peermsg.Vouch{})
 	synctest.Wait()
 	m.refreshed <- struct{}{}
 	synctest.Wait()

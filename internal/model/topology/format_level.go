@@ -21,12 +21,12 @@ import (
 //	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence
 //	    detours between brokers (backbone.kindDetour, and one more byte in hellos)
 //	    the format level itself, and the cluster's members (see Members)
-//	    AppendForgetTransient, cluster.Phase, log.Log.Forget
+//	    AppendForgetTransient, peers.Phase, log.Log.Forget
 //	    queue.Restored, gateway.MsgCopy and MsgCopied
 //	    AppendRelocateQueue, and the ops from queue.Adopt through queue.Configure
 //	    AppendPutPolicy, and lookaheads in permissions
 //	    AppendPutLimit, AppendPutParameter, AppendPutTopicPermission
-//	    the messages from gateway.MsgAdopt through gateway.MsgAnswer
+//	    the messages from gateway.MsgAdopt through peermsg.Answer
 //	    password hashes other than SHA-256, AppendNoteDefinitions, AppendKeepSessionKey
 //	    heartbeats of quiescent groups, sent along with hellos (backbone.kindBeat)
 //	2   commit 031437b6, on the way to release 0.3.0:
@@ -79,7 +79,7 @@ import (
 //	    traces: their parameters and hidden streams (trace.go)
 //	    the op queue.Checked, and its checksums in the windows of producers
 //	    the call gateway.MsgReadIndex
-//	    gateway.MsgCatchUp and MsgSlowDown
+//	    peermsg.CatchUp and peermsg.SlowDown
 //	    the op queue.KeptLetter
 //	    limits on MQTT's state in a submission (mqtt_limits.go)
 //	    tickets of the writers of retained messages (retained_tickets.go)
@@ -93,11 +93,11 @@ import (
 //	    the op queue.SettleRelocated
 //	    stored auto-delete and non-durable queues, queue.Settings.AutoDelete, and the op queue.NoteConsumer
 //	    the history of terms in a checkpoint
-//	    admissions, gateway.MsgVouch and MsgVouched, and the op queue.ForEachQueue
+//	    admissions, peermsg.Vouch and peermsg.Vouched, and the op queue.ForEachQueue
 //	    thin entries, in the log and in a transfer
 //	    the call gateway.MsgChanges
 //	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left
-//	    standbys and takeovers in Members, gateway.MsgSite, and entry.Content.IsInherited
+//	    standbys and takeovers in Members, peermsg.SiteQuestion, and entry.Content.IsInherited
 //	7   release 0.7.0
 const FormatLevel = 7
 

@@ -46,7 +46,7 @@ func (s *Source) ChangedQueues() (names []apitypes.QueueName) {
 func (s *Source) askForChanges() map[entry.GroupID]*gateway.Changes {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
-	changes, living := make(map[entry.GroupID]*gateway.Changes), s.Membership.Living()
+	changes, living := make(map[entry.GroupID]*gateway.Changes), s.Membership.Peers.Living()
 	var asking sync.WaitGroup
 	for id, w := range s.Gateways.All() {
 		if read(s, func(state *topology.State) int { return state.QueuesIn(id) }) == 0 {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/elect"
@@ -79,7 +79,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 			})
 		}
 	} else {
-		g.Lag = lag(status.Last.Index, s.Membership.LeaderPosition(id).Index)
+		g.Lag = lag(status.Last.Index, s.Membership.Elections.LeaderPosition(id).Index)
 	}
 	return g
 }
@@ -105,7 +105,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		v.ID = members.Cluster
 	}
 	v.Brokers[0].Number, v.Brokers[0].State, v.Brokers[0].Leaves = memberOf(members, s.Name)
-	for _, p := range s.Membership.Peers() {
+	for _, p := range s.Membership.Health.Peers() {
 		if p.Since.IsZero() {
 			p.Since = s.Started // The peer has been down since this broker started.
 		}
@@ -120,9 +120,9 @@ func (s *Source) Cluster() apitypes.Cluster {
 		v.Brokers[i].Zone = members.ZoneOf(v.Brokers[i].Name)
 	}
 	v.Sites = s.Site.Describe()
-	v.ZoneRisks = cluster.ZoneRisks(members)
+	v.ZoneRisks = placement.ZoneRisks(members)
 	var promotions []elect.Promotion
-	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions()
+	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions.Recent()
 	for _, p := range slices.Backward(promotions) {
 		shown := apitypes.Promotion{
 			Group: uint32(p.Group), When: p.When, From: p.From, To: p.To, Term: p.Term,
@@ -143,7 +143,7 @@ func (s *Source) addressOf(name string) string {
 	if !s.isOpen.Load() {
 		return s.Addresses[name]
 	}
-	return s.Membership.Address(name)
+	return s.Membership.Roster.Address(name)
 }
 
 // memberOf returns a broker's number, its membership state, and whether it will be removed.
@@ -178,7 +178,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
 	for deadline := time.Now().Add(transferPatience); errors.As(err, &refusal) && time.Now().Before(deadline); {
-		if !slices.Contains(s.Membership.Living(), to) || base.Sleep(ctx, transferPause) != nil {
+		if !slices.Contains(s.Membership.Peers.Living(), to) || base.Sleep(ctx, transferPause) != nil {
 			break
 		}
 		err = w.Transfer(ctx, to)
@@ -202,13 +202,13 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 		return apitypes.NotFound("there is no other broker %q", name)
 	}
 	c := s.Membership
-	id := c.Incarnation(name)
+	id := c.Peers.Incarnation(name)
 	switch {
 	case id == 0:
 		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory", name)
-	case !cluster.IsReplacement(id) && c.Trusted(name):
+	case !placement.IsReplacement(id) && c.Peers.Trusted(name):
 		return apitypes.Refused("%s still has its data and is an active member", name)
-	case !cluster.IsReplacement(id):
+	case !placement.IsReplacement(id):
 		return apitypes.Refused("%s has data of its own, or has only just started", name)
 	}
 	for g, w := range s.Gateways.All() {
@@ -217,8 +217,8 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 				`if most of its replicas are lost, continue from a survivor with mirrormq recover: see "A majority is lost for good" under "Troubleshooting" in the manual`, g, name)
 		}
 	}
-	c.Replace(name, id)
-	if err := c.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
+	c.Replacements.Replace(name, id)
+	if err := c.Elections.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
 		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
 	}
 	return nil

@@ -25,7 +25,7 @@ func (s *Source) CheckNewReplicas() error {
 		return err
 	}
 	for g := range s.Gateways.All() {
-		if s.Layout.HasReplica(s.Name, g) && !s.Membership.IsVoter(g) {
+		if s.Layout.HasReplica(s.Name, g) && !s.Membership.Elections.IsVoter(g) {
 			return apitypes.NotReady("the new replica of group %d on %s has not caught up yet", g, s.Name)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,12 +18,12 @@ import (
 // Drain implements httpserver.Source. It returns once the change is committed. The method Groups shows
 // the progress of the drain.
 func (s *Source) Drain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Drain(m, name, false) })
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return placement.Drain(m, name, false) })
 }
 
 // Undrain implements httpserver.Source.
 func (s *Source) Undrain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Undrain(m, name) })
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return placement.Undrain(m, name) })
 }
 
 // Remove implements httpserver.Source.
@@ -32,21 +32,21 @@ func (s *Source) Remove(ctx context.Context, name string) error {
 		if err := s.checkRemovalLoss(m, name); err != nil {
 			return nil, err
 		}
-		return cluster.Drain(m, name, true)
+		return placement.Drain(m, name, true)
 	})
 }
 
 // Resize implements httpserver.Source.
 func (s *Source) Resize(ctx context.Context, replicas, groups int) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Resize(m, replicas, groups, s.reaches(m))
+		return placement.Resize(m, replicas, groups, s.reaches(m))
 	})
 }
 
 // Place implements httpserver.Source.
 func (s *Source) Place(ctx context.Context, group uint32, brokers []string) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
+		return placement.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
 	})
 }
 
@@ -74,7 +74,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	case q.Group >= entry.Volatile:
 		return apitypes.Refused("queue %q is in the memory of one broker", name)
 	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
-		return apitypes.NotFound("%w", cluster.ErrNoGroup)
+		return apitypes.NotFound("%w", placement.ErrNoGroup)
 	case q.Group == to && q.Next == 0:
 		return nil
 	case q.IsStream():
@@ -111,7 +111,7 @@ func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
 func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 	return func(number uint64) bool {
 		name := m.Member(number).Name
-		return name == s.Name || s.Membership.Trusted(name)
+		return name == s.Name || s.Membership.Peers.Trusted(name)
 	}
 }
 
@@ -133,7 +133,7 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 		return next, refusal
 	})
 	switch {
-	case errors.Is(refusal, cluster.ErrNoMember), errors.Is(refusal, cluster.ErrNoGroup):
+	case errors.Is(refusal, placement.ErrNoMember), errors.Is(refusal, placement.ErrNoGroup):
 		return apitypes.NotFound("%w", refusal)
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
 		return apitypes.Refused("%w", err)
@@ -147,12 +147,12 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 // removal loses each group that has a replica on that broker and lacks a majority: the group has no
 // leader, and only a leader can add new replicas.
 func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
-	if name == s.Name || s.Membership.Trusted(name) {
+	if name == s.Name || s.Membership.Peers.Trusted(name) {
 		return nil
 	}
 	var groups []entry.GroupID
 	for group := range s.Layout.QueueGroups() {
-		if s.Layout.HasReplica(name, group) && s.Membership.LacksMajority(group) {
+		if s.Layout.HasReplica(name, group) && s.Membership.Elections.LacksMajority(group) {
 			groups = append(groups, group)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -142,7 +142,7 @@ func (s *Source) Holders(vhost, name string) []apitypes.Holder {
 // survive leader changes.
 func (s *Source) describe(records []*topology.Queue) []apitypes.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
-		counts, term := s.counts(id, ids, s.Membership.Living())
+		counts, term := s.counts(id, ids, s.Membership.Peers.Living())
 		for i, q := range ids {
 			s.Counters.Totals.Record(q, queuegroup.Epoch(id, term, &counts[i]), &counts[i])
 		}
@@ -177,7 +177,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			queues[i].Owner = &apitypes.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
 		}
 	}
-	living := s.Membership.Living()
+	living := s.Membership.Peers.Living()
 	var asking sync.WaitGroup
 	for id, indexes := range byGroup {
 		leader, members := s.Home(id)
@@ -221,7 +221,7 @@ func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []apityp
 			indexes[q.Former] = append(indexes[q.Former], i)
 		}
 	}
-	living := s.Membership.Living()
+	living := s.Membership.Peers.Living()
 	for id, in := range indexes {
 		ids := make([]entry.QueueID, len(in))
 		for i, index := range in {
@@ -272,7 +272,7 @@ func (s *Source) Home(id entry.GroupID) (leader string, members []string) {
 func stateOf(leader string, members, living []string) string {
 	lives := func(name string) bool { return slices.Contains(living, name) }
 	switch {
-	case len(members) > 1 && !cluster.IsMajority(members, lives):
+	case len(members) > 1 && !placement.IsMajority(members, lives):
 		return "minority"
 	case lives(leader):
 		return "running"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,8 +18,8 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 		return v
 	}
 	members := s.Layout.Members()
-	reaches := s.Membership.Reaches
-	then, steps := cluster.PredictBalanced(members, reaches)
+	reaches := s.Membership.Peers.Reaches
+	then, steps := placement.PredictBalanced(members, reaches)
 	v.RebalancesLeft = steps
 	v.GroupsBy = string(members.GroupsBy)
 	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.QueuesToSpread(members)
@@ -50,7 +50,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	leaders, needed = make([]string, groups), make([][]string, groups)
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
-	living := s.Membership.Living()
+	living := s.Membership.Peers.Living()
 	var asking sync.WaitGroup
 	for g := range groups {
 		w := s.Gateways.Get(entry.GroupID(g))

@@ -23,6 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
@@ -71,7 +72,7 @@ type Config struct {
 
 // Components holds the parts of a broker that the HTTP API uses.
 type Components struct {
-	Layout      *cluster.Layout
+	Layout      *placement.Layout
 	Gateways    *base.Table[entry.GroupID, *gateway.Client]
 	QueueGroups *base.Table[entry.GroupID, *queuegroup.Group]
 	Metadata    *metadata.Store

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,7 +24,7 @@ func (s *Source) SwitchSites(ctx context.Context) error {
 		if err := s.Site.CheckSwitch(); err != nil && !m.IsSwitching() {
 			return nil, err
 		}
-		return cluster.BeginSwitch(m)
+		return placement.BeginSwitch(m)
 	})
 }
 

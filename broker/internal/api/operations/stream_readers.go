@@ -74,7 +74,7 @@ func byGroupAndStream(live []messaging.LiveReader) map[entry.GroupID]readersBySt
 // measureGroup asks the leader once, and once more for each stream with a reader that lags.
 func (s *Source) measureGroup(ctx context.Context, id entry.GroupID, streams readersByStream) {
 	ids := slices.Sorted(maps.Keys(streams))
-	counts, term := s.counts(id, ids, s.Membership.Living())
+	counts, term := s.counts(id, ids, s.Membership.Peers.Living())
 	leader := s.Gateways.Get(id)
 	if term == 0 || leader == nil {
 		return

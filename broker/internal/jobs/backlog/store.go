@@ -22,8 +22,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -54,7 +54,7 @@ type Config struct {
 	base.Runtime
 	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
-	Layout    *cluster.Layout
+	Layout    *placement.Layout
 	Groups    *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways  *base.Table[entry.GroupID, *gateway.Client]
 	Metadata  *metadata.Store

@@ -26,8 +26,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -41,7 +41,7 @@ type Config struct {
 	AckQuorum string
 	// MaxMessageSize bounds a message's body, in bytes.
 	MaxMessageSize int64
-	Layout         *cluster.Layout
+	Layout         *placement.Layout
 	Gateways       *base.Table[entry.GroupID, *gateway.Client]
 	Metadata       *metadata.Store
 	Bodies         *bodies.Source

@@ -58,7 +58,7 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 }
 
 func (s *Service) mayEnd(short shortage) bool {
-	return short.Broker == s.Broker || (s.Metadata.LeadingTerm() != 0 && !slices.Contains(s.Metadata.Cluster.Living(), short.Broker))
+	return short.Broker == s.Broker || (s.Metadata.LeadingTerm() != 0 && !slices.Contains(s.Metadata.Cluster.Peers.Living(), short.Broker))
 }
 
 // giveUpSpace leaves a small trace alone, because its end would not help the disk.

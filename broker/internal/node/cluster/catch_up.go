@@ -3,18 +3,26 @@ package cluster
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 )
+
+// catchUps owns the messages with which leaders pace a mirror's catch-up.
+type catchUps struct {
+	peers *peers.Table
+	lanes *lanes.Lanes
+}
 
 // AnnounceCatchUp implements snapshot.Leaders. It doesn't use the lanes for transfers, because a catch-up
 // keeps those full.
-func (c *Cluster) AnnounceCatchUp(left time.Duration) {
-	for _, name := range c.others() {
-		c.SendTo(name, gateway.ToGateway, gateway.NewCatchUp(left))
+func (u *catchUps) AnnounceCatchUp(left time.Duration) {
+	for _, name := range u.peers.Others() {
+		u.lanes.Tell(name, peermsg.CatchUp{Left: left})
 	}
 }
 
 // Complain implements snapshot.Leaders.
-func (c *Cluster) Complain(to string, hold time.Duration) {
-	c.SendTo(to, gateway.ToGateway, gateway.NewSlowDown(hold))
+func (u *catchUps) Complain(to string, hold time.Duration) {
+	u.lanes.Tell(to, peermsg.SlowDown{Hold: hold})
 }

@@ -9,7 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -52,10 +56,11 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 					return true
 				},
 			},
-			Layout: NewLayout(LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: RealDirectory(t.TempDir()), Log: b,
-			Connect: func(context.Context, backbone.Config) (Backbone, error) { return testBackbone{b}, nil },
+			Layout: placement.NewLayout(placement.LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: datadir.RealDirectory(t.TempDir()), Log: b,
+			Connect: func(context.Context, backbone.Config) (lanes.Backbone, error) { return testBackbone{b}, nil },
 			Pause:   pause.New(time.Now), Broker: b,
-			Addresses: []string{"amqp://" + name + ".example:5672"},
+			AnswerSite: func(from string, _ []byte) []byte { return []byte(from) },
+			Addresses:  []string{"amqp://" + name + ".example:5672"},
 		})
 		if err == nil {
 			err = c.Start(ctx)
@@ -75,7 +80,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 // meet reports the named brokers to b as reachable.
 func (b *testBroker) meet(names ...string) {
 	for _, name := range names {
-		b.PeerUp(name, b.network[name].Layout.incarnation())
+		b.PeerUp(name, b.network[name].Layout.Incarnation())
 	}
 }
 
@@ -83,7 +88,7 @@ func (b *testBroker) Fail(err error)                         { b.failure = err }
 func (b *testBroker) OnAlarm(alarm apitypes.Alarm)           { b.alarm = string(alarm) }
 func (b *testBroker) Ready() bool                            { return !b.notReady }
 func (b *testBroker) FormatLevel() uint64                    { return b.formatLevel }
-func (*testBroker) Answer([]byte) []byte                     { return nil }
+func (*testBroker) Answer(question []byte) []byte            { return question }
 func (*testBroker) SmallestQuorum(entry.GroupID) (int, bool) { return 0, false }
 func (*testBroker) Use() map[topology.LimitOf]topology.Use   { return nil }
 func (*testBroker) OnPeerUp()                                {}
@@ -101,19 +106,19 @@ type testBackbone struct{ from *testBroker }
 
 func (b testBackbone) SendLane(c backbone.Class, to []string, payload ...[]byte) error {
 	for _, name := range to {
-		b.from.network[name].Message(c, b.from.Layout.self, slices.Concat(payload...))
+		b.from.network[name].Message(c, b.from.Layout.Self(), slices.Concat(payload...))
 	}
 	return nil
 }
 
 func (b testBackbone) Send(c backbone.Class, to string, payload []byte) error {
-	b.from.network[to].Datagram(c, b.from.Layout.self, bytes.Clone(payload))
+	b.from.network[to].Datagram(c, b.from.Layout.Self(), bytes.Clone(payload))
 	return nil
 }
 
 func (b testBackbone) Broadcast(c backbone.Class, payload []byte) error {
 	for name := range b.from.network {
-		if name != b.from.Layout.self {
+		if name != b.from.Layout.Self() {
 			_ = b.Send(c, name, payload)
 		}
 	}
@@ -138,4 +143,24 @@ func (b testBackbone) AddPeer(name string, _ uint8, _ string) error {
 	return nil
 }
 
-func (*testBroker) OnVouched(gateway.Vouch) {}
+func (*testBroker) OnVouched(peermsg.Vouch) {}
+
+// removed returns the members with the named broker marked as removed.
+func removed(m *topology.Members, name string) *topology.Members {
+	next := m.NextVersion()
+	for i := range next.Brokers {
+		if b := &next.Brokers[i]; b.Name == name {
+			b.State = topology.Removed
+		}
+	}
+	return next
+}
+
+// tick calls Tick on every broker of the network, once per beat interval, for the duration d.
+func (n testNetwork) tick(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(elect.BeatInterval) {
+		for _, b := range n {
+			b.Tick()
+		}
+	}
+}

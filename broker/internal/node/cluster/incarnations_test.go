@@ -10,13 +10,13 @@ import (
 // may lose its data before some other broker first connects to it.
 func TestBrokersShareKnownIncarnations(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
-	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.incarnation()
+	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.Incarnation()
 	b2.meet("b3", "b1")
-	if known := b1.peers.knownIncarnations()["b3"]; known != b3 {
+	if known := b1.Peers.KnownIncarnations()["b3"]; known != b3 {
 		t.Errorf("b1 has the incarnation %x for b3, want %x", known, b3)
 	}
-	b1.receiveIncarnation("b2", "b3", b3+1)
-	if known := b1.peers.knownIncarnations()["b3"]; known != b3 {
+	b1.Replacements.receiveIncarnation("b2", "b3", b3+1)
+	if known := b1.Peers.KnownIncarnations()["b3"]; known != b3 {
 		t.Errorf("b1 changed b3's known incarnation from %x to %x, want it unchanged", b3, known)
 	}
 }
@@ -29,8 +29,8 @@ func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	b1, b3 := n["b1"], n["b3"].Layout
 	n["b1"].meet("b3")
 	b1.PeerDown("b3")
-	b1.PeerUp("b3", b3.replacementID())
-	if b1.Trusted("b3") {
+	b1.PeerUp("b3", b3.ReplacementID())
+	if b1.Peers.Trusted("b3") {
 		t.Error("a replacement is trusted before it was admitted")
 	}
 }
@@ -41,52 +41,16 @@ func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	var errors strings.Builder
 	for _, name := range []string{"b1", "b2"} {
-		n[name].Logger = slog.New(slog.NewTextHandler(&errors, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		*n[name].Logger = *slog.New(slog.NewTextHandler(&errors, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
-	n["b1"].PeerUp("b3", n["b3"].Layout.replacementID())
-	if n["b1"].Trusted("b3") || errors.Len() > 0 {
-		t.Errorf("Trusted(b3) = %v and the log has %q; want false and no errors", n["b1"].Trusted("b3"), &errors)
+	n["b1"].PeerUp("b3", n["b3"].Layout.ReplacementID())
+	if n["b1"].Peers.Trusted("b3") || errors.Len() > 0 {
+		t.Errorf("Trusted(b3) = %v and the log has %q; want false and no errors", n["b1"].Peers.Trusted("b3"), &errors)
 	}
 	n["b2"].meet("b3")
 	n["b2"].PeerDown("b3")
-	n["b2"].PeerUp("b3", n["b3"].Layout.replacementID())
+	n["b2"].PeerUp("b3", n["b3"].Layout.ReplacementID())
 	if !strings.Contains(errors.String(), "mirrormq replace b3") {
 		t.Errorf("the log has %q, want the advice to replace b3", &errors)
-	}
-}
-
-// On first contact, a peer's incarnation is persisted before the peer is trusted. If the disk is
-// slow, only that call of PeerUp waits; other calls are not blocked.
-func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
-	n := startNetwork(t, "b1", "b2", "b3")
-	b1, incarnation := n["b1"], n["b3"].Layout.incarnation()
-	b1.meet("b2")
-	b1.peers.saving.Lock()
-	met := make(chan struct{})
-	go func() {
-		defer close(met)
-		b1.PeerUp("b3", incarnation)
-	}()
-	for b1.peers.knownIncarnations()["b3"] == 0 {
-		select {
-		case <-met:
-			t.Fatal("PeerUp did not wait for the disk")
-		default:
-		}
-	}
-	if b1.Trusted("b3") {
-		t.Error("b3 is trusted before its incarnation is durable")
-	}
-	if !b1.mayReceiveRaft("b3") {
-		t.Error("b3 is treated as a broker that has lost its data, want it to receive raft messages")
-	}
-	b1.peers.saving.Unlock()
-	<-met
-	if !b1.Trusted("b3") {
-		t.Error("b3 is not trusted after its incarnation was saved")
-	}
-	known, err := readIncarnations(b1.Data)
-	if err != nil || known["b3"] != incarnation || known["b2"] == 0 {
-		t.Errorf("the stored incarnations are %v, %v; want b2's and b3's", known, err)
 	}
 }

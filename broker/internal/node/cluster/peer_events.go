@@ -1,10 +1,8 @@
 package cluster
 
 import (
-	"slices"
-	"time"
-
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // This file handles the backbone's events about peers and lanes. Together with messages.go it
@@ -13,12 +11,12 @@ import (
 // PeerUp is called when a broker becomes reachable.
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
-	defer c.changed.Notify()
-	trusted, known := c.peers.up(name, incarnation)
+	defer c.Peers.NoteChange()
+	trusted, known := c.Peers.Up(name, incarnation)
 	switch {
 	case trusted:
 		c.welcome(name)
-		c.founding.wake()
+		c.Founding.wake()
 	case known == 0:
 		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
@@ -32,18 +30,12 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 
 // welcome sends this broker's state to a newly trusted broker, and notifies the local components.
 func (c *Cluster) welcome(name string) {
-	defer c.changed.Notify()
-	c.shareIncarnations(name)
-	c.announceStatus(name)
-	c.ApplyAlarms()
+	defer c.Peers.NoteChange()
+	c.Replacements.shareIncarnations(name)
+	c.Statuses.Announce(name)
+	c.Statuses.ApplyAlarms()
 	c.Broker.OnPeerUp()
-	now := time.Now()
-	for _, e := range c.elections.All() {
-		e.loop.CallUrgent(func() {
-			e.loop.Rouse()
-			e.elector.PeerUp(now, name)
-		})
-	}
+	c.Elections.PeerUp(name)
 	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil { // The peer leads its own in-memory queues.
 		w.SetLeader(name, 1)
 		w.LaneRestored(name)
@@ -54,29 +46,19 @@ func (c *Cluster) welcome(name string) {
 // requeued, and the groups that it led elect new leaders.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
-	defer c.room.Notify()
-	defer c.changed.Notify()
-	c.peers.down(name)
-	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.allLanesBroke() {
+	defer c.Lanes.NoteRoom()
+	defer c.Peers.NoteChange()
+	c.Peers.Down(name)
+	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.Peers.AllLanesBroke() {
 		c.Pause.Assume()
 	}
-	c.statuses.setAlarm(name, "")
-	c.statuses.setUses(name, nil)
-	c.mu.Lock()
-	delete(c.mu.mismatches, name)
-	delete(c.mu.refusals, name) // The peer's gateways start afresh after a restart.
-	c.mu.Unlock()
-	c.applied.peerLost(name)
-	c.ApplyAlarms()
-	now := time.Now()
-	for _, e := range c.elections.All() {
-		e.loop.CallUrgent(func() {
-			e.loop.Rouse()
-			e.elector.PeerDown(now, name)
-			e.node.PeerDown(e.voterID(name))
-		})
-	}
-	if c.Lives(name) {
+	c.Statuses.PeerDown(name)
+	c.Compatibility.forget(name)
+	c.Lanes.ForgetRefusals(name)
+	c.Applied.PeerDown(name)
+	c.Statuses.ApplyAlarms()
+	c.Elections.PeerDown(name)
+	if c.Routes.Lives(name) {
 		c.suspendSessions(name) // The peer is alive: leadership will be transferred, and its clients keep their deliveries.
 	} else {
 		for _, t := range c.Servers.All() {
@@ -86,22 +68,9 @@ func (c *Cluster) PeerDown(name string) {
 	for _, w := range c.Gateways.All() {
 		w.LaneBroken(name)
 	}
-	c.links.Get(name).clear()
+	c.Lanes.Clear(name)
 	c.failRequests(name)
 	c.Broker.OnPeerDown(name)
-}
-
-// lanesBreakWithin is the longest time between two lane failures that count as simultaneous. The
-// failures count as simultaneous even if the first lane recovers before the last one breaks.
-const lanesBreakWithin = time.Second
-
-// allLanesBroke reports whether every lane to another broker was down at some time in the last
-// second (lanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
-// the only sign of the pause.
-func (c *Cluster) allLanesBroke() bool {
-	return !slices.ContainsFunc(c.others(), func(name string) bool {
-		return time.Since(c.peers.get(name).since) > lanesBreakWithin
-	})
 }
 
 // LaneReset is called when messages from a broker were lost.
@@ -120,12 +89,10 @@ func (c *Cluster) LaneReset(class backbone.Class, from string) {
 // LaneBroken is called when messages to a broker may have been lost.
 func (c *Cluster) LaneBroken(class backbone.Class, to string) {
 	c.starting.Wait()
-	defer c.room.Notify()
+	defer c.Lanes.NoteRoom()
 	switch class {
 	case backbone.Replication:
-		for _, e := range c.elections.All() {
-			e.reportUnreachable(to)
-		}
+		c.Elections.ReportUnreachable(to)
 	case backbone.Transfer:
 		c.transfers.LaneBroken(to)
 	case backbone.Gateway:
@@ -134,8 +101,8 @@ func (c *Cluster) LaneBroken(class backbone.Class, to string) {
 		for _, w := range c.Gateways.All() {
 			w.LaneBroken(to)
 		}
-		c.links.Get(to).clear()
-		c.backbone().Reopen(class, to)
+		c.Lanes.Clear(to)
+		c.Lanes.Backbone().Reopen(class, to)
 		c.resumeGateways(to)
 	}
 }
@@ -143,12 +110,12 @@ func (c *Cluster) LaneBroken(class backbone.Class, to string) {
 // LaneWritable is called when a lane has room again.
 func (c *Cluster) LaneWritable(class backbone.Class, to string) {
 	c.starting.Wait()
-	defer c.room.Notify()
+	defer c.Lanes.NoteRoom()
 	switch class {
 	case backbone.Transfer:
 		c.transfers.Writable(to)
 	case backbone.Gateway:
-		if !c.links.Get(to).drain(c.backbone(), to) {
+		if !c.Lanes.Drain(to) {
 			return
 		}
 		for _, w := range c.Gateways.All() {
@@ -174,10 +141,23 @@ func (c *Cluster) suspendSessions(name string) {
 // resumeGateways makes the local gateways resend their state for the groups that the named broker
 // leads.
 func (c *Cluster) resumeGateways(name string) {
-	c.announceStatus(name)
+	c.Statuses.Announce(name)
 	c.Broker.OnPeerUp()
 	for _, w := range c.Gateways.All() {
 		w.LaneBroken(name)
 		w.LaneRestored(name)
+	}
+}
+
+// admitReplacements trusts the replacements that are members of the topology group. Called on that
+// group's loop.
+func (c *Cluster) admitReplacements(m replicate.Members) {
+	admitted := c.Peers.Admit(m)
+	if len(admitted) > 0 {
+		c.Spawn(c.Peers.Save) // If a crash interrupts the save, these brokers are admitted again.
+	}
+	for _, name := range admitted {
+		c.Logger.Warn("a broker with a new data directory was admitted as a new member", "broker", name)
+		c.welcome(name)
 	}
 }

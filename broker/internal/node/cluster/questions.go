@@ -3,8 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 const (
@@ -16,29 +21,44 @@ const (
 
 var errNoAnswer = errors.New("no answer from the other broker: the answer is too large, or the broker is busy")
 
-// Ask sends a request to another broker's HTTP API and waits for the answer.
-// The name may be that of no member, such as "" for an unknown leader.
-func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
-	answer, err := c.asker.Ask(ctx, gateway.Question{To: to, Request: gateway.NewAsk(c.asker.NextCall(), question)})
-	if err == nil && len(answer.Bytes) == 0 {
-		err = errNoAnswer
+// Questions owns the requests between the HTTP APIs of two brokers.
+type Questions struct {
+	base.Runtime
+	lanes  *lanes.Lanes
+	asker  *gateway.Asker
+	broker interface {
+		Ready() bool
+		Answer([]byte) []byte
 	}
-	return answer.Bytes, err
+
+	answering atomic.Int32 // see maxQuestions
 }
 
-// answer handles a MsgAsk in a new goroutine, so that later messages need not wait for the answer.
-func (c *Cluster) answer(from string, m *gateway.Message) {
-	reply := func(answer []byte) {
-		c.answering.Add(-1)
-		c.SendTo(from, gateway.ToGateway, gateway.NewAnswer(m.Call, answer))
+// Ask sends a request to another broker's HTTP API and waits for the answer.
+// The name may be that of no member, such as "" for an unknown leader.
+func (q *Questions) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
+	answer, err := q.asker.AskWith(ctx, to, func(call uint64) bool {
+		return q.lanes.Tell(to, peermsg.Question{Call: call, Payload: question})
+	})
+	if err == nil && len(answer) == 0 {
+		err = errNoAnswer
 	}
-	if c.answering.Add(1) > maxQuestions || !c.Broker.Ready() {
+	return answer, err
+}
+
+// answer handles a peermsg.Question in a new goroutine, so that later messages need not wait for the answer.
+func (q *Questions) answer(from string, m peermsg.Question) {
+	reply := func(answer []byte) {
+		q.answering.Add(-1)
+		q.lanes.Tell(from, peermsg.Answer{Call: m.Call, Payload: answer})
+	}
+	if q.answering.Add(1) > maxQuestions || !q.broker.Ready() {
 		reply(nil)
 		return
 	}
-	question := m.Payload()
-	started := c.Spawn(func() {
-		answer := c.Broker.Answer(question)
+	question := slices.Clone(m.Payload)
+	started := q.Spawn(func() {
+		answer := q.broker.Answer(question)
 		if len(answer) > maxAnswer {
 			answer = nil
 		}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 )
 
 const (
@@ -16,11 +16,11 @@ const (
 	patience = 500 * time.Millisecond
 )
 
-// Voters reaches the topology's voters by their raft ids. cluster.Cluster implements it.
+// Voters reaches the topology's voters by their raft ids. cluster.Voters implements it.
 type Voters interface {
 	ReachesVoter(id uint64) bool
 	// AskToVouch may call Prover.Vouched before it returns.
-	AskToVouch(id uint64, question gateway.Vouch)
+	AskToVouch(id uint64, question peermsg.Vouch)
 }
 
 // Config holds a Prover's dependencies. Its functions must not block.
@@ -97,7 +97,7 @@ func (p *Prover) Begin() *Proof {
 }
 
 // Vouched takes a voter's answer. It also holds for all earlier rounds.
-func (p *Prover) Vouched(answer gateway.Vouch) {
+func (p *Prover) Vouched(answer peermsg.Vouch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if answer.Boot != p.config.Boot || len(p.mu.asked) == 0 {
@@ -156,7 +156,7 @@ func (p *Prover) run() {
 		now := time.Now()
 		round, voters := p.beginRound(now, refreshed != nil)
 		for _, id := range voters {
-			p.config.Voters.AskToVouch(id, gateway.Vouch{Boot: p.config.Boot, Round: round})
+			p.config.Voters.AskToVouch(id, peermsg.Vouch{Boot: p.config.Boot, Round: round})
 		}
 		if p.needsRefresh(now) && refreshed == nil {
 			covered, refreshed = round, p.config.BeginRefresh()

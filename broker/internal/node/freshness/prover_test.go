@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -15,7 +15,7 @@ const boot, admission, applied = 7, 8, 100
 type silentVoters struct{}
 
 func (silentVoters) ReachesVoter(uint64) bool         { return true }
-func (silentVoters) AskToVouch(uint64, gateway.Vouch) {}
+func (silentVoters) AskToVouch(uint64, peermsg.Vouch) {}
 
 // newProver returns the prover of an admitted broker. A refresh ends with the channel, and finds the broker skipped.
 func newProver(t *testing.T) (p *Prover, refreshed chan struct{}) {
@@ -37,15 +37,15 @@ func newProver(t *testing.T) (p *Prover, refreshed chan struct{}) {
 
 func TestOnlyAMajorityThatKnowsNoLaterLandmarkKeepsAnAdmission(t *testing.T) {
 	for name, c := range map[string]struct {
-		second gateway.Vouch
+		second peermsg.Vouch
 		isKept bool
 	}{
-		"another voter":      {gateway.Vouch{Boot: boot, Round: 2, Voter: 2, Landmark: applied}, true},
-		"a later landmark":   {gateway.Vouch{Boot: boot, Round: 2, Voter: 2, Landmark: applied + 1}, false},
-		"the same voter":     {gateway.Vouch{Boot: boot, Round: 2, Voter: 1}, false},
-		"no voter":           {gateway.Vouch{Boot: boot, Round: 2, Voter: 4}, false},
-		"an earlier round":   {gateway.Vouch{Boot: boot, Round: 1, Voter: 2}, false},
-		"an earlier process": {gateway.Vouch{Boot: boot - 1, Round: 2, Voter: 2}, false},
+		"another voter":      {peermsg.Vouch{Boot: boot, Round: 2, Voter: 2, Landmark: applied}, true},
+		"a later landmark":   {peermsg.Vouch{Boot: boot, Round: 2, Voter: 2, Landmark: applied + 1}, false},
+		"the same voter":     {peermsg.Vouch{Boot: boot, Round: 2, Voter: 1}, false},
+		"no voter":           {peermsg.Vouch{Boot: boot, Round: 2, Voter: 4}, false},
+		"an earlier round":   {peermsg.Vouch{Boot: boot, Round: 1, Voter: 2}, false},
+		"an earlier process": {peermsg.Vouch{Boot: boot - 1, Round: 2, Voter: 2}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestOnlyAMajorityThatKnowsNoLaterLandmarkKeepsAnAdmission(t *testing.T) {
 				<-time.After(roundGap)
 				proof := p.Begin()
 				synctest.Wait()
-				p.Vouched(gateway.Vouch{Boot: boot, Round: 2, Voter: 1})
+				p.Vouched(peermsg.Vouch{Boot: boot, Round: 2, Voter: 1})
 				p.Vouched(c.second)
 				close(refreshed)
 				<-proof.Done()

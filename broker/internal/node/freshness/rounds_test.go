@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -18,7 +18,7 @@ func beginRound(p *Prover) *Proof {
 
 func vouchAll(p *Prover, round uint64) {
 	for voter := range uint64(3) {
-		p.Vouched(gateway.Vouch{Boot: boot, Round: round, Voter: voter + 1})
+		p.Vouched(peermsg.Vouch{Boot: boot, Round: round, Voter: voter + 1})
 	}
 	synctest.Wait()
 }
@@ -39,8 +39,8 @@ func TestAVotersEarlierAnswerDoesNotCountForALaterRound(t *testing.T) {
 		p, _ := newProver(t)
 		beginRound(p)
 		second := beginRound(p)
-		p.Vouched(gateway.Vouch{Boot: boot, Round: 1, Voter: 1})
-		p.Vouched(gateway.Vouch{Boot: boot, Round: 2, Voter: 2})
+		p.Vouched(peermsg.Vouch{Boot: boot, Round: 1, Voter: 1})
+		p.Vouched(peermsg.Vouch{Boot: boot, Round: 2, Voter: 2})
 		if second.Kept(admission) {
 			t.Error("BROKEN PROMISE: one voter has completed a proof")
 		}

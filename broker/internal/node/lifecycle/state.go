@@ -174,11 +174,11 @@ var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
 // lists the unreachable brokers. With a majority, Partitioned returns nil.
 func (s *State) Partitioned() error {
 	c := s.Cluster()
-	if c == nil || !c.LacksMajority(entry.Topology) {
+	if c == nil || !c.Elections.LacksMajority(entry.Topology) {
 		return nil
 	}
 	var away []string
-	for _, p := range c.Peers() {
+	for _, p := range c.Health.Peers() {
 		if !p.Up {
 			away = append(away, p.Name)
 		}
@@ -197,7 +197,7 @@ func (s *State) AwaitPartition(ctx context.Context) (why error) {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	ended := base.Await(ctx, c.NextChange, func() bool {
+	ended := base.Await(ctx, c.Peers.NextChange, func() bool {
 		why = s.Partitioned()
 		return why != nil
 	})

@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -23,14 +24,14 @@ type Endpoint struct {
 	// AsStandby makes this broker join as a standby. It must be set before any call.
 	AsStandby bool
 
-	data       cluster.Directory
+	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
 	sightings  sightings
 }
 
 // NewEndpoint returns the link of the broker with the given data directory.
-func NewEndpoint(data cluster.Directory, c backbone.Config) *Endpoint {
+func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
 		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
 			"characters", len(c.Secret), "recommended", MinSecret)
@@ -59,13 +60,13 @@ func (l *Endpoint) AcceptSecret(next string) {
 // Connect starts the links to the other brokers. REQUIRES: the groups are open.
 func (m *Member) Connect(ctx context.Context) error {
 	m.Life.SetNotReady("this broker is not yet listening for the other brokers")
-	m.Cluster.WarnIfNotMember()
+	m.Cluster.Replacements.WarnIfNotMember()
 	if err := m.Cluster.Start(ctx); err != nil {
 		return err
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {
-		if !m.Cluster.IsFounding() { // An empty broker may have a removed founder's name. It joins again.
+		if !m.Cluster.Founding.IsActive() { // An empty broker may have a removed founder's name. It joins again.
 			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 		}
 		m.Life.Spawn(m.warnOfLoopback)
@@ -91,17 +92,17 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if known == nil {
 		return errors.New("the broker has just begun to write newer formats: try again in a moment")
 	}
-	if _, err := cluster.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil {
+	if _, err := placement.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil {
 		return err
 	}
 	link := m.Endpoint.Config()
 	link.Peers, link.Listen, link.Secret = map[string]string{link.Name: o.Backbone}, o.Backbone, o.Secret
 	err = m.Cluster.Open(ctx, link, clients, func() error {
-		if err := cluster.KeepOpened(m.Endpoint.data, o.Backbone, o.Secret); err != nil {
+		if err := datadir.KeepOpened(m.Endpoint.data, o.Backbone, o.Secret); err != nil {
 			return err
 		}
 		err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
-			return cluster.WithBackbone(members, o.Backbone, o.Replicas, o.Groups)
+			return placement.WithBackbone(members, o.Backbone, o.Replicas, o.Groups)
 		})
 		if err == nil {
 			err = m.KeepMembers(m.Metadata.Members())
@@ -127,7 +128,7 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
 	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
-		return cluster.WithAddress(members, m.Layout.ID(), at)
+		return placement.WithAddress(members, m.Layout.ID(), at)
 	})
 }
 
@@ -140,7 +141,7 @@ func (m *Member) warnOfLoopback() {
 	}
 	var loopback, others []string
 	for _, name := range m.Layout.Names() {
-		at := m.Cluster.Address(name)
+		at := m.Cluster.Roster.Address(name)
 		if name == m.name && !address.IsWildcard(m.Endpoint.Config().Listen) {
 			at = m.Endpoint.Config().Listen
 		}

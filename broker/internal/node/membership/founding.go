@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -34,19 +34,19 @@ type Founding struct {
 // Found waits until this founding broker may vote. If it finds a cluster that it is no founder of, it joins
 // that one, and returns cluster.ErrDataLost.
 func (m *Member) Found(ctx context.Context, f Founding) error {
-	defer m.Endpoint.listen(ctx, f, m.Cluster.AskConnected)()
+	defer m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)()
 	began := time.Now()
 	due := time.NewTimer(min(surveyInterval, f.Patience))
 	defer due.Stop()
 	var met meeting
 	for isDue := false; ; {
-		before := m.Cluster.Acceptance()
+		before := m.Cluster.Peers.Acceptance()
 		var found survey
 		if isDue || len(before.Missing) == 0 {
 			found = m.Endpoint.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
-		a, seen := m.Cluster.Acceptance(), m.Endpoint.sightings.get()
+		a, seen := m.Cluster.Peers.Acceptance(), m.Endpoint.sightings.get()
 		delay := met.remainingDelay(a.Agreed, f.Delay, time.Now())
 		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
 		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
@@ -73,7 +73,7 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			f.Waits(found.whyWait(a.Missing))
 		}
 		select {
-		case <-m.Cluster.AcceptanceChanged():
+		case <-m.Cluster.Founding.AcceptanceChanged():
 			isDue = false
 		case <-due.C:
 			isDue = true
@@ -98,7 +98,7 @@ func (m *meeting) remainingDelay(agreed []string, delay time.Duration, now time.
 }
 
 func (m *Member) endFounding() error {
-	if err := m.Cluster.EndFounding(); err != nil {
+	if err := m.Cluster.Founding.End(); err != nil {
 		return err
 	}
 	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
@@ -106,26 +106,26 @@ func (m *Member) endFounding() error {
 }
 
 func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error {
-	if err := m.Cluster.CheckUnused(); err != nil {
+	if err := m.Cluster.Founding.CheckUnused(); err != nil {
 		return err
 	}
 	members, err := m.Endpoint.awaitAdmission(ctx, f, at)
 	if err != nil {
 		return err
 	}
-	return m.Cluster.JoinInstead(members)
+	return m.Cluster.Founding.JoinInstead(members)
 }
 
 // returnInstead is like joinInstead, for a cluster that has dialed this broker.
 func (m *Member) returnInstead(ctx context.Context, f Founding) error {
-	if err := m.Cluster.CheckUnused(); err != nil {
+	if err := m.Cluster.Founding.CheckUnused(); err != nil {
 		return err
 	}
-	members, err := m.Endpoint.awaitReturn(ctx, f, m.Cluster.AskConnected)
+	members, err := m.Endpoint.awaitReturn(ctx, f, m.Cluster.Lanes.AskConnected)
 	if err != nil {
 		return err
 	}
-	return m.Cluster.JoinInstead(members)
+	return m.Cluster.Founding.JoinInstead(members)
 }
 
 // awaitAdmission asks the cluster at the given addresses until it admits this broker. It goes on if that
@@ -209,7 +209,7 @@ func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error 
 		groups = max(groups, m.Layout.Groups())
 	}
 	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
-		return cluster.WithBackbone(members, m.Cluster.Address(m.name), replicas, groups)
+		return placement.WithBackbone(members, m.Cluster.Roster.Address(m.name), replicas, groups)
 	})
 	if err != nil {
 		return err

@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -131,10 +132,10 @@ func parseAdmission(reply []byte) (*topology.Members, error) {
 // enter stores the members of the cluster that has admitted this broker. The given addresses override theirs.
 func (l *Endpoint) enter(given map[string]string, members *topology.Members, identity uint64) (err error) {
 	config := l.Config()
-	if err := cluster.JoinAs(l.data, config.Name, members, identity); err != nil {
+	if err := datadir.JoinAs(l.data, config.Name, members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	config.Peers, err = cluster.Peers(l.data, config.Name, given, true, config.Logger)
+	config.Peers, err = datadir.Peers(l.data, config.Name, given, true, config.Logger)
 	l.config.Store(&config)
 	return err
 }
@@ -173,15 +174,15 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
 func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
-	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) })) {
+	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Roster.Address(name)) })) {
 		return nil, errNotForThisBroker
 	}
 	if level := m.Metadata.FormatLevel(); r.Level < level {
 		return nil, fmt.Errorf("the joining broker reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
 	}
-	join := cluster.Join
+	join := placement.Join
 	if r.Standby != 0 {
-		join, r.Identity = cluster.JoinStandby, r.Standby
+		join, r.Identity = placement.JoinStandby, r.Standby
 	}
 	if !ValidName(r.Name) || r.Identity == 0 {
 		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
@@ -191,9 +192,9 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	isRunning := func() bool { return r.Name == m.name || m.Cluster.Trusted(r.Name) }
+	isRunning := func() bool { return r.Name == m.name || m.Cluster.Peers.Trusted(r.Name) }
 	// A removed broker with the same name will stop soon, so wait until it has stopped.
-	_ = base.Await(ctx, m.Cluster.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.BothSites(), r.Name) })
+	_ = base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.BothSites(), r.Name) })
 	if isRunning() {
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 	}
@@ -203,7 +204,7 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 		return next, refusal
 	})
 	switch {
-	case errors.Is(err, cluster.ErrNameTaken):
+	case errors.Is(err, placement.ErrNameTaken):
 		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
 		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):

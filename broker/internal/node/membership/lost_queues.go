@@ -38,7 +38,7 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 	for {
 		term := m.Metadata.LeadingTerm() // Read the term before the facts on which the deletion rests.
 		removed := !slices.Contains(m.Layout.Names(), name) || m.Layout.VolatileGroup(name) != group
-		if !removed && m.Cluster.Trusted(name) {
+		if !removed && m.Cluster.Peers.Trusted(name) {
 			return
 		}
 		switch gone := removed || m.isGone(name, &waited); {
@@ -66,11 +66,11 @@ func (m *Member) WatchReturned(name string, group entry.GroupID) {
 
 // isGone reports whether an unreachable broker has lost the right to its in-memory queues.
 func (m *Member) isGone(name string, waited *grace) bool {
-	if m.Cluster.LacksMajority(entry.Topology) || m.Cluster.Lives(name) {
+	if m.Cluster.Elections.LacksMajority(entry.Topology) || m.Cluster.Routes.Lives(name) {
 		*waited = grace{} // The broker may reconnect just after the majority is back, so begin again.
 		return false
 	}
-	since, announced := m.Cluster.Outage(name)
+	since, announced := m.Cluster.Health.Outage(name)
 	return announced || waited.watch(time.Now(), since) >= m.MemoryQueueGrace
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -24,7 +25,7 @@ const changeTimeout = 5 * time.Second
 type Config struct {
 	Life     *lifecycle.State
 	Endpoint *Endpoint
-	Layout   *cluster.Layout
+	Layout   *placement.Layout
 	Cluster  *cluster.Cluster
 	Metadata *metadata.Store
 	// Gateways, Groups and Servers are the tables described in cluster.Config.
@@ -57,12 +58,12 @@ func New(c Config) *Member {
 
 // SetMembers is called when the member list in the local topology changes.
 func (m *Member) SetMembers(members *topology.Members) {
-	if err := m.Cluster.CheckFirstMembers(members); err != nil {
+	if err := m.Cluster.Founding.CheckFirstMembers(members); err != nil {
 		m.Life.Fail(err)
 		return
 	}
-	m.Cluster.SetMembers(members)
-	if !m.Cluster.IsMember() {
+	m.Cluster.Roster.SetMembers(members)
+	if !m.Cluster.Roster.IsMember() {
 		m.Life.Spawn(m.awaitRemoval)
 	}
 	m.Wake()
@@ -84,7 +85,7 @@ var errParting = errors.New("the vote of a broker that was removed may still be 
 // broker's vote may be needed, because that broker must still be able to restart and to be reached.
 func (m *Member) persistMembers() error {
 	members := m.Layout.Members()
-	if m.Cluster.Parting() {
+	if m.Cluster.Roster.Parting() {
 		return errParting
 	}
 	return m.KeepMembers(members)
@@ -121,7 +122,7 @@ func (m *Member) Follow() {
 func (m *Member) ChooseGroups(n int) {
 	for n > 0 {
 		err := m.change(m.Life.Context(), func(members *topology.Members) (*topology.Members, error) {
-			return cluster.WithChosenGroups(members, n, m.Cluster.Reaches), nil
+			return placement.WithChosenGroups(members, n, m.Cluster.Peers.Reaches), nil
 		})
 		if err == nil {
 			return

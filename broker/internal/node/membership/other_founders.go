@@ -21,9 +21,9 @@ const foundersInterval = 10 * time.Second
 func (m *Member) watchFounders(ctx context.Context) {
 	for m.Endpoint.Config().NATS == "" && base.Sleep(ctx, foundersInterval) == nil {
 		isPartitioned := m.Life.Partitioned() != nil
-		for _, p := range m.Cluster.Peers() {
-			isLikely := !m.Cluster.IsFounding() && (isPartitioned || !m.Cluster.HasMet(p.Name))
-			m.Cluster.NoteOtherFounders(p.Name, isLikely && !p.Up && m.hasOtherFounders(ctx, p.Name))
+		for _, p := range m.Cluster.Health.Peers() {
+			isLikely := !m.Cluster.Founding.IsActive() && (isPartitioned || !m.Cluster.Peers.HasMet(p.Name))
+			m.Cluster.Peers.NoteOtherFounders(p.Name, isLikely && !p.Up && m.hasOtherFounders(ctx, p.Name))
 		}
 	}
 }
@@ -32,7 +32,7 @@ func (m *Member) watchFounders(ctx context.Context) {
 func (m *Member) hasOtherFounders(ctx context.Context, name string) bool {
 	own := m.Layout.Members().Founders
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Founders: own}) // It always encodes.
-	reply, err := backbone.AskOnce(ctx, m.Endpoint.Config(), []string{m.Cluster.Address(name)}, request)
+	reply, err := backbone.AskOnce(ctx, m.Endpoint.Config(), []string{m.Cluster.Roster.Address(name)}, request)
 	var answer joinAnswer
 	if err != nil || json.Unmarshal(reply, &answer) != nil || answer.Standing == nil {
 		return false

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -35,7 +35,7 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 			continue
 		}
 		question := joinRequest{Name: m.name, Member: m.Layout.ID()}
-		if isStuck && !m.Cluster.AwaitsFirstEntry() {
+		if isStuck && !m.Cluster.Founding.AwaitsFirstEntry() {
 			question.Next = m.Layout.Members().Next
 		}
 		request, _ := json.Marshal(question) // A joinRequest always encodes.
@@ -60,7 +60,7 @@ func (m *Member) askOthers(request []byte) []byte {
 	var others []string
 	for _, name := range m.Layout.Names() {
 		if name != m.name {
-			others = append(others, m.Cluster.Address(name))
+			others = append(others, m.Cluster.Roster.Address(name))
 		}
 	}
 	config := m.Endpoint.Config()
@@ -95,7 +95,7 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	return answer, err
 }
 
-// end stops this broker with the fatal error cluster.ErrRemoved. It persists the new member list, so
+// end stops this broker with the fatal error placement.ErrRemoved. It persists the new member list, so
 // that the broker knows about the removal at its next start.
 func (m *Member) end(members *topology.Members) {
 	// If a new broker has reused the name, don't store the list: at its next start, this
@@ -105,7 +105,7 @@ func (m *Member) end(members *topology.Members) {
 			m.Logger.Warn("can't record that this broker was removed", "err", err) // At its next start the broker asks the others.
 		}
 	}
-	m.Life.Fail(cluster.ErrRemoved)
+	m.Life.Fail(placement.ErrRemoved)
 }
 
 // awaitRemoval stops this removed broker once it has left the topology's raft group. Until then its

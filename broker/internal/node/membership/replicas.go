@@ -72,7 +72,7 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 	g.Loop().Stop()
 	g.Checkpoints().Wait()
 	g.Node().Ring().Release()
-	m.Cluster.RemoveGroup(id)
+	m.Cluster.Elections.RemoveGroup(id)
 	m.Servers.Delete(id)
 	err := m.checkRemoved(ctx, id)
 	if err == nil {

@@ -67,7 +67,7 @@ func (s survey) whyWait(missing []string) string {
 
 func (m *Member) answerSurvey(r joinRequest) *standing {
 	return &standing{
-		Name: m.name, IsEmpty: m.Cluster.IsFounding(), Expects: m.Cluster.Expects(r.Name, r.Founders, r.Identity),
+		Name: m.name, IsEmpty: m.Cluster.Founding.IsActive(), Expects: m.Cluster.Founding.Expects(r.Name, r.Founders, r.Identity),
 		Founders: m.Layout.Members().Founders, IsStranger: m.Layout.Members().Named(r.Name) == nil, Witness: m.Endpoint.sightings.get().witness,
 	}
 }

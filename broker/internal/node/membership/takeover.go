@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -21,7 +21,7 @@ func (m *Member) watchTakeover(ctx context.Context) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // It always encodes.
 	config := m.Endpoint.Config()
 	config.Logger = slog.New(slog.DiscardHandler)
-	for base.Await(ctx, m.Cluster.NextChange, func() bool { return len(m.absentStandbys()) > 0 }) == nil {
+	for base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return len(m.absentStandbys()) > 0 }) == nil {
 		brief, cancel := context.WithTimeout(ctx, removalInterval)
 		reply, err := backbone.AskOnce(brief, config, m.absentStandbys(), request)
 		cancel()
@@ -39,8 +39,8 @@ func (m *Member) watchTakeover(ctx context.Context) {
 // absentStandbys returns their addresses.
 func (m *Member) absentStandbys() (addresses []string) {
 	for _, name := range m.Layout.Standbys() {
-		if name != m.name && !m.Cluster.Trusted(name) {
-			addresses = append(addresses, m.Cluster.Address(name))
+		if name != m.name && !m.Cluster.Peers.Trusted(name) {
+			addresses = append(addresses, m.Cluster.Roster.Address(name))
 		}
 	}
 	return addresses
@@ -51,6 +51,6 @@ func (m *Member) endLost(successor *topology.Members) {
 	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {
 		m.OnTakeover(successor)
 	} else {
-		m.Life.Fail(cluster.ErrLost)
+		m.Life.Fail(placement.ErrLost)
 	}
 }

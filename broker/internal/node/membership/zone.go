@@ -3,7 +3,7 @@ package membership
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -26,6 +26,6 @@ func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 		m.Logger.Warn("this broker's zone has changed, so replicas may move: check --zone", "before", stored, "now", zone)
 	}
 	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
-		return cluster.WithZone(members, m.Layout.ID(), zone)
+		return placement.WithZone(members, m.Layout.ID(), zone)
 	})
 }

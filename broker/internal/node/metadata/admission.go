@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -22,7 +22,7 @@ type admission struct {
 func (m *Store) newProver() *freshness.Prover {
 	m.admission.token.Store(m.Boot)
 	return freshness.New(freshness.Config{
-		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },
+		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster.Voters, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },
 		BeginRefresh: m.BeginRefresh, Admission: m.ownAdmission, SeekAdmission: m.seekAdmission,
 	})
 }
@@ -31,7 +31,7 @@ func (m *Store) newProver() *freshness.Prover {
 func (m *Store) BeginProof() *freshness.Proof { return m.prover.Begin() }
 
 // Vouched takes a voter's answer for a proof.
-func (m *Store) Vouched(answer gateway.Vouch) { m.prover.Vouched(answer) }
+func (m *Store) Vouched(answer peermsg.Vouch) { m.prover.Vouched(answer) }
 
 // ownAdmission returns this process's admission, or 0.
 func (m *Store) ownAdmission() (token uint64) {
@@ -70,7 +70,7 @@ func (m *Store) enforce(ctx context.Context, index uint64) error {
 	if m.Cluster.Alone() || m.Layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
 		return nil
 	}
-	m.Cluster.AwaitApplied(ctx, index)
+	m.Cluster.Applied.AwaitApplied(ctx, index)
 	late := m.admittedBelow(index)
 	if len(late) == 0 {
 		return nil
@@ -86,7 +86,7 @@ func (m *Store) enforce(ctx context.Context, index uint64) error {
 // admittedBelow returns the other admitted brokers that may lack an entry.
 func (m *Store) admittedBelow(index uint64) (brokers []string) {
 	m.View(func(s *topology.State) { brokers = s.Admitted() })
-	return slices.DeleteFunc(brokers, func(name string) bool { return name == m.Layout.Self() || m.Cluster.HasApplied(name, index) })
+	return slices.DeleteFunc(brokers, func(name string) bool { return name == m.Layout.Self() || m.Cluster.Applied.HasApplied(name, index) })
 }
 
 // EnforceRoutes must precede an answer that promises a binding which the caller has only found in the local topology.

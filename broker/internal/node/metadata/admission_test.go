@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -33,10 +35,10 @@ func newLonelyStore(t *testing.T) *lonelyStore {
 		go f()
 		return true
 	}
-	layout := cluster.NewLayout(cluster.LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, nil, 1)
+	layout := placement.NewLayout(placement.LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, nil, 1)
 	c, err := cluster.New(cluster.Config{
 		Runtime: base.Runtime{Context: t.Context(), Logger: logger, Spawn: spawn},
-		Layout:  layout, Data: cluster.Directory{Files: memdisk.New(1).Mount(), Path: "/"},
+		Layout:  layout, Data: datadir.Directory{Files: memdisk.New(1).Mount(), Path: "/"},
 	})
 	testsupport.Must(t, err)
 	state := topology.New()

@@ -3,7 +3,7 @@
 // both the registry and a queue's group: declaring, deleting and expiring queues.
 //
 // Every connection reads the replica (Store.View). Changes go through the topology's leader
-// (Store.Change). Package cluster elects that leader in the same way as for any other group. The
+// (Store.Change). Package leaders elects that leader in the same way as for any other group. The
 // pure state machine is internal/model/topology.
 //
 // # How does a policy change a queue?

@@ -19,11 +19,11 @@ func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 // REQUIRES: the topology has caught up.
 func (m *Store) ReachLowestLevel(ctx context.Context) error {
 	if m.FormatLevel() < topology.LowestLevel {
-		absent, err := m.Cluster.AwaitReleases(ctx)
+		absent, err := m.Cluster.Compatibility.AwaitReleases(ctx)
 		if err != nil {
 			return err
 		}
-		level := max(topology.LowestLevel, m.Cluster.FormatLevel())
+		level := max(topology.LowestLevel, m.Cluster.Peers.FormatLevel())
 		if _, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
 			return err
 		}
@@ -40,7 +40,7 @@ func (r *replica) raiseFormatLevel() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
 		return
 	}
-	level := r.store.Cluster.FormatLevel()
+	level := r.store.Cluster.Peers.FormatLevel()
 	if level <= r.mu.state.FormatLevel() || level < topology.LowestLevel {
 		return
 	}

@@ -78,6 +78,6 @@ func (m *Store) awaitHistoryFlush(ctx context.Context) {
 	if m.Cluster.Alone() {
 		m.replica.awaitFlushed(ctx, index)
 	} else {
-		m.Cluster.AwaitLivingFlushed(ctx, index)
+		m.Cluster.Applied.AwaitLivingFlushed(ctx, index)
 	}
 }

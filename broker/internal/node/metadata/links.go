@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -34,7 +34,7 @@ func (m *Store) ReachLeader(ctx context.Context) error {
 	}
 	isMember, err := m.Gateways.Get(entry.Topology).HasMember(ctx, m.Layout.ID())
 	if err == nil && !isMember {
-		return cluster.ErrRemoved
+		return placement.ErrRemoved
 	}
 	return err
 }
@@ -51,7 +51,7 @@ func (m *Store) LeadingTerm() uint64 {
 // contact was lost. The time is zero for a member that never connected.
 func (m *Store) Unreachable() map[string]time.Time {
 	since := make(map[string]time.Time)
-	for _, p := range m.Cluster.Peers() {
+	for _, p := range m.Cluster.Health.Peers() {
 		if !p.Up {
 			since[p.Name] = p.Since
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -115,7 +115,7 @@ func (r *replica) alignMembers() {
 	if r.node != nil {
 		raft = r.node.Members()
 	}
-	var told cluster.Announced
+	var told placement.Announced
 	if c := r.store.Cluster; !c.Alone() {
 		told = c.Announced()
 	}
@@ -124,8 +124,8 @@ func (r *replica) alignMembers() {
 	if next != nil {
 		next.GroupsBy = r.store.Layout.GroupsChooser(known, next)
 	}
-	if next == nil && !r.store.Cluster.Alone() && !cluster.HasRemovedMember(known, raft) {
-		next = cluster.Rebalance(known, r.store.Cluster.Reaches, r.store.Cluster.Lost)
+	if next == nil && !r.store.Cluster.Alone() && !placement.HasRemovedMember(known, raft) {
+		next = placement.Rebalance(known, r.store.Cluster.Peers.Reaches, r.store.Cluster.Peers.Lost)
 	}
 	if next != nil {
 		r.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), r.mu.state, next), next), func() {

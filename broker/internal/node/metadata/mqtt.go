@@ -58,4 +58,4 @@ func (m *Store) mqttChanged(formerHolders []uint64, unknown bool) {
 }
 
 // Serving returns the brokers that can have clients, as far as this broker can reach them.
-func (m *Store) Serving() []string { return m.Cluster.Serving() }
+func (m *Store) Serving() []string { return m.Cluster.Peers.Serving() }

@@ -229,7 +229,7 @@ func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entr
 	if err := m.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	if c := m.Cluster; !c.Alone() && len(c.Living()) < len(m.Layout.Names()) {
+	if c := m.Cluster; !c.Alone() && len(c.Peers.Living()) < len(m.Layout.Names()) {
 		return nil, errAway
 	}
 	from := entry.GroupID(0)
@@ -289,7 +289,7 @@ func (m *Store) awaitFlushedEverywhere(ctx context.Context, index uint64) bool {
 	if m.Cluster.Alone() {
 		return m.replica.awaitFlushed(ctx, index)
 	}
-	return m.Cluster.AwaitFlushed(ctx, index)
+	return m.Cluster.Applied.AwaitFlushed(ctx, index)
 }
 
 // awaitFlushed waits until the local publishes that were routed before the entry at the given index
@@ -310,7 +310,7 @@ func (m *Store) IsFlushed(index uint64) bool {
 	if m.Cluster.Alone() {
 		return m.replica.awaitFlushed(m.Context, index)
 	}
-	return m.Cluster.FlushedEverywhere(index)
+	return m.Cluster.Applied.FlushedEverywhere(index)
 }
 
 // FinishRelocation records that a queue's former group holds none of the queue's messages, and will

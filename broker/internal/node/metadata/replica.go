@@ -76,7 +76,7 @@ func (m *Store) open(state *topology.State) {
 	r := &m.replica
 	r.store, r.linksChanged = m, make(chan struct{}, 1)
 	r.loop = raftgroup.New(m.LoopConfig)
-	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Living)
+	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Peers.Living)
 	r.server.Handle(readIndexes{replica: r})
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
@@ -217,7 +217,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		fx.Events = nil
 	}
 	if fx.LimitsChanged {
-		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
+		r.store.Cluster.Statuses.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
 	if len(fx.QueuesDeleted) > 0 {
 		r.store.Observer.OnQueuesDeleted(fx.QueuesDeleted)
@@ -290,7 +290,7 @@ func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 func (r *replica) announce() {
 	r.shareView()
 	r.announced = r.mu.state.Applied()
-	r.store.Cluster.AnnounceApplied(r.announced, r.flushed(), r.phase())
+	r.store.Cluster.Applied.Announce(r.announced, r.flushed(), r.phase())
 }
 
 func (r *replica) Lead(term uint64) {
@@ -362,7 +362,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.store.Observer.OnQueuesDeleted(deleted)
 	r.store.mqttChanged(nil, true)
 	r.store.tracesChanged()
-	r.store.Cluster.AnnounceSoon() // The limits may have changed.
+	r.store.Cluster.Statuses.AnnounceSoon() // The limits may have changed.
 }
 
 // emptiedVhosts returns the vhosts of the old state that have kept none of their queues. A checkpoint

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -23,7 +24,7 @@ type Config struct {
 	Room *room.Gate
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
-	Layout     *cluster.Layout
+	Layout     *placement.Layout
 	// Boot identifies this process. An in-memory queue does not outlive the process that created it.
 	Boot uint64
 	// AckQuorum is the ack quorum of queues that don't set their own.

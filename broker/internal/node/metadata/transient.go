@@ -3,7 +3,7 @@ package metadata
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -21,7 +21,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 	m.View(func(s *topology.State) { index, restarts, has = s.Applied(), s.Restarts(), s.HasTransient() })
 	switch {
 	case !has:
-	case m.Cluster.AllRestarting(ctx, index):
+	case m.Cluster.Applied.AllRestarting(ctx, index):
 		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
 			return err
 		}
@@ -39,9 +39,9 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 }
 
 // phase returns the startup phase to announce to the other brokers.
-func (r *replica) phase() cluster.Phase {
+func (r *replica) phase() peers.Phase {
 	if r.started.Load() {
-		return cluster.PhaseServes
+		return peers.PhaseServes
 	}
-	return cluster.PhaseStarts
+	return peers.PhaseStarts
 }

@@ -1,5 +1,5 @@
 // Package standby keeps a second site ready to take over. A standby is a raft learner of every group, and gets their
-// logs as any mirror does (package cluster). This package decides how much of them it applies.
+// logs as any mirror does (package leaders). This package decides how much of them it applies.
 //
 // # Cuts
 //

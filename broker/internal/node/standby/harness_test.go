@@ -9,9 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -65,12 +66,12 @@ type testBroker struct {
 // newBroker returns a broker without replicas. It must be called in a bubble.
 func newBroker(t *testing.T, name string, r Record) *testBroker {
 	b := &testBroker{t: t, disk: memdisk.New(1), cuts: make(chan *entry.Cut)}
-	data := cluster.Directory{Files: b.disk.Mount(), Path: "/"}
+	data := datadir.Directory{Files: b.disk.Mount(), Path: "/"}
 	testsupport.Must(t, r.Write(data))
 	store, err := log.Open("/log", log.Options{Files: data.Files, SegmentBytes: 64 << 10})
 	testsupport.Must(t, err)
 	t.Cleanup(func() { _ = store.Close() }) // Some tests break the disk.
-	layout := cluster.NewLayout(cluster.LayoutConfig{Self: name}, twoSites(), 1)
+	layout := placement.NewLayout(placement.LayoutConfig{Self: name}, twoSites(), 1)
 	b.Site = New(Config{Life: lifecycle.New(t.Context()), Layout: layout, Data: data, Log: store, Clock: time.Now, Logger: quiet}, r)
 	b.cluster, b.metadata = b, b
 	b.leaderOf = func(g entry.GroupID) string { return layout.Names()[g] }
@@ -149,21 +150,21 @@ func (b *testBroker) changeMembers(change func(*topology.Members)) {
 	b.changed.Notify()
 }
 
-func (b *testBroker) Peers() (peers []cluster.PeerInfo) {
+func (b *testBroker) Peers() (infos []peers.PeerInfo) {
 	for _, name := range b.Layout.Names() {
-		peers = append(peers, cluster.PeerInfo{Name: name, Up: b.Trusted(name)})
+		infos = append(infos, peers.PeerInfo{Name: name, Up: b.Trusted(name)})
 	}
-	return peers
+	return infos
 }
 
-func (b *testBroker) Trusted(name string) bool                 { return !slices.Contains(b.unreachable, name) }
-func (b *testBroker) Address(name string) string               { return b.Layout.Members().Named(name).Backbone }
-func (*testBroker) LevelOf(string) uint64                      { return topology.FormatLevel }
-func (b *testBroker) LacksMajority(entry.GroupID) bool         { return !b.Trusted("b1") }
-func (*testBroker) OwnAlarm() apitypes.Alarm                   { return apitypes.NoAlarm }
-func (b *testBroker) NextChange() <-chan struct{}              { return b.changed.Next() }
-func (b *testBroker) NextProgress() <-chan struct{}            { return b.progress.Next() }
-func (*testBroker) SendTo(string, byte, *gateway.Message) bool { return true }
+func (b *testBroker) Trusted(name string) bool         { return !slices.Contains(b.unreachable, name) }
+func (b *testBroker) Address(name string) string       { return b.Layout.Members().Named(name).Backbone }
+func (*testBroker) LevelOf(string) uint64              { return topology.FormatLevel }
+func (b *testBroker) LacksMajority(entry.GroupID) bool { return !b.Trusted("b1") }
+func (*testBroker) OwnAlarm() apitypes.Alarm           { return apitypes.NoAlarm }
+func (b *testBroker) NextChange() <-chan struct{}      { return b.changed.Next() }
+func (b *testBroker) NextProgress() <-chan struct{}    { return b.progress.Next() }
+func (*testBroker) TellSite(string, []byte)            {}
 
 func (b *testBroker) AskSite(ctx context.Context, to string, request []byte) ([]byte, error) {
 	var q question

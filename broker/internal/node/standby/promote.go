@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -30,7 +31,7 @@ func (e Superseded) Error() string {
 }
 
 // Unwrap returns the error of any broker whose cluster has gone on without it.
-func (Superseded) Unwrap() error { return cluster.ErrLost }
+func (Superseded) Unwrap() error { return placement.ErrLost }
 
 // maxArrears is how much older than another standby's cut the promoted one may be.
 const maxArrears = 5 * time.Second

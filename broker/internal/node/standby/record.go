@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -42,14 +42,14 @@ type Rejoin struct {
 	IsSetAside bool `json:"set_aside"`
 }
 
-func pathOf(data cluster.Directory, name string) string {
+func pathOf(data datadir.Directory, name string) string {
 	return filepath.Join(data.Path, "standby", name)
 }
 
 func stateFile(g entry.GroupID) string { return fmt.Sprintf("%d.state", g) }
 
 // ReadRecord returns the record in a data directory, which need not exist.
-func ReadRecord(data cluster.Directory) (r Record, err error) {
+func ReadRecord(data datadir.Directory) (r Record, err error) {
 	err = readFile(data, recordFile, func(in io.Reader) error { return json.NewDecoder(in).Decode(&r) })
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return Record{}, nil
@@ -58,7 +58,7 @@ func ReadRecord(data cluster.Directory) (r Record, err error) {
 }
 
 // Write stores the record durably, and removes the saved states that it doesn't list.
-func (r Record) Write(data cluster.Directory) error {
+func (r Record) Write(data datadir.Directory) error {
 	if err := writeFile(data, recordFile, func(out io.Writer) error { return json.NewEncoder(out).Encode(r) }); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (r Record) Write(data cluster.Directory) error {
 }
 
 // ReadSaved decodes a group's saved state.
-func ReadSaved[T any](data cluster.Directory, g entry.GroupID, decode func(io.Reader) (T, error)) (state T, err error) {
+func ReadSaved[T any](data datadir.Directory, g entry.GroupID, decode func(io.Reader) (T, error)) (state T, err error) {
 	err = readFile(data, stateFile(g), func(in io.Reader) (err error) {
 		if _, in, err = raftgroup.ReadHead(in); err == nil {
 			state, err = decode(in)
@@ -85,7 +85,7 @@ func ReadSaved[T any](data cluster.Directory, g entry.GroupID, decode func(io.Re
 	return state, err
 }
 
-func readFile(data cluster.Directory, name string, decode func(io.Reader) error) error {
+func readFile(data datadir.Directory, name string, decode func(io.Reader) error) error {
 	file, err := files.Open(data.Files, pathOf(data, name))
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func readFile(data cluster.Directory, name string, decode func(io.Reader) error)
 }
 
 // writeFile replaces a file durably and atomically.
-func writeFile(data cluster.Directory, name string, encode func(io.Writer) error) error {
+func writeFile(data datadir.Directory, name string, encode func(io.Writer) error) error {
 	directory := pathOf(data, "")
 	if err := errors.Join(data.Files.MkdirAll(directory, 0o700), data.Files.SyncDirectory(data.Path)); err != nil {
 		return err

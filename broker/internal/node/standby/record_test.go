@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-func mount(disk *memdisk.Disk) cluster.Directory {
-	return cluster.Directory{Files: disk.Mount(), Path: "/"}
+func mount(disk *memdisk.Disk) datadir.Directory {
+	return datadir.Directory{Files: disk.Mount(), Path: "/"}
 }
 
 func TestAWrittenRecordSurvivesAPowerFailure(t *testing.T) {

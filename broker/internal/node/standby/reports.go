@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -22,7 +21,7 @@ func (s *Site) sendReports(ctx context.Context) {
 		report, _ := json.Marshal(question{Report: &own}) // It always encodes.
 		for _, name := range s.Layout.BothSites() {
 			if s.cluster.Trusted(name) {
-				s.cluster.SendTo(name, gateway.ToGateway, gateway.NewSiteQuestion(0, report))
+				s.cluster.TellSite(name, report)
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 )
@@ -14,12 +14,12 @@ import (
 // SetAside moves a standby's data into a subdirectory, so that it can join the promoted broker as a new member. Its
 // cut may be newer than the promoted one, so its logs can't go on. They are kept, because the promoted broker has
 // the only other replica for a while. An interrupted call must be repeated. REQUIRES: r.Rejoin is set.
-func SetAside(data cluster.Directory, r Record, logger *slog.Logger) error {
+func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 	if r.Rejoin.IsSetAside {
 		return nil
 	}
 	aside := filepath.Join(data.Path, "before-"+r.Takeover.At.Format("20060102T150405Z"))
-	for _, name := range append(cluster.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
+	for _, name := range append(datadir.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
 		if err := moveTree(data.Files, data.Path, aside, name); err != nil {
 			return err
 		}

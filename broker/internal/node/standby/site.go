@@ -10,9 +10,12 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
@@ -29,8 +32,8 @@ const answerTime = 10 * time.Second
 // Config holds a Site's dependencies on the rest of the broker.
 type Config struct {
 	Life   *lifecycle.State
-	Layout *cluster.Layout
-	Data   cluster.Directory
+	Layout *placement.Layout
+	Data   datadir.Directory
 	Log    *log.Log
 	Clock  func() time.Time
 	Logger *slog.Logger
@@ -38,7 +41,7 @@ type Config struct {
 
 // brokers is what a Site needs of cluster.Cluster.
 type brokers interface {
-	Peers() []cluster.PeerInfo
+	Peers() []peers.PeerInfo
 	Trusted(name string) bool
 	Address(name string) string
 	LevelOf(name string) uint64
@@ -47,7 +50,7 @@ type brokers interface {
 	NextChange() <-chan struct{}
 
 	AskSite(ctx context.Context, to string, question []byte) ([]byte, error)
-	SendTo(to string, direction byte, m *gateway.Message) bool
+	TellSite(to string, question []byte)
 
 	Replica(entry.GroupID) (*raftgroup.Loop, *raftgroup.Checkpointer)
 	NextProgress() <-chan struct{}
@@ -99,9 +102,20 @@ func New(c Config, r Record) *Site {
 	return s
 }
 
+// clusterParts implements brokers.
+type clusterParts struct {
+	*peers.Table
+	*peers.Health
+	*peers.Statuses
+	*leaders.Elections
+	*cluster.Roster
+	*cluster.Sites
+}
+
 // Connect adds the parts that need the site when they are made.
 func (s *Site) Connect(c *cluster.Cluster, m *metadata.Store) {
-	s.cluster, s.metadata = c, m
+	s.cluster = clusterParts{c.Peers, c.Health, c.Statuses, c.Elections, c.Roster, c.Sites}
+	s.metadata = m
 	s.leaderOf = func(g entry.GroupID) string {
 		leader, _ := c.Gateways.Get(g).Known()
 		return leader
@@ -119,7 +133,7 @@ func (s *Site) store(r Record) error {
 	return nil
 }
 
-// question is the payload of a gateway.MsgSite, as JSON. It has one field.
+// question is the payload of a peermsg.SiteQuestion, as JSON. It has one field.
 type question struct {
 	Cut     *cutRequest       `json:"cut,omitempty"`
 	Reading *reading          `json:"reading,omitempty"`

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -45,7 +45,7 @@ func (s *Site) joinActiveSite(ctx context.Context) error {
 	for s.Layout.StandsBy() {
 		brief, cancel := context.WithTimeout(ctx, answerTime)
 		_ = s.metadata.ChangeMembers(brief, func(m *topology.Members) (*topology.Members, error) { // The loop retries.
-			return cluster.WithStandbyJoining(m, s.Layout.Self()), nil
+			return placement.WithStandbyJoining(m, s.Layout.Self()), nil
 		})
 		cancel()
 		if err := base.Sleep(ctx, raftgroup.TickInterval); err != nil {

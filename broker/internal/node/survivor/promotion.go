@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -20,14 +20,14 @@ import (
 // promotion rewrites a standby's data. Each group gets a checkpoint with its state at the cut, in which this broker is
 // the only voter. The checkpoint lies beyond the log's end, so it replaces the entries that had arrived after the cut.
 type promotion struct {
-	data   cluster.Directory
+	data   datadir.Directory
 	log    *log.Log
 	record standby.Record
 }
 
 // Promote turns the data of a standby into those of a new cluster. An interrupted call must be repeated.
 // REQUIRES: r.Promoted is set.
-func Promote(data cluster.Directory, l *log.Log, r standby.Record) error {
+func Promote(data datadir.Directory, l *log.Log, r standby.Record) error {
 	p := promotion{data, l, r}
 	for g := 1; g < len(r.Promoted.Groups); g++ {
 		if err := p.rewriteQueues(entry.GroupID(g)); err != nil {
@@ -37,11 +37,11 @@ func Promote(data cluster.Directory, l *log.Log, r standby.Record) error {
 	if err := p.rewriteTopology(); err != nil {
 		return fmt.Errorf("the topology: %w", err)
 	}
-	promises, err := cluster.OpenPromises(data)
+	promises, err := datadir.OpenPromises(data)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(promises.Void(), cluster.KeepPromoted(data, r.Promoted)); err != nil {
+	if err := errors.Join(promises.Void(), datadir.KeepPromoted(data, r.Promoted)); err != nil {
 		return err
 	}
 	return standby.Record{}.Write(data)

@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -26,7 +26,7 @@ const formerTerm = 7
 type stoppedStandby struct {
 	t     *testing.T
 	disk  *memdisk.Disk
-	data  cluster.Directory
+	data  datadir.Directory
 	log   *log.Log
 	saved []entry.GroupID // see standby.Record
 }
@@ -50,7 +50,7 @@ func publish(body string) []byte {
 }
 
 func (s *stoppedStandby) open() {
-	s.data = cluster.Directory{Files: s.disk.Mount(), Path: "/"}
+	s.data = datadir.Directory{Files: s.disk.Mount(), Path: "/"}
 	store, err := log.Open("/log", log.Options{Files: s.data.Files, SegmentBytes: 64 << 10})
 	testsupport.Must(s.t, err)
 	s.t.Cleanup(func() { _ = store.Close() }) // The power may have failed.
@@ -108,14 +108,14 @@ func TestAPromotedLogBeginsBeyondAllOfTheFormerSite(t *testing.T) {
 	s := newStoppedStandby(t, 1, queue.Settings{})
 	refilled := log.Entry{Term: 2, Index: 50, Payload: []byte("of an interrupted transfer")}
 	s.await(func(done func(error)) { s.log.Refill(1, []log.Entry{refilled}, done) })
-	promises, err := cluster.OpenPromises(s.data)
+	promises, err := datadir.OpenPromises(s.data)
 	testsupport.Must(t, err)
 	testsupport.Must(t, promises.Keep(1, entry.Position{Term: 99, Index: 99}))
 
 	if _, at := s.promote(2); at.Term <= formerTerm || at.Index <= refilled.Index {
 		t.Errorf("the log begins at %v, want it beyond the term %d and the index %d", at, formerTerm, refilled.Index)
 	}
-	promises, err = cluster.OpenPromises(s.data)
+	promises, err = datadir.OpenPromises(s.data)
 	testsupport.Must(t, err)
 	if promised := promises.Of(1); promised != (entry.Position{}) {
 		t.Errorf("the group waits for the position %v of the former site, want it free to lead", promised)
@@ -149,7 +149,7 @@ func TestAPromotedStreamSurvivesAPowerFailure(t *testing.T) {
 func TestAStandbyIsNotRecovered(t *testing.T) {
 	s := &Survivor{data: t.TempDir()}
 	testsupport.Must(t, s.checkRole())
-	testsupport.Must(t, standby.Record{Cut: &entry.Cut{}}.Write(cluster.RealDirectory(s.data)))
+	testsupport.Must(t, standby.Record{Cut: &entry.Cut{}}.Write(datadir.RealDirectory(s.data)))
 	if s.checkRole() == nil {
 		t.Error("the data of a standby may be recovered, want a refusal")
 	}

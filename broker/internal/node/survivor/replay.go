@@ -5,7 +5,7 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -44,7 +44,7 @@ func applyToQueues(state *queue.Machine, streams *streamfiles.Copy) replicate.Ap
 	}
 }
 
-func streamsConfig(data cluster.Directory, g entry.GroupID) streamfiles.Config {
+func streamsConfig(data datadir.Directory, g entry.GroupID) streamfiles.Config {
 	return streamfiles.Config{
 		Files: data.Files, Data: data.Path, Group: g, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
 		Fetch: func(context.Context, entry.GroupID, chunks.Query, uint64) (chunks.Run, error) {

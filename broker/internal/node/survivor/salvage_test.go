@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -43,7 +43,7 @@ func newLostBroker(t *testing.T, name string, settings queue.Settings) *lostBrok
 	testsupport.Must(t, err)
 	s := &Survivor{
 		ID: lostCluster, data: t.TempDir(), log: store, topology: topology.New(),
-		layout: cluster.NewLayout(cluster.LayoutConfig{Self: "b1", Groups: 2}, nil, 1),
+		layout: placement.NewLayout(placement.LayoutConfig{Self: "b1", Groups: 2}, nil, 1),
 	}
 	t.Cleanup(func() { testsupport.Must(t, s.Close()) })
 	b := &lostBroker{Survivor: s, t: t, last: entry.Position{Term: 1}}

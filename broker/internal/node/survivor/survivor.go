@@ -12,7 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -34,8 +35,8 @@ type Survivor struct {
 
 	data     string
 	log      *log.Log
-	layout   *cluster.Layout
-	promises *cluster.Promises
+	layout   *placement.Layout
+	promises *datadir.Promises
 	topology *topology.State
 }
 
@@ -61,12 +62,12 @@ func Open(data, name string) (*Survivor, error) {
 	if found.Incarnation == 0 {
 		return nil, fmt.Errorf("%s: no broker has used this directory", data)
 	}
-	layout, err := cluster.ReadSurvivor(cluster.RealDirectory(data), name, found.Incarnation, found.Group)
+	layout, err := datadir.ReadSurvivor(datadir.RealDirectory(data), name, found.Incarnation, found.Group)
 	if err != nil {
 		return nil, err
 	}
 	s := &Survivor{data: data, layout: layout, Broker: layout.Self(), Cluster: strings.Join(layout.Names(), ","), ID: layout.Members().Cluster}
-	if s.promises, err = cluster.OpenPromises(cluster.RealDirectory(data)); err != nil {
+	if s.promises, err = datadir.OpenPromises(datadir.RealDirectory(data)); err != nil {
 		return nil, err
 	}
 	if s.log, err = log.Open(filepath.Join(data, "log"), log.Options{}); err != nil {
@@ -135,7 +136,7 @@ func (s *Survivor) Begin(backbone string) error {
 	}
 	// Save the new members first, so that the old brokers can't reach this broker even if a later step
 	// fails.
-	if err := cluster.KeepSurvivor(cluster.RealDirectory(s.data), members); err != nil {
+	if err := datadir.KeepSurvivor(datadir.RealDirectory(s.data), members); err != nil {
 		return err
 	}
 	for id := len(members.Groups) - 1; id > 0; id-- {
@@ -143,7 +144,7 @@ func (s *Survivor) Begin(backbone string) error {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
 	}
-	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(cluster.RealDirectory(s.data))); err != nil {
+	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(datadir.RealDirectory(s.data))); err != nil {
 		return err
 	}
 	s.topology.Survive(members)
@@ -151,7 +152,7 @@ func (s *Survivor) Begin(backbone string) error {
 	if err := s.writeCheckpoint(entry.Topology, last, s.topology.Checkpoint); err != nil {
 		return fmt.Errorf("the topology: %w", err)
 	}
-	return errors.Join(cluster.EndRecovery(cluster.RealDirectory(s.data)), s.Close())
+	return errors.Join(datadir.EndRecovery(datadir.RealDirectory(s.data)), s.Close())
 }
 
 // takeOverGroup makes the local replica the only voter of a queue group. If there is no local replica, it
@@ -161,7 +162,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err != nil {
 		return err
 	}
-	streams, err := openStreams(streamsConfig(cluster.RealDirectory(s.data), id), state)
+	streams, err := openStreams(streamsConfig(datadir.RealDirectory(s.data), id), state)
 	if err != nil {
 		return err
 	}
@@ -215,7 +216,7 @@ func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 
 // checkRole refuses a standby with a cut. The ends of its logs don't fit together.
 func (s *Survivor) checkRole() error {
-	r, err := standby.ReadRecord(cluster.RealDirectory(s.data))
+	r, err := standby.ReadRecord(datadir.RealDirectory(s.data))
 	if r.Cut != nil {
 		return errors.New("the data belong to a standby: start it, and run mirrormq promote")
 	}

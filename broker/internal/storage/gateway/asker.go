@@ -35,7 +35,7 @@ type Asker struct {
 // Question is a request to one broker.
 type Question struct {
 	To string
-	// Request is a MsgAsk, MsgSite, MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
+	// Request is a MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
 	Request *Message
 	// Size is the answer's size in bytes, or 0 if its pieces carry the size.
 	Size int
@@ -74,6 +74,19 @@ func (a *Asker) NextCall() uint64 { return a.lastCall.Add(1) }
 //
 // Errors: ErrLaneBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
 func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
+	return a.await(ctx, q, func() bool { return a.remote.SendTo(q.To, ToLeader, q.Request) })
+}
+
+// AskWith is like Ask, for a request that is no Message. The callback sends the request under the given
+// number, and returns false if it is lost. The answer must be passed to ReceiveWhole.
+func (a *Asker) AskWith(ctx context.Context, to string, send func(call uint64) bool) ([]byte, error) {
+	call := a.NextCall()
+	answer, err := a.await(ctx, Question{To: to, Request: &Message{Call: call}}, func() bool { return send(call) })
+	return answer.Bytes, err
+}
+
+// await registers a question, sends it, and waits for the answer.
+func (a *Asker) await(ctx context.Context, q Question, send func() bool) (Answer, error) {
 	p := &pendingAnswer{Question: q, Answer: Answer{Bytes: make([]byte, 0, q.Size)}}
 	a.mu.Lock()
 	a.mu.pending[q.Request.Call] = p
@@ -83,11 +96,7 @@ func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 		defer a.mu.Unlock()
 		delete(a.mu.pending, q.Request.Call)
 	}()
-	direction := byte(ToLeader)
-	if q.Request.Kind == MsgAsk || q.Request.Kind == MsgSite {
-		direction = ToGateway
-	}
-	if !a.remote.SendTo(q.To, direction, q.Request) {
+	if !send() {
 		return Answer{}, ErrLaneBroken
 	}
 	for progress := p.progress.Next(); !a.isDone(p); progress = p.progress.Next() {
@@ -112,7 +121,7 @@ func (a *Asker) isDone(p *pendingAnswer) bool {
 	return p.isDone
 }
 
-// Receive handles a piece of another broker's answer: a MsgAnswer, MsgFetched or MsgCopied.
+// Receive handles a piece of another broker's answer: a MsgFetched or MsgCopied.
 func (a *Asker) Receive(from string, m *Message) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -121,9 +130,6 @@ func (a *Asker) Receive(from string, m *Message) {
 		return
 	}
 	offset, total, data := m.Piece()
-	if m.Kind == MsgAnswer { // It always comes in one piece.
-		total = len(data)
-	}
 	p.Size = cmp.Or(p.Size, total)
 	switch err := m.Err(); {
 	case errors.Is(err, ErrNoMessage):
@@ -137,6 +143,11 @@ func (a *Asker) Receive(from string, m *Message) {
 		p.isDone = len(p.Bytes) == p.Size
 		p.progress.Notify()
 	}
+}
+
+// ReceiveWhole handles the answer to AskWith, which comes in one piece.
+func (a *Asker) ReceiveWhole(from string, call uint64, answer []byte) {
+	a.Receive(from, NewPiece(&Message{Call: call}, 0, len(answer), answer))
 }
 
 // LaneBroken fails the pending requests to a broker, since their answers may be lost.

@@ -17,7 +17,7 @@
 // Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler answers MsgReadIndex.
 //
 // A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
-// Brokers use the same struct for cluster messages that concern no group.
+// Package peermsg has the messages between brokers that concern no group.
 //
 // A submission takes the same path whether the leader is local or remote. Client.Submit keeps the
 // Submission and sends a MsgSubmit. Session.submit turns that message into a raftgroup.Submission,
@@ -59,9 +59,8 @@
 //
 //	a session's start, submissions, deliveries and credit   message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go
-//	bodies and backlogs from another broker's replica          message_bodies.go
-//	streams, and their chunks from another broker's replica    stream.go
-//	progress, status and incarnations of brokers            message_cluster.go
+//	bodies and backlogs from another broker's replica       message_bodies.go
+//	streams, and their chunks from another replica          stream.go
 //
 // testdata/messages.txt records the encoding of each message.
 //

@@ -12,6 +12,7 @@ import (
 )
 
 // Kind says what a Message is about. Each kind is documented at its constructor.
+// The messages of package peermsg travel on the same lane, so their numbers are left out here.
 type Kind uint8
 
 const (
@@ -43,11 +44,12 @@ const (
 
 	// Between any two brokers.
 	MsgFetched
-	MsgApplied
-	MsgWiped
-	MsgReplace
-	MsgIncarnation
-	MsgStatus
+
+	_ // peermsg.Applied
+	_ // peermsg.Wiped
+	_ // peermsg.Replace
+	_ // peermsg.Incarnation
+	_ // peermsg.Status
 
 	// From a Client to a Server, since release 0.2.0.
 	MsgDelete
@@ -62,9 +64,8 @@ const (
 	MsgAdopt
 	MsgExpiries
 
-	// Between any two brokers, since release 0.2.0.
-	MsgAsk
-	MsgAnswer
+	_ // peermsg.Question
+	_ // peermsg.Answer
 
 	// From a Client to a Server, from format level 3 on.
 	MsgDemand
@@ -83,23 +84,20 @@ const (
 	// From a Client to the topology's Server, from format level 5 on.
 	MsgReadIndex
 
-	// Between any two brokers that read format level 5.
-	MsgCatchUp
-	MsgSlowDown
+	_ // peermsg.CatchUp
+	_ // peermsg.SlowDown
 
-	// Between any two brokers, from format level 6 on.
-	MsgVouch
-	MsgVouched
+	_ // peermsg.Vouch
+	_ // peermsg.Vouched
 
 	// From a Client to a Server, from format level 6 on.
 	MsgChanges
 
-	// Between any two brokers of a cluster with a standby.
-	MsgSite
+	_ // peermsg.SiteQuestion
 	msgEnd
 )
 
-// Message is the single message type that Clients, Servers and brokers exchange. All kinds share
+// Message is a request or an answer that concerns one group. All kinds share
 // one struct and one encoding, since an unused field costs only one byte.
 type Message struct {
 	Kind  Kind
@@ -139,7 +137,7 @@ type Message struct {
 // An encoded message is preceded by one of these bytes, which selects the receiver.
 const (
 	ToLeader  = 'L'
-	ToGateway = 'G' // the Client, or the code that handles cluster messages
+	ToGateway = 'G' // a Client or the Asker; also the messages of package peermsg
 )
 
 // ErrMalformed is returned for a message that can't be decoded.

@@ -106,20 +106,8 @@ var examples = map[string]*Message{
 	"copied":               NewPiece(someCopy, 7, 9, someBytes),
 	"copied-size":          NewBacklogSize(someCopy, BacklogSize{Messages: 7, Bytes: 9}),
 	"copied-failed":        NewFailedPiece(someCopy, errors.New("why")),
-	"applied":              NewApplied(Applied{Index: 1, Flushed: 2, Phase: 3, FormatLevel: 4, Replicas: 5, Groups: 6}),
-	"catch-up":             NewCatchUp(3),
-	"slow-down":            NewSlowDown(3),
-	"vouch":                NewVouch(MsgVouch, Vouch{Boot: 2, Round: 3}),
-	"vouched":              NewVouch(MsgVouched, Vouch{Boot: 2, Round: 3, Voter: 4, Landmark: 5}),
 	"changes":              NewChanges(Cursor{2, 3}),
 	"changes-reply":        NewChangesReply(Changes{Cursor{2, 3}, true, []entry.QueueID{4}}),
-	"wiped":                NewWiped(2, 3, 4, someBytes),
-	"replace":              NewReplace("b2", 3),
-	"incarnation":          NewIncarnation("b2", 3),
-	"status":               NewStatus([]string{"a", "b"}, "disk", 2, []uint64{3}),
-	"site":                 NewSiteQuestion(3, someBytes),
-	"ask":                  NewAsk(3, someBytes),
-	"answer":               NewAnswer(3, someBytes),
 	"demand":               NewDemand(2, true),
 	"demand-reply":         NewDemandReply(true),
 	"browse":               NewBrowse(2, 20),
@@ -151,8 +139,9 @@ func TestMessagesKeepTheirBytes(t *testing.T) {
 			}
 		}
 	}
-	if len(kinds) != int(msgEnd)-1 || len(words) != 2*len(examples) {
-		t.Errorf("%d kinds and %d examples are recorded, want %d and %d", len(kinds), len(words)/2, msgEnd-1, len(examples))
+	const peerKinds = 12 // Package peermsg records those.
+	if len(kinds) != int(msgEnd)-1-peerKinds || len(words) != 2*len(examples) {
+		t.Errorf("%d kinds and %d examples are recorded, want %d and %d", len(kinds), len(words)/2, msgEnd-1-peerKinds, len(examples))
 	}
 }
 
@@ -252,13 +241,6 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["copied"].Piece()), "7 9 [1 2]")
 	expect(fmt.Sprintln(examples["copied-size"].BacklogSize()), "{7 9 0 0} <nil>")
 	expect(fmt.Sprintln(examples["copied-failed"].Err()), "why")
-	expect(fmt.Sprintln(examples["applied"].Applied()), "{1 2 3 4 5 6}")
-	expect(fmt.Sprintln(examples["wiped"].Wiped()), "2 3 4 [1 2]")
-	expect(fmt.Sprintln(examples["replace"].Incarnation()), "b2 3")
-	expect(fmt.Sprintln(examples["incarnation"].Incarnation()), "b2 3")
-	expect(fmt.Sprintln(examples["status"].Status()), "[a b] disk 2 [3]")
-	expect(fmt.Sprintln(examples["ask"].Payload()), "[1 2]")
-	expect(fmt.Sprintln(examples["answer"].Payload()), "[1 2]")
 }
 
 func TestEachCountKeepsItsReleasedPlace(t *testing.T) {

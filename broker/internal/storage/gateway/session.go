@@ -91,7 +91,7 @@ func (s *Session) expired() bool {
 func (s *Session) remind() {
 	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
 		s.reminded = true
-		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package cluster repeats it.
+		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package lanes repeats it.
 	}
 }
 

@@ -65,7 +65,7 @@ type Config struct {
 	KeepsFormerState func() bool
 }
 
-// Cluster knows a group's other replicas. cluster.Cluster implements it.
+// Cluster knows a group's other replicas.
 type Cluster interface {
 	// Alone reports whether this broker is standalone, so that no other broker can reach it.
 	Alone() bool

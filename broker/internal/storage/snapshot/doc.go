@@ -29,7 +29,7 @@
 // leader's Throttle limits the rate. It also limits a Feeder, which reads old log entries for a mirror
 // that is behind but needs no checkpoint, and the chunks of streams that package bodies sends to a mirror.
 //
-// Package cluster passes messages and lane events to this package, and also calls this package at each
+// Package cluster passes messages and lane events to this package. Package leaders calls it at each
 // tick of a group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
 //
 // # The rate follows the harm

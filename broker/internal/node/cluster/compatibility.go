@@ -1,0 +1,114 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// mismatchDelay is how long a misconfigured broker waits before it stops, so that the other brokers
+// can learn the reason.
+const mismatchDelay = time.Second
+
+// Compatibility owns the checks that another broker's release and flags fit this broker's.
+type Compatibility struct {
+	base.Runtime
+	layout    *placement.Layout
+	peers     *peers.Table
+	elections *leaders.Elections
+	broker    interface {
+		FormatLevel() uint64
+		Fail(error)
+	}
+
+	mu struct {
+		sync.Mutex
+		// mismatches holds the brokers for which a different release, --copies or --groups was already logged.
+		mismatches map[string]bool
+	}
+}
+
+// checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers
+// that disagree on the number of replicas compute different raft ids and can't exchange raft
+// messages. In that case this broker stops with an error, unless it gets a member list.
+func (k *Compatibility) checkLayout(name string, replicas, groups int) {
+	own := k.layout
+	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
+		return // From format level 1 on (Version > 0), the topology decides both numbers.
+	}
+	err := fmt.Errorf("broker %s has %d replicas of each queue in %d groups, but this broker has %d replicas in %d groups: give all brokers the same --copies and --groups",
+		name, replicas, groups, own.Replicas(), own.Groups())
+	if !k.firstMismatch(name) {
+		return
+	}
+	isFatal := replicas != own.Replicas()
+	k.Spawn(func() {
+		// A late founder gets the member list meanwhile, if the numbers have only changed since the founding.
+		if base.Sleep(k.Context, mismatchDelay) != nil || own.Members().Version > 0 {
+			return
+		}
+		k.Logger.Error("another broker has different numbers of replicas or groups", "err", err)
+		if isFatal {
+			k.broker.Fail(err)
+		}
+	})
+}
+
+// releases names the first release that read each format level.
+var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
+
+// checkRelease detects a broker that can't read topology.LowestLevel. While the cluster is below that level, this
+// broker stops with an error, so the operator learns that at the first upgraded broker. Later the old broker is
+// shut out, and must not stop the others.
+func (k *Compatibility) checkRelease(name string, level uint64) {
+	if level >= topology.LowestLevel || !k.firstMismatch(name) {
+		return
+	}
+	if k.broker.FormatLevel() >= topology.LowestLevel {
+		k.Logger.Error("another broker runs an incompatible release: start it with this one", "broker", name, "release", releases[level])
+		return
+	}
+	k.broker.Fail(fmt.Errorf("broker %s runs release %s, which can't work in one cluster with this release: "+
+		"upgrade all brokers to each release up to %s first, or stop all and start them with this release",
+		name, releases[level], releases[topology.LowestLevel]))
+}
+
+// firstMismatch records that a peer's release or flags differ from this broker's. It returns true
+// only for the first call since the peer connected.
+func (k *Compatibility) firstMismatch(name string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	reported := k.mu.mismatches[name]
+	base.Put(&k.mu.mismatches, name, true)
+	return !reported
+}
+
+// forget is called when a broker goes down. It may come back with another release or other flags.
+func (k *Compatibility) forget(name string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.mu.mismatches, name)
+}
+
+// AwaitReleases waits until a majority of the brokers, and every reachable one, has announced a release that reads
+// topology.LowestLevel. It returns the other brokers. They get StartTimeout to connect, because one of them may run
+// an older release, which the level would shut out. checkRelease then stops this broker.
+func (k *Compatibility) AwaitReleases(ctx context.Context) (absent []string, err error) {
+	brief, cancel := context.WithTimeout(ctx, peers.StartTimeout)
+	defer cancel()
+	_ = base.Await(brief, k.peers.NextChange, func() bool { return len(k.peers.BelowLowestLevel()) == 0 })
+	_ = base.Await(ctx, k.peers.NextChange, func() bool {
+		absent = k.peers.BelowLowestLevel()
+		return !slices.ContainsFunc(absent, k.peers.Trusted) && !k.elections.LacksMajority(entry.Topology)
+	})
+	return absent, context.Cause(ctx)
+}

@@ -1,0 +1,76 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/snapshot"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Config holds a Cluster's settings and its dependencies on the rest of the broker.
+type Config struct {
+	base.Runtime
+	Layout *placement.Layout
+	// BackboneSettings configures the backbone. The Cluster sets some of the fields itself, such as the handler.
+	BackboneSettings backbone.Config
+	// Given holds the backbone addresses that the operator has listed, by broker name.
+	Given map[string]string
+	// StartsAlone starts the broker without a backbone; the method Open adds one later.
+	StartsAlone bool
+	// Connect joins the backbone. Nil means backbone.Start.
+	Connect Connector
+	// Data is the directory for the other brokers' incarnations and for incoming checkpoints.
+	Data datadir.Directory
+	Log  Log
+	// Addresses are the URLs at which clients reach this broker.
+	Addresses []string
+	// Gateways holds this broker's gateway to every group. Groups holds this broker's replicas of queue
+	// groups. Servers holds the gateway servers of the groups that have a replica on this broker.
+	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	Servers  *base.Table[entry.GroupID, *gateway.Server]
+	Pause    *pause.Detector
+	Broker   Broker
+	// IsDiskNearlyFull is announced with this broker's alarm. It may be nil.
+	IsDiskNearlyFull func() bool
+	// AnswerSite answers AskSite. It runs on its own goroutine.
+	AnswerSite func(from string, question []byte) []byte
+	// Standby is nil unless this broker starts as a standby.
+	Standby snapshot.Standby
+	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
+	Jitter func() float64
+}
+
+// Connector joins a backbone.
+type Connector func(context.Context, backbone.Config) (lanes.Backbone, error)
+
+// Log is the part of the broker's log that a Cluster uses.
+type Log interface {
+	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
+	leaders.Log
+}
+
+// Broker is the broker that a Cluster works for.
+type Broker interface {
+	leaders.Broker
+	peers.Broker
+	// Answer handles a request from another broker's HTTP API.
+	Answer([]byte) []byte
+	// OnPeerUp is called when another broker becomes trusted, and again whenever that broker may have
+	// missed messages. OnPeerDown is called when a broker becomes unreachable.
+	OnPeerUp()
+	OnPeerDown(name string)
+	// OnVouched is called with each answer to AskToVouch. It must not block.
+	OnVouched(peermsg.Vouch)
+}

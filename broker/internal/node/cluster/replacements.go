@@ -1,0 +1,118 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ErrDataLost stops a broker that learns that it has lost its data.
+var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
+
+// Replacements owns the messages that detect and replace a broker that has lost its data, which may be
+// this broker. The package comment lists the steps.
+type Replacements struct {
+	base.Runtime
+	layout   *placement.Layout
+	peers    *peers.Table
+	lanes    *lanes.Lanes
+	statuses *peers.Statuses
+	founding *Founding
+	data     datadir.Directory
+	log      Log
+	broker   interface{ Fail(error) }
+}
+
+// notifyWiped tells brokers that they have lost their data.
+func (r *Replacements) notifyWiped() {
+	for name, incarnation := range r.peers.ToNotify() {
+		r.lanes.Tell(name, peermsg.Wiped{
+			Incarnation: incarnation, Replicas: r.layout.Replicas(), Groups: r.layout.Groups(), Members: datadir.EncodeMembers(r.layout.Members()),
+		})
+	}
+}
+
+// receiveWiped handles peermsg.Wiped, which says that the sender remembers this broker with a different
+// data directory. The message carries the member list or, before format level 1, the numbers of replicas
+// and groups.
+//
+// If the local log is empty, this broker stops and becomes a replacement at its next start. If the
+// log has entries, only an operator may discard the data. A broker that joined with its current data
+// ignores the message: the sender has not yet learned that the earlier broker of this name was
+// removed.
+func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
+	if r.layout.HasReplacementID() || m.Incarnation != r.layout.Incarnation() || r.layout.JoinedIncarnation(r.layout.Self()) == m.Incarnation {
+		return
+	}
+	members, err := datadir.DecodeMembers(m.Members)
+	if err == nil && r.refuseOtherCluster(from, members) {
+		return
+	}
+	if hasAnyEntries(r.log, r.layout) {
+		r.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
+			"reported by", from, "data", r.data.Path)
+		return
+	}
+	if err == nil {
+		err = r.founding.rewrite(func() error { return datadir.BecomeReplacement(r.data, r.layout, members, m.Replicas, m.Groups) })
+	}
+	if errors.Is(err, ErrDataLost) {
+		r.Logger.Warn("this broker has lost its data", "reported by", from)
+	}
+	r.broker.Fail(err)
+}
+
+// AwaitsReplace reports whether this broker is a replacement that has received nothing yet.
+func (r *Replacements) AwaitsReplace() bool {
+	return r.layout.HasReplacementID() && !hasEntries(r.log, entry.Topology)
+}
+
+// WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.
+// Called before the groups' loops run.
+func (r *Replacements) WarnIfNotMember() {
+	if r.AwaitsReplace() {
+		r.Logger.Warn("this broker has lost its data, and waits until it is let in as a new member",
+			"command", "mirrormq replace "+r.layout.Self()+" --api URL of another broker")
+	}
+}
+
+// Replace tells all living brokers to accept a replacement for the named broker.
+func (r *Replacements) Replace(name string, replacement uint64) {
+	r.Logger.Warn("replacing a broker that has lost its data", "broker", name, "replacement id", replacement)
+	for _, other := range r.peers.Living() {
+		if other == r.layout.Self() {
+			r.peers.ApproveReplacement(name, replacement)
+		} else {
+			r.lanes.Tell(other, peermsg.Replace{Broker: name, Incarnation: replacement})
+		}
+	}
+}
+
+// refuseOtherCluster compares the member list in a peermsg.Wiped with this broker's, and reports whether the
+// sender belongs to another cluster. The sender then counts as wiped. So it gets a peermsg.Wiped in return,
+// and comes to the same result.
+//
+// A cluster gets its id with its first member list. Until then, its id counts as 0.
+func (r *Replacements) refuseOtherCluster(name string, members *topology.Members) bool {
+	own, other := r.layout.Members().Cluster, uint64(0)
+	if members != nil {
+		other = members.Cluster
+	}
+	if own == other || !hasEntries(r.log, entry.Topology) {
+		return false
+	}
+	if r.peers.MarkForeign(name) {
+		r.Logger.Error(peers.OtherClusterText,
+			"broker", name, "its cluster", fmt.Sprintf("%016x", other), "this cluster", fmt.Sprintf("%016x", own))
+		r.statuses.ApplyAlarms()
+	}
+	return true
+}

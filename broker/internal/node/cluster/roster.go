@@ -1,0 +1,205 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// removedGrace is how long a removed broker stays connected, so that it learns of its removal.
+const removedGrace = 3 * time.Second
+
+// Roster owns the backbone's list of peers and their addresses. It keeps that list in step with the cluster's members.
+type Roster struct {
+	base.Runtime
+	layout    *placement.Layout
+	peers     *peers.Table
+	lanes     *lanes.Lanes
+	elections *leaders.Elections
+
+	// settings is the current backbone configuration.
+	settings atomic.Pointer[backbone.Config]
+	// given holds the backbone addresses that the operator has listed, by broker name.
+	given map[string]string
+	// atFormerAddress is true if this broker was started at one of its former addresses.
+	atFormerAddress bool
+
+	// changingPeers is held while the backbone's peers change.
+	changingPeers sync.Mutex
+	// disconnecting holds the brokers that were removed from the cluster, but are still peers.
+	disconnecting map[string]topology.Member
+}
+
+// start registers the members with which this broker starts.
+func (r *Roster) start(settings backbone.Config) {
+	r.settings.Store(&settings)
+	r.disconnecting = make(map[string]topology.Member)
+	if _, self := r.member(r.layout.Self()); self != nil {
+		r.atFormerAddress = placement.IsFormerAddress(self, r.given[self.Name])
+	}
+	for _, name := range r.layout.BothSites() {
+		r.addPeer(name)
+	}
+}
+
+// awaitRemoval waits until a removed broker has left the topology's raft group; until then that
+// broker's vote may be needed. The wait lasts at least removedGrace, so that all brokers learn of the
+// removal.
+//
+// It returns the same errors as raftgroup.Ask.
+func (r *Roster) awaitRemoval(b topology.Member) error {
+	for {
+		if err := base.Sleep(r.Context, removedGrace); err != nil {
+			return err
+		}
+		loop, replica := r.elections.Replica(entry.Topology)
+		votes, err := raftgroup.Ask(r.Context, loop, func() bool { return replica.Node().Members().Has(b.RaftID()) })
+		if err != nil || !votes {
+			return err
+		}
+	}
+}
+
+// Parting reports whether the vote of a removed broker may still be needed. The removed broker may be
+// this broker itself.
+func (r *Roster) Parting() bool {
+	r.changingPeers.Lock()
+	defer r.changingPeers.Unlock()
+	return len(r.disconnecting) > 0 || !r.IsMember()
+}
+
+// SetMembers switches to a new version of the member list. It connects to brokers that joined and
+// starts disconnecting from removed ones. It must not be called concurrently.
+func (r *Roster) SetMembers(m *topology.Members) {
+	r.changingPeers.Lock()
+	defer r.changingPeers.Unlock()
+	before := r.layout.Members()
+	for i := range before.Brokers {
+		b := &before.Brokers[i]
+		if now := m.Member(b.Number); b.State != topology.Removed && now != nil && now.State == topology.Removed {
+			r.startDisconnect(*b)
+		}
+	}
+	for i := range m.Brokers {
+		if b := &m.Brokers[i]; b.State != topology.Removed {
+			r.addPeer(b.Name)
+			r.connectPeer(m, b)
+		}
+	}
+	r.layout.Update(m)
+	r.peers.NoteChange()
+	r.elections.RouseAll() // The groups may need membership changes.
+}
+
+// connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a
+// peer, connectPeer does nothing; finishDisconnect calls connectPeer again later.
+// REQUIRES: changingPeers held.
+func (r *Roster) connectPeer(m *topology.Members, b *topology.Member) {
+	if b.Name == r.layout.Self() || r.isDisconnecting(b.Name) {
+		return
+	}
+	latest := b
+	if known := r.layout.Members(); known.Version > m.Version { // At startup, the log replays older member lists.
+		latest = cmp.Or(known.Member(b.Number), b)
+	}
+	if latest.State == topology.Removed {
+		return // Nothing would disconnect it again, and while it reaches a majority it doesn't ask whether it was removed.
+	}
+	if err := r.lanes.Backbone().AddPeer(b.Name, placement.BackboneSlot(m, b), r.addressOf(latest)); err != nil {
+		r.Logger.Error("another broker can't be reached", "broker", b.Name, "err", err)
+	}
+}
+
+func (r *Roster) isDisconnecting(name string) bool {
+	_, isDisconnecting := r.disconnecting[name]
+	return isDisconnecting
+}
+
+// startDisconnect drops a removed broker from the backbone after removedGrace. REQUIRES: changingPeers held.
+func (r *Roster) startDisconnect(removed topology.Member) {
+	if removed.Name == r.layout.Self() {
+		return
+	}
+	isDisconnecting := r.isDisconnecting(removed.Name)
+	r.disconnecting[removed.Name] = removed
+	if isDisconnecting {
+		return // A goroutine is already disconnecting an earlier broker of this name, and will handle both.
+	}
+	r.Spawn(func() {
+		for ends := false; !ends; removed, ends = r.finishDisconnect(removed) {
+			if r.awaitRemoval(removed) != nil {
+				return // This broker is stopping.
+			}
+		}
+	})
+}
+
+// finishDisconnect finishes disconnecting a removed broker. If another broker of that name was
+// removed meanwhile, the results are that other broker and false. If a new member with the same name
+// and backbone slot is already connected, the new member keeps its connection.
+func (r *Roster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
+	name := removed.Name
+	r.changingPeers.Lock()
+	defer r.changingPeers.Unlock()
+	if next = r.disconnecting[name]; next.Number != removed.Number {
+		return next, false
+	}
+	if m, b := r.member(name); b == nil || placement.BackboneSlot(m, b) != placement.BackboneSlot(m, &removed) {
+		r.changingPeers.Unlock() // A backbone callback may be waiting for this lock.
+		r.lanes.Backbone().RemovePeer(name)
+		r.changingPeers.Lock()
+		if next = r.disconnecting[name]; next.Number != removed.Number {
+			return next, false
+		}
+	}
+	delete(r.disconnecting, name)
+	if m, b := r.member(name); b != nil {
+		r.connectPeer(m, b)
+	}
+	return next, true
+}
+
+// member returns the current member list and the broker with the given name. The broker is nil if no
+// member has that name.
+func (r *Roster) member(name string) (*topology.Members, *topology.Member) {
+	m := r.layout.Members()
+	return m, m.Named(name)
+}
+
+func (r *Roster) addPeer(name string) {
+	r.lanes.Add(name)
+	r.peers.Add(name)
+}
+
+// backboneConfig returns the backbone's configuration with the current members as peers.
+func (r *Roster) backboneConfig() backbone.Config {
+	config, members := *r.settings.Load(), r.layout.Members()
+	config.Founders = slices.Clone(members.Founders)
+	config.Peers, config.Slots = make(map[string]string), make(map[string]uint8)
+	for i := range members.Brokers {
+		b := &members.Brokers[i]
+		if b.State == topology.Removed && b.Name != r.layout.Self() && !r.isDisconnecting(b.Name) {
+			continue
+		}
+		config.Peers[b.Name] = r.addressOf(b)
+		if !slices.Contains(members.Founders, b.Name) {
+			config.Slots[b.Name] = placement.BackboneSlot(members, b)
+		}
+	}
+	return config
+}
+
+// IsMember reports whether this broker is a member of the cluster.
+func (r *Roster) IsMember() bool { return slices.Contains(r.layout.BothSites(), r.layout.Self()) }

@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// Sites owns the traffic between the active site and its standby: the flow control, and the questions of package standby.
+type Sites struct {
+	base.Runtime
+	layout   *placement.Layout
+	peers    *peers.Table
+	lanes    *lanes.Lanes
+	statuses *peers.Statuses
+	asker    *gateway.Asker
+	answer   func(from string, question []byte) []byte // Config.AnswerSite
+
+	progress base.Signal // see NextProgress
+}
+
+// line implements backbone.Config.Line.
+func (s *Sites) line(peer string) backbone.Line {
+	return backbone.Line{IsDistant: s.layout.IsStandby(peer), Rate: s.layout.Members().StandbyRate}
+}
+
+// HasRoom implements replicate.Config.HasRoom. Entries leave half of the lane to the heartbeats of all groups.
+func (s *Sites) HasRoom(id uint64) bool {
+	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.GatewayWindow/2)
+}
+
+// isFullStandby reports whether this standby must take no more entries. No publisher is blocked for it, and a
+// promotion needs some room.
+func (s *Sites) isFullStandby() bool {
+	return s.layout.StandsBy() && s.statuses.OwnAlarm().Has(apitypes.DiskAlarm)
+}
+
+// NextProgress returns a channel that is closed when a replica of this standby has stored or applied more.
+func (s *Sites) NextProgress() <-chan struct{} { return s.progress.Next() }
+
+// AskSite passes a question to Config.AnswerSite of a broker, which may be this one.
+func (s *Sites) AskSite(ctx context.Context, to string, question []byte) ([]byte, error) {
+	if to == s.layout.Self() {
+		return s.answer(to, question), nil
+	}
+	return s.asker.AskWith(ctx, to, func(call uint64) bool {
+		return s.lanes.Tell(to, peermsg.SiteQuestion{Call: call, Payload: question})
+	})
+}
+
+// TellSite sends a question to another broker, and ignores the answer. The question may get lost.
+func (s *Sites) TellSite(to string, question []byte) {
+	s.lanes.Tell(to, peermsg.SiteQuestion{Payload: question})
+}
+
+func (s *Sites) answerSite(from string, m peermsg.SiteQuestion) {
+	if s.answer == nil || !s.peers.Trusted(from) {
+		return
+	}
+	question := slices.Clone(m.Payload)
+	s.Spawn(func() { s.lanes.Tell(from, peermsg.Answer{Call: m.Call, Payload: s.answer(from, question)}) })
+}

@@ -1,0 +1,82 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// Directory is a broker's data directory. Its methods read and write the small files in it.
+type Directory struct {
+	Files files.System
+	Path  string
+}
+
+// RealDirectory returns a data directory on the operating system's file system.
+func RealDirectory(path string) Directory { return Directory{files.OS, path} }
+
+func (d Directory) pathOf(name string) string { return filepath.Join(d.Path, name) }
+
+// has reports whether a file exists.
+func (d Directory) has(name string) (bool, error) {
+	_, err := d.read(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// read returns a file's content, from its shadow if that counts.
+func (d Directory) read(name string) ([]byte, error) {
+	if content, ok := d.readShadow(name); ok && d.trustsShadows() {
+		return content, nil
+	}
+	return files.ReadFile(d.Files, d.pathOf(name))
+}
+
+// write writes a file durably and atomically: a crash leaves all of the new content or none of it.
+func (d Directory) write(name string, content []byte) error {
+	if slices.Contains(shadowed, name) {
+		if err := d.writeShadow(name, content); err != nil {
+			return err
+		}
+	}
+	return files.WriteAtomically(d.Files, d.pathOf(name), content)
+}
+
+// readJSON decodes a file into v. If the file does not exist, v stays unchanged.
+func (d Directory) readJSON(name string, v any) error {
+	content, err := d.read(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", d.pathOf(name), err)
+	}
+	if err := json.Unmarshal(content, v); err != nil {
+		return d.damaged(name, err)
+	}
+	return nil
+}
+
+// damaged returns the error for a file that can't be decoded, and that no shadow repairs.
+func (d Directory) damaged(name string, why error) error {
+	return &log.DamagedError{File: d.pathOf(name), Reason: why.Error()}
+}
+
+// writeJSON encodes v, and writes it as write does.
+func (d Directory) writeJSON(name string, v any) error {
+	content, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return d.write(name, content)
+}
+
+func (d Directory) sync() error { return d.Files.SyncDirectory(d.Path) }

@@ -1,0 +1,174 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// stateFile is the file in the data directory that stores the topology's latest member list. It exists
+// at format level 1 and above. A broker needs that list before it can read its groups.
+const stateFile = "members.json"
+
+// ReadMembers returns the stored member list, or nil if there is none yet.
+func ReadMembers(data Directory) (*topology.Members, error) {
+	content, err := data.read(stateFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", data.pathOf(stateFile), err)
+	}
+	m, err := DecodeMembers(content)
+	if err == nil && m == nil {
+		err = errors.New("the file is empty")
+	}
+	if err != nil {
+		return nil, data.damaged(stateFile, err)
+	}
+	return m, nil
+}
+
+// WriteMembers durably replaces the stored member list.
+func WriteMembers(data Directory, m *topology.Members) error {
+	return data.write(stateFile, EncodeMembers(m))
+}
+
+// EncodeMembers returns nil for a member list from before format level 1, which has no version.
+func EncodeMembers(m *topology.Members) []byte {
+	if m.Version == 0 {
+		return nil
+	}
+	content, _ := json.MarshalIndent(m, "", "  ") // Can't fail for this type.
+	return append(content, '\n')
+}
+
+// DecodeMembers returns nil for empty content.
+func DecodeMembers(content []byte) (*topology.Members, error) {
+	if len(content) == 0 {
+		return nil, nil
+	}
+	m := new(topology.Members)
+	if err := json.Unmarshal(content, m); err != nil {
+		return nil, err
+	}
+	if !m.Valid() {
+		return nil, errors.New("the list of cluster members is invalid")
+	}
+	return m, nil
+}
+
+func activeNames(m *topology.Members) (names []string) {
+	for i := range m.Brokers {
+		if m.Brokers[i].State != topology.Removed {
+			names = append(names, m.Brokers[i].Name)
+		}
+	}
+	return names
+}
+
+// isAlone reports whether m describes a standalone broker: one member with no backbone address.
+func isAlone(m *topology.Members) bool {
+	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
+}
+
+// Peers returns the addresses of the cluster's brokers, by name. The parameter asked holds the
+// configured addresses. Once the cluster exists, the data directory determines the names, and
+// supplies the addresses that the configuration lacks.
+//
+// If the configuration and the directory have only this broker in common, the directory belongs to
+// another cluster, and OpenLayout will refuse it. The parameter joins is true if this broker has
+// joined a cluster or is about to join one. In that case the configuration lists no other brokers.
+func Peers(data Directory, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
+	members, err := ReadMembers(data)
+	if err != nil {
+		return nil, fmt.Errorf("data directory: %w", err)
+	}
+	if members == nil || isAlone(members) {
+		return asked, nil
+	}
+	peers, known := make(map[string]string), make(map[string]bool)
+	reachable := true
+	for i := range members.Brokers {
+		b := &members.Brokers[i]
+		address, given := asked[b.Name]
+		if given {
+			known[b.Name] = true // Removed brokers count too.
+		}
+		if b.State == topology.Removed {
+			continue
+		}
+		if !given {
+			address = b.Backbone
+			reachable = reachable && address != ""
+		}
+		peers[b.Name] = address
+	}
+	_, member := peers[self]
+	switch {
+	case joins && member && reachable:
+		return peers, nil
+	case joins && !member && placement.WasRemoved(members, self):
+		return nil, fmt.Errorf("data directory: %w", placement.ErrRemoved)
+	case joins && !member: // Without this error, the broker would join again and keep the votes that it cast under its old name.
+		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
+			strings.Join(activeNames(members), ", "), self)
+	}
+	same := len(asked) == len(peers)
+	for name := range peers {
+		_, given := asked[name]
+		same = same && given
+	}
+	if member && len(members.Brokers) == 1 && known[self] { // A cluster of one grows: the other listed brokers join it.
+		return peers, nil
+	}
+	if same || !member || len(known) < 2 || !reachable {
+		return asked, nil
+	}
+	warnIgnored(logger, "--cluster", slices.Sorted(maps.Keys(asked)), slices.Sorted(maps.Keys(peers)), "brokers join by --join, and leave by mirrormq remove")
+	return peers, nil
+}
+
+// MembersKeeper stores the cluster's member list in a data directory.
+type MembersKeeper struct {
+	data Directory
+
+	mu   longlock.Mutex
+	kept uint64 // the version of the stored member list
+}
+
+// NewMembersKeeper returns a keeper for the data directory from which the given layout was read.
+func NewMembersKeeper(data Directory, read *placement.Layout) *MembersKeeper {
+	return &MembersKeeper{data: data, kept: read.Members().Version}
+}
+
+// Keep persists m unless a newer version is already stored. Any goroutine may call it; it blocks on
+// the disk.
+func (k *MembersKeeper) Keep(m *topology.Members) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if m.Version <= k.kept {
+		return nil
+	}
+	err := WriteMembers(k.data, m)
+	if err == nil {
+		k.kept = m.Version
+	}
+	return err
+}
+
+// IsFounder reports whether the member list in a data directory includes a founder with the given
+// name. A founder is a broker that the cluster was created with.
+func IsFounder(data Directory, name string) bool {
+	m, _ := ReadMembers(data) // The error can be ignored here, because the function Peers reports it.
+	return m != nil && slices.Contains(m.Founders, name)
+}

@@ -1,0 +1,96 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
+
+// ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
+// ReadSurvivor tries to infer it from the data directory. For the parameters identity and logged, see
+// OpenLayout.
+func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*placement.Layout, error) {
+	members, err := ReadMembers(data)
+	if err != nil {
+		return nil, err
+	}
+	if members != nil && isAlone(members) {
+		return nil, errAlone
+	}
+	if members == nil {
+		content, err := data.read(membersFile)
+		if err != nil {
+			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
+		}
+		made := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(logged, 0))
+		if len(made.Cluster) == 0 {
+			return nil, errAlone
+		}
+		members = placement.FoundingMembers(made, identity)
+	}
+	names := activeNames(members)
+	if name == "" {
+		others, err := ReadIncarnations(data)
+		if err != nil {
+			return nil, err
+		}
+		layout := placement.NewLayout(placement.LayoutConfig{}, members, identity)
+		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
+			joined := layout.JoinedIncarnation(n) // Brokers that joined later are not in peersFile.
+			return others[n] != 0 || (joined != 0 && joined != placement.IncarnationOf(identity))
+		})
+		if len(own) != 1 {
+			return nil, fmt.Errorf("the data don't identify their broker: name one of %s", strings.Join(names, ", "))
+		}
+		name = own[0]
+	}
+	if !slices.Contains(names, name) {
+		return nil, fmt.Errorf("the cluster has no broker %q: there are %s", name, strings.Join(names, ", "))
+	}
+	m := placement.NewLayout(placement.LayoutConfig{Self: name}, members, identity)
+	isReplacement, err := data.has(replacementFile)
+	if err != nil {
+		return nil, err
+	}
+	if isReplacement {
+		m.UseReplacementID()
+	}
+	return m, nil
+}
+
+// recoveryFile exists in the data directory while a recovery is rewriting the data.
+const recoveryFile = "recovering"
+
+var errRecovering = errors.New("mirrormq recover was interrupted: run it again before you start this broker")
+
+// KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
+// can't start until EndRecovery is called.
+func KeepSurvivor(data Directory, m *topology.Members) error {
+	const why = "The data are being changed by mirrormq recover.\n"
+	if err := data.write(recoveryFile, []byte(why)); err != nil {
+		return err
+	}
+	return WriteMembers(data, m)
+}
+
+// EndRecovery allows the surviving broker to start. Call it once the log matches the new member list.
+func EndRecovery(data Directory) error {
+	if err := data.Files.Remove(data.pathOf(recoveryFile)); err != nil {
+		return err
+	}
+	return data.sync()
+}
+
+// KeepPromoted persists the member list of a promoted standby.
+func KeepPromoted(data Directory, m *topology.Members) error { return WriteMembers(data, m) }
+
+// MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.
+func MemberFiles() []string {
+	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile}
+}

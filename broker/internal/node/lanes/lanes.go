@@ -1,0 +1,130 @@
+package lanes
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Lanes owns the running backbone, and this broker's sending ends of the gateway lanes. It is safe for concurrent use.
+type Lanes struct {
+	startsAlone bool
+	started     atomic.Pointer[Backbone] // nil until Use
+	links       base.Table[string, *link]
+	room        base.Signal // see NextRoom
+
+	mu struct {
+		sync.Mutex
+		// refusals records the gateways that missed a message from a leader. The keys are the gateway's
+		// broker and then the group. The value is the leader's term.
+		refusals map[string]map[entry.GroupID]uint64
+	}
+}
+
+// New returns lanes that reach no broker until Use is called. startsAlone is true for a standalone broker.
+func New(startsAlone bool) *Lanes {
+	l := &Lanes{startsAlone: startsAlone}
+	l.mu.refusals = make(map[string]map[entry.GroupID]uint64)
+	return l
+}
+
+// Use sends all further messages through a backbone that has started.
+func (l *Lanes) Use(b Backbone) { l.started.Store(&b) }
+
+// Add creates the sending end of the lane to a broker, unless it exists. It must not be called concurrently.
+func (l *Lanes) Add(name string) {
+	if l.links.Get(name) == nil {
+		l.links.Put(name, &link{})
+	}
+}
+
+// Backbone returns the running backbone, or a placeholder that reaches no broker.
+func (l *Lanes) Backbone() Backbone {
+	if b := l.started.Load(); b != nil {
+		return *b
+	}
+	return noBackbone{}
+}
+
+// Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
+// reach it.
+func (l *Lanes) Alone() bool { return l.startsAlone && l.started.Load() == nil }
+
+// SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
+// because the lane is broken or its queue is full. In that case the stream of messages has a gap. The name may
+// be that of no member, such as "" for an unknown leader.
+func (l *Lanes) SendTo(to string, direction byte, m *gateway.Message) bool {
+	link := l.links.Get(to)
+	if link == nil {
+		return false
+	}
+	buffer := encodeBuffers.Get().(*[]byte)
+	*buffer = m.Append(append((*buffer)[:0], direction))
+	return link.sendPooled(l.Backbone(), to, buffer)
+}
+
+// Tell is like SendTo, for a message that concerns no group.
+func (l *Lanes) Tell(to string, m peermsg.Message) bool {
+	link := l.links.Get(to)
+	if link == nil {
+		return false
+	}
+	buffer := encodeBuffers.Get().(*[]byte)
+	*buffer = peermsg.Append(append((*buffer)[:0], gateway.ToGateway), m)
+	return link.sendPooled(l.Backbone(), to, buffer)
+}
+
+// TellLatest sends the status that the callback returns. The receiver keeps the last status that arrives,
+// so an older one must not overtake a newer one. One lock therefore covers the callback and the sending.
+// REQUIRES: the broker was added.
+func (l *Lanes) TellLatest(to string, current func() peermsg.Status) {
+	announcing := &l.links.Get(to).announcing
+	announcing.Lock()
+	defer announcing.Unlock()
+	l.Tell(to, current())
+}
+
+// Drain sends the queued messages for a broker while its lane has room. It reports whether all were sent.
+func (l *Lanes) Drain(to string) bool { return l.links.Get(to).drain(l.Backbone(), to) }
+
+// Clear drops the queued messages for a broker whose lane has broken.
+func (l *Lanes) Clear(to string) { l.links.Get(to).clear() }
+
+// Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
+// now. If Room returns false, the backbone calls LaneWritable later.
+func (l *Lanes) Room(to string, size int) bool {
+	link := l.links.Get(to)
+	if link == nil {
+		return true // SendTo will fail.
+	}
+	link.mu.Lock()
+	defer link.mu.Unlock()
+	return len(link.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+GatewayWindow-bulkShare)
+}
+
+// NextRoom returns a channel that is closed when a full lane may have room again, or has broken.
+func (l *Lanes) NextRoom() <-chan struct{} { return l.room.Next() }
+
+// NoteRoom wakes the goroutines that wait for NextRoom.
+func (l *Lanes) NoteRoom() { l.room.Notify() }
+
+// SendTransfer implements snapshot.Peers.
+func (l *Lanes) SendTransfer(to string, pieces ...[]byte) error {
+	return l.Backbone().SendLane(backbone.Transfer, []string{to}, pieces...)
+}
+
+// TransferConsumed implements snapshot.Peers.
+func (l *Lanes) TransferConsumed(from string, bytes int) {
+	l.Backbone().Consumed(backbone.Transfer, from, bytes)
+}
+
+// AskConnected puts a question to all brokers that have connected to this one, also to unknown ones.
+func (l *Lanes) AskConnected(ctx context.Context, q backbone.Question) error {
+	return l.Backbone().AskConnected(ctx, q)
+}

@@ -1,0 +1,255 @@
+package leaders
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+const (
+	// maxLearnerLag is how many entries a learner may lack when it becomes a voter.
+	maxLearnerLag = 128
+	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
+	// dropped the proposal.
+	proposalTimeout = time.Second
+	// lostSuffix is used after this broker has lost its data and taken a replacement id. The broker's
+	// initial raft id is then listed under the broker's name plus this suffix. Raft still counts the
+	// initial id as a voter, but that id will never vote again.
+	lostSuffix = " (lost)"
+)
+
+// proposedChange records a proposed membership change.
+type proposedChange struct {
+	at     time.Time
+	before replicate.Members
+}
+
+// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
+// After the last change it proposes an empty entry: see replicate.Node.MembersDurable.
+func (e *election) proposeChange(now time.Time) {
+	at := e.membershipVersion()
+	if e.node.Status().Role != replicate.Leader || (at == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
+		return
+	}
+	m := e.node.Members()
+	if now.Sub(e.proposed.at) < proposalTimeout && m.Equal(e.proposed.before) {
+		return
+	}
+	if layout := e.Layout; layout.IsDraining(layout.Self()) {
+		wanted := layout.WantedIDs(e.group)
+		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.IsDraining(name) }) // Skip draining brokers, because they would hand leadership back.
+		if len(wanted) > 0 {
+			e.transferLeadership(now, wanted)
+		}
+	}
+	kind, id, any := e.nextChange(now, m)
+	if !any && !e.node.MembersDurable() {
+		e.proposed = proposedChange{now, m}
+		e.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
+		return
+	}
+	if !any {
+		e.reportRebalanced(now, m)
+		if e.hasWantedMembers(m) {
+			e.stableAt = at
+		}
+		return
+	}
+	e.proposed = proposedChange{now, m}
+	err := e.node.ProposeConfChange(&raftpb.ConfChange{Type: kind.Enum(), NodeId: &id})
+	e.Logger.Info("changing the members of a group", "group", e.group, "change", kind.String(), "id", id,
+		"broker", e.Layout.Name(id), "err", err)
+}
+
+// nextChange returns the next step toward the group's wanted membership: the brokers that the
+// topology assigns, with replacements for brokers that have lost their data. The steps are:
+//
+//  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
+//  2. An id that is missing is added as a learner.
+//  3. A learner becomes a voter once it has the entry that added it to the group, and lacks at most
+//     maxLearnerLag entries.
+//  4. A member that should no longer have a replica is removed, once its successors can vote and a
+//     majority is reachable without that member. If that member is the leader, it transfers
+//     leadership first. A member without a successor also waits for mayShrink. A future standby only
+//     loses its vote.
+func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
+	layout, replacements := e.Layout, e.Peers.Replacements(now)
+	wanted := layout.WantedIDs(e.group)
+	for name, replacement := range base.InKeyOrder(replacements) {
+		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasReplica(name, e.group)) {
+			wanted[name] = replacement
+		}
+	}
+	for name, id := range base.InKeyOrder(wanted) {
+		if m.Has(id) {
+			continue
+		}
+		old := e.idOf(name, m)
+		switch {
+		case old == 0:
+			return raftpb.ConfChangeAddLearnerNode, id, true
+		case id == replacements[name] || layout.IsLater(id, old):
+			return raftpb.ConfChangeRemoveNode, old, true
+		}
+	}
+	learners := layout.LearnerIDs(e.group)
+	for _, id := range learners {
+		if !m.Has(id) {
+			return raftpb.ConfChangeAddLearnerNode, id, true
+		}
+	}
+	last := e.node.Status().Last.Index
+	if layout.Members().IsSwitching() {
+		last = 0 // A busy group always has many entries on their way to the other site.
+	}
+	e.mirrors = e.node.Mirrors(e.mirrors[:0])
+	for _, l := range e.mirrors {
+		if l.Learner && hasNearlyAll(l, last) && l.Match >= max(e.node.MembersChangedAt(), 1) && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
+			return raftpb.ConfChangeAddNode, l.ID, true
+		}
+	}
+	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
+		return 0, 0, false
+	}
+	for _, id := range slices.Concat(m.Learners, m.Voters) {
+		switch name := layout.Name(id); {
+		case name == "" || wanted[name] == id:
+		case slices.Contains(learners, id) && slices.Contains(m.Learners, id):
+		case id == layout.ID():
+			e.transferLeadership(now, wanted)
+		case !e.canSpare(id, m) || !e.mayShrink(now, id):
+		case slices.Contains(learners, id):
+			return raftpb.ConfChangeAddLearnerNode, id, true
+		default:
+			return raftpb.ConfChangeRemoveNode, id, true
+		}
+	}
+	return 0, 0, false
+}
+
+// awaits reports whether the named broker must become a voter before the group removes a member.
+// The group never waits for a joining broker. It waits for an unreachable broker only if that
+// broker is getting a new replica.
+func (e *election) awaits(name string) bool {
+	layout := e.Layout
+	if layout.IsJoining(name) {
+		return false
+	}
+	return e.isNew(name) || name == layout.Self() || e.Peers.Trusted(name)
+}
+
+// isNew reports whether the group is being rebalanced and the named broker is getting a new replica.
+func (e *election) isNew(name string) bool {
+	layout := e.Layout
+	p, rebalancing := layout.Placement(e.group)
+	return rebalancing && !slices.Contains(p.Before, layout.NumberOf(name))
+}
+
+// awaitedVote reports whether every broker that the group waits for (see awaits) is a voter, under
+// the raft id that the given map has for that broker.
+func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
+	for name, id := range ids {
+		if e.awaits(name) && !slices.Contains(m.Voters, id) {
+			return false
+		}
+	}
+	return true
+}
+
+// canSpare reports whether a majority of the voters is still reachable after removing id.
+func (e *election) canSpare(id uint64, m replicate.Members) bool {
+	if !slices.Contains(m.Voters, id) {
+		return true
+	}
+	there := 1 // This broker counts as reachable.
+	for _, l := range e.node.Mirrors(nil) {
+		if !l.Learner && l.Heard && l.ID != id && e.Peers.Trusted(e.Layout.Name(l.ID)) {
+			there++
+		}
+	}
+	return there > (len(m.Voters)-1)/2
+}
+
+// hasWantedMembers reports whether the group has exactly the wanted members and no change is pending.
+func (e *election) hasWantedMembers(m replicate.Members) bool {
+	layout := e.Layout
+	wanted := layout.WantedIDs(e.group)
+	if _, rebalancing := layout.Placement(e.group); rebalancing || layout.IsDraining(layout.Self()) || len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+		return false
+	}
+	if len(m.Learners) != len(layout.LearnerIDs(e.group)) || len(e.passingLearners(m)) > 0 {
+		return false
+	}
+	for _, id := range wanted {
+		if !slices.Contains(m.Voters, id) {
+			return false
+		}
+	}
+	return true
+}
+
+// newReplicasCaughtUp reports whether the new replicas of a group have caught up to the last
+// membership change. After that the group no longer needs the old replicas.
+func (e *election) newReplicasCaughtUp(ids map[string]uint64) bool {
+	if _, rebalancing := e.Layout.Placement(e.group); !rebalancing {
+		return true
+	}
+	for _, l := range e.node.Mirrors(nil) {
+		name := e.Layout.Name(l.ID)
+		if ids[name] == l.ID && e.isNew(name) && (!l.Heard || l.NeedsSnapshot || l.Match < e.node.MembersChangedAt()) {
+			return false
+		}
+	}
+	return true
+}
+
+// reportRebalanced calls OnRebalanced once a group's members match its new placement.
+func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
+	p, rebalancing := e.Layout.Placement(e.group)
+	if !rebalancing || now.Sub(e.reportedAt) < proposalTimeout || len(m.VotersOutgoing) > 0 {
+		return
+	}
+	wanted := e.Layout.WantedIDs(e.group)
+	if !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
+		return
+	}
+	for _, id := range slices.Concat(m.Voters, e.passingLearners(m)) {
+		if wanted[e.Layout.Name(id)] != id {
+			return
+		}
+	}
+	e.reportedAt = now
+	e.Broker.OnRebalanced(e.group, p.Brokers)
+}
+
+// transferLeadership transfers leadership because this broker is giving up its replica or is draining.
+func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
+	if now.Sub(e.transferredAt) < proposalTimeout {
+		return
+	}
+	e.transferredAt = now
+	brokers := slices.Clone(e.Layout.BrokersOf(e.group))
+	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.Layout.Self() }))
+}
+
+// idOf returns a broker's raft id in m, or 0 if the broker is not a member.
+func (e *election) idOf(name string, m replicate.Members) uint64 {
+	for _, id := range slices.Concat(m.Voters, m.Learners) {
+		if e.Layout.Name(id) == name && !e.Layout.WasRemoved(id) {
+			return id
+		}
+	}
+	return 0
+}
+
+// passingLearners returns the learners that should become voters, or leave.
+func (e *election) passingLearners(m replicate.Members) []uint64 {
+	staying := e.Layout.LearnerIDs(e.group)
+	return slices.DeleteFunc(slices.Clone(m.Learners), func(id uint64) bool { return slices.Contains(staying, id) })
+}

@@ -1,0 +1,252 @@
+package leaders
+
+import (
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/snapshot"
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// election drives a group's elector (package elect) alongside the group's raft node. After each
+// round of the group's loop, the election passes raft's state to the elector and carries out the
+// elector's actions. The group's loop owns the election.
+type election struct {
+	*Config
+	balanceLimiter *elect.BalanceLimiter // shared by all elections
+
+	group   entry.GroupID
+	loop    *raftgroup.Loop
+	node    *replicate.Node
+	elector *elect.Elector
+	replica *snapshot.Replica
+	gateway *gateway.Client
+
+	// The fields actions, mirrors and named are reusable buffers.
+	actions []elect.Action
+	mirrors []replicate.Mirror
+	named   []elect.Mirror
+	// leader and term are the values last reported to the gateway.
+	leader string
+	term   uint64
+	// followed holds the same string as leader, for other goroutines to read.
+	followed atomic.Value
+
+	// voters is the list of voters last passed to the elector. changes is raft's count of membership
+	// changes at that time. proposed is this broker's latest proposed change.
+	voters   []string
+	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
+	changes  int
+	proposed proposedChange
+	// The fields told and stableAt each identify a version of raft's members and of the cluster's layout.
+	// The field told holds the version last passed to the elector. stableAt holds the latest version
+	// that needed no membership change.
+	told, stableAt membershipVersion
+	// The flag votes is true once this broker's replica is a voter. Until then the replica may be far behind.
+	votes atomic.Bool
+	// suspended is true if the elector did not run in the last round.
+	suspended bool
+	// quiescentAt is when the loop last became quiescent (idle). The field behind counts the ticks for
+	// which this replica has lagged behind a quiescent leader.
+	quiescentAt time.Time
+	behind      int
+	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
+	// was last called.
+	transferredAt, reportedAt time.Time
+	// completion is the latest attempt that mayShrink has started, or nil.
+	completion *completion
+
+	checkpoints *raftgroup.Checkpointer
+	lastStatus  replicate.Status // see noteProgress
+}
+
+func (e *election) newElector(now time.Time) (err error) {
+	e.told = membershipVersion{} // The next tick tells the elector which brokers are up.
+	e.elector, err = elect.New(elect.Config{
+		Group: e.group, Self: e.Layout.Self(), Voters: e.voters, Jitter: e.Jitter, BalanceLimiter: e.balanceLimiter,
+	}, now)
+	return err
+}
+
+func (e *election) setVoters(names []string) {
+	e.voters = names
+	e.known.Store(&names)
+}
+
+// AfterRound implements raftgroup.Elections.
+func (e *election) AfterRound(ticked bool) {
+	if e.Lanes.Alone() {
+		e.suspended = true
+		return
+	}
+	// A founding broker hears no elector. If its round began meanwhile, the round would be over before the
+	// preferred leader could take part.
+	if e.IsFounding() && len(e.voters) > 1 {
+		e.suspended = true
+		e.node.DisableElectionTimeout(true)
+		return
+	}
+	now := e.loop.Now()
+	if e.suspended { // Start a new elector. The old one heard nothing, and would conclude that the leader is silent.
+		e.suspended = false
+		if err := e.newElector(now); err != nil {
+			e.Broker.Fail(err)
+			return
+		}
+	}
+	if changes := e.node.MemberChanges(); ticked || changes != e.changes {
+		e.changes = changes
+		e.updateVoters(now)
+	}
+	if ticked {
+		e.proposeChange(now)
+	}
+	e.noteProgress()
+	e.reportState(now)
+	e.elector.Tick(now)
+	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout())
+	e.actions = e.elector.Actions(e.actions[:0])
+	for i := range e.actions {
+		e.perform(now, &e.actions[i])
+	}
+	if len(e.actions) > 0 {
+		e.reportState(now)
+		e.loop.Wake() // The actions have produced raft output for the loop to handle.
+	}
+	if ticked {
+		e.Transfers.Tick(e.replica, now)
+		e.askIfBehind()
+	}
+	if wake := e.elector.NextTick(); !wake.IsZero() {
+		e.loop.WakeBy(now.Add(max(wake.Sub(now), time.Millisecond)))
+	}
+}
+
+// reportState passes raft's state to the elector. It also tells the beater (which sends heartbeats)
+// whether this broker leads, and tells the gateway about a new remote leader.
+func (e *election) reportState(now time.Time) {
+	s := e.node.Status()
+	leader := e.Layout.Name(s.Leader)
+	local := elect.LocalState{
+		Role: elect.Role(s.Role), Term: s.Term, Leader: leader, Last: s.Last,
+		Fence: e.node.Fenced(), OldestWrite: e.Heartbeats.oldestWrite(),
+		Missed: e.Routes.Missed(),
+	}
+	local.SmallestQuorum, local.QuorumAssumed = e.Broker.SmallestQuorum(e.group)
+	if s.Role == replicate.Leader {
+		e.mirrors = e.node.Mirrors(e.mirrors[:0])
+		e.named = e.named[:0]
+		for _, m := range e.mirrors {
+			if m.Learner {
+				continue
+			}
+			e.named = append(e.named, elect.Mirror{
+				Name: e.Layout.Name(m.ID), Match: m.Match, Active: m.Heard,
+			})
+		}
+		local.Mirrors = e.named
+	}
+	e.elector.SetState(now, local)
+	if e.elector.Leads() {
+		e.Heartbeats.beater.Lead(now, elect.Beat{Group: e.group, Term: s.Term, Position: s.Last})
+	} else {
+		e.Heartbeats.beater.Resign(e.group)
+	}
+	if leader != e.leader || s.Term != e.term {
+		e.leader, e.term = leader, s.Term
+		e.followed.Store(leader)
+		if leader != "" && s.Role != replicate.Leader {
+			e.gateway.SetLeader(leader, s.Term)
+		}
+	}
+}
+
+// rejects reports whether a message comes from a leader that this mirror has just agreed to
+// replace. If such messages were accepted, a leader with a hung disk would cancel every election
+// with its heartbeats.
+func (e *election) rejects(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+		return m.GetTerm() < e.elector.RefusesBelow()
+	}
+	return false
+}
+
+// perform carries out one action of the elector.
+func (e *election) perform(now time.Time, a *elect.Action) {
+	var err error
+	switch a.Kind {
+	case elect.Send:
+		err = e.Lanes.Backbone().Send(backbone.Beats, a.To, elect.AppendMessage(nil, a.Message))
+	case elect.ForgetLeader:
+		err = e.node.ForgetLeader()
+	case elect.Campaign:
+		if a.Term > 1 {
+			err = e.node.RaiseTerm(a.Term - 1)
+		}
+		if err == nil && (a.Term == 0 || e.node.Status().Term < a.Term) {
+			err = e.node.Campaign()
+		}
+	case elect.TransferLeader:
+		err = e.node.TransferLeader(e.voterID(a.To))
+	case elect.Fence:
+		e.node.Fence(a.Term)
+		e.reportState(now)
+	case elect.Promoted:
+		e.Promotions.add(*a.Promotion)
+		suspected := ""
+		if r := a.Promotion.Reason; r == elect.Silent || r == elect.HandedOver {
+			suspected = a.Promotion.From
+		}
+		e.Servers.Get(e.group).Suspect(suspected)
+	}
+	if err != nil {
+		e.Logger.Debug("election", "group", e.group, "action", a.Kind.String(), "to", a.To, "err", err)
+	}
+}
+
+// TellCommits sends the commit index to a broker's replica immediately. Called on the group's loop.
+func (e *election) TellCommits(to string) {
+	layout := e.Layout
+	if to == layout.Self() {
+		return
+	}
+	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
+}
+
+// NeverReached, Heard, Transfer and HasMember implement gateway.Peers.
+func (e *election) NeverReached() []string      { return e.Peers.Unmet() }
+func (e *election) Heard(name string) time.Time { return e.Routes.Heard(name) }
+func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.loop.Now(), to) }
+
+func (e *election) HasMember(id uint64) bool {
+	return e.node.Members().Has(id) || !e.node.MembersDurable()
+}
+
+// ShareSyncs implements gateway.Peers. The topology would gain nothing.
+func (e *election) ShareSyncs(with string) {
+	if e.group == entry.Topology {
+		return
+	}
+	if id := e.voterID(with); id != 0 {
+		e.node.ShareSyncs(id)
+	}
+}
+
+// noteProgress is called after each round of the group's loop.
+func (e *election) noteProgress() {
+	if e.Progress == nil {
+		return
+	}
+	if now := e.node.Status(); now != e.lastStatus {
+		e.lastStatus = now
+		e.Progress.Notify()
+	}
+}

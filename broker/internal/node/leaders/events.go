@@ -1,0 +1,97 @@
+package leaders
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// ReceiveDatagram handles heartbeats and elector messages.
+func (s *Elections) ReceiveDatagram(from string, payload []byte) {
+	if s.Peers.IsWiped(from) || s.IsFounding() {
+		return
+	}
+	now := time.Now()
+	var err error
+	if elect.IsBeats(payload) {
+		err = elect.ParseBeats(payload, func(beat elect.Beat) {
+			if !s.Heartbeats.watch.Heard(now, from, beat) {
+				s.onElection(beat.Group, func(e *election) { e.elector.Beat(now, from, beat) })
+			}
+			s.observeLeader(from, beat.Group, beat.Term)
+		})
+	} else {
+		err = elect.ParseMessages(payload, func(m elect.Message) {
+			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
+			s.Routes.Receive(now, from, m)
+			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
+				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
+				p.When = now
+				s.Promotions.add(p)
+			}
+		})
+	}
+	if err != nil {
+		s.Logger.Warn("malformed datagram", "from", from, "err", err)
+	}
+}
+
+// onElection wakes a group's loop and runs f on it, if this broker has a replica of the group.
+func (s *Elections) onElection(g entry.GroupID, f func(*election)) {
+	if e := s.byGroup.Get(g); e != nil {
+		e.loop.CallUrgent(func() {
+			e.loop.Rouse()
+			f(e)
+		})
+	}
+}
+
+// observeLeader records a group's leader and reports whether the term is new. It records the leader
+// only if the local raft node can't know the leader, because the local replica is absent, new, or being
+// dropped.
+func (s *Elections) observeLeader(from string, g entry.GroupID, term uint64) bool {
+	w := s.Gateways.Get(g)
+	if w == nil || (s.IsVoter(g) && s.Layout.HasReplica(s.Layout.Self(), g)) || !s.Peers.Trusted(from) || !w.IsNewTerm(term) {
+		return false
+	}
+	w.SetLeader(from, term)
+	return true
+}
+
+// PeerUp tells each election that a broker has become trusted.
+func (s *Elections) PeerUp(name string) {
+	now := time.Now()
+	for _, e := range s.byGroup.All() {
+		e.loop.CallUrgent(func() {
+			e.loop.Rouse()
+			e.elector.PeerUp(now, name)
+		})
+	}
+}
+
+// PeerDown tells each election that a broker has become unreachable.
+func (s *Elections) PeerDown(name string) {
+	now := time.Now()
+	for _, e := range s.byGroup.All() {
+		e.loop.CallUrgent(func() {
+			e.loop.Rouse()
+			e.elector.PeerDown(now, name)
+			e.node.PeerDown(e.voterID(name))
+		})
+	}
+}
+
+// ReportUnreachable tells each group's raft node that messages to a broker may have been lost.
+func (s *Elections) ReportUnreachable(name string) {
+	for _, e := range s.byGroup.All() {
+		e.reportUnreachable(name)
+	}
+}
+
+// RouseAll wakes all quiescent groups.
+func (s *Elections) RouseAll() {
+	for _, e := range s.byGroup.All() {
+		e.loop.CallUrgent(e.loop.Rouse)
+	}
+}

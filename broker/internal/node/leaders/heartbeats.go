@@ -1,0 +1,131 @@
+package leaders
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+)
+
+// Log tells whether the broker's disk hangs.
+type Log interface {
+	// Pending returns the time at which the log began to wait for the current write, and the duration
+	// of the slowest recent write. ok is false if no write is in progress.
+	Pending() (since time.Time, slowest time.Duration, ok bool)
+}
+
+// Heartbeats owns the heartbeats that this broker sends as a leader, and those that it hears for quiescent groups.
+type Heartbeats struct {
+	layout *placement.Layout
+	lanes  *lanes.Lanes
+	log    Log
+
+	beater   *elect.Beater
+	audience beatAudience
+	watch    elect.Watch // receives the heartbeats for groups that are quiescent on this broker
+}
+
+// NewHeartbeats returns the heartbeats of a broker that leads no group yet.
+func NewHeartbeats(layout *placement.Layout, lanes *lanes.Lanes, log Log) *Heartbeats {
+	return &Heartbeats{layout: layout, lanes: lanes, log: log, beater: elect.NewBeater(elect.DefaultHang)}
+}
+
+// Interval returns the time until the next call of Send. It doubles while all groups that this broker leads are quiescent.
+func (h *Heartbeats) Interval() time.Duration {
+	if h.beater.Quiescent() {
+		return 2 * elect.BeatInterval
+	}
+	return elect.BeatInterval
+}
+
+// beatsToAllEvery says which heartbeats go to all brokers: every fourth. A broker without a replica needs them
+// only to find the leader. The gap is shorter than the electors' LeaderTimeout, so a mirror that this
+// broker's layout doesn't list yet starts no election.
+const beatsToAllEvery = 4
+
+// beatAudience chooses the recipients of a busy leader's heartbeats. Only Heartbeats.Send uses it.
+type beatAudience struct {
+	led, spare []elect.Beat // the groups and terms of the last heartbeat, and a buffer for the next
+	repeats    int          // heartbeats since led changed
+	mirrors    []string
+}
+
+// choose returns the brokers that need a heartbeat, or reports that all do. The first heartbeats of a term
+// go to all, so that clients don't wait for the new leader.
+func (a *beatAudience) choose(layout *placement.Layout, datagram []byte) (mirrors []string, all bool) {
+	a.led, a.spare = a.spare[:0], a.led
+	_ = elect.ParseBeats(datagram, func(b elect.Beat) { // This broker has just made the datagram.
+		a.led = append(a.led, elect.Beat{Group: b.Group, Term: b.Term})
+	})
+	a.repeats++
+	if !slices.Equal(a.led, a.spare) {
+		a.repeats = 0
+	}
+	if a.repeats < beatsToAllEvery || a.repeats%beatsToAllEvery == 0 {
+		return nil, true
+	}
+	a.mirrors = a.mirrors[:0]
+	for _, b := range a.led {
+		if _, rebalancing := layout.Placement(b.Group); rebalancing {
+			return nil, true
+		}
+		for _, name := range layout.BrokersOf(b.Group) {
+			if name != layout.Self() && !slices.Contains(a.mirrors, name) {
+				a.mirrors = append(a.mirrors, name)
+			}
+		}
+	}
+	return a.mirrors, len(a.mirrors) >= len(layout.Names())-1
+}
+
+// Send sends a heartbeat that lists the groups that this broker leads. If all those groups are
+// quiescent, the backbone's periodic hello messages carry the heartbeat instead. If sending fails, the
+// others react to the missing beats.
+func (h *Heartbeats) Send() {
+	if h.beater.Quiescent() {
+		return
+	}
+	datagram, any := h.beater.Make(time.Now(), h.oldestWrite(), nil)
+	if !any {
+		return
+	}
+	mirrors, all := h.audience.choose(h.layout, datagram)
+	if all {
+		_ = h.lanes.Backbone().Broadcast(backbone.Beats, datagram)
+		return
+	}
+	for _, name := range mirrors {
+		_ = h.lanes.Backbone().Send(backbone.Beats, name, datagram)
+	}
+}
+
+// QuietBeat returns the heartbeat that the backbone attaches to its hello messages, or nil.
+func (h *Heartbeats) QuietBeat() []byte {
+	if !h.beater.Quiescent() {
+		return nil
+	}
+	datagram, _ := h.beater.Make(time.Now(), h.oldestWrite(), nil)
+	return datagram
+}
+
+const (
+	// A disk counts as hung when a write takes slowWriteFactor times as long as the slowest recent
+	// write, or longer than maxSlowWrite.
+	slowWriteFactor = 4
+	maxSlowWrite    = time.Second
+)
+
+// oldestWrite returns the time at which the log began to wait for the current write, or zero if no
+// write is in progress. Electors consider the disk hung once elect.DefaultHang has passed since that
+// time. If the disk has been slow recently, oldestWrite returns a later time, so that a write may
+// take longer. The reason is that electing a new leader would not make an overloaded disk faster.
+func (h *Heartbeats) oldestWrite() time.Time {
+	since, slowest, ok := h.log.Pending()
+	if !ok {
+		return time.Time{}
+	}
+	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
+}

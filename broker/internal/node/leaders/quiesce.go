@@ -1,0 +1,83 @@
+package leaders
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// This file holds the election code that takes part in quiescing a group, that is, in stopping the
+// ticks of an idle group. Packages raftgroup and elect explain the design.
+
+const (
+	// lateAnswers is how long a leader still expects answers to earlier messages after its group
+	// became quiescent. After that time, an answer from a mirror means that the mirror is behind.
+	lateAnswers = 2 * raftgroup.TickInterval
+	// behindTicks is how many ticks a lagging mirror waits before it asks the leader for an update.
+	behindTicks = 4
+)
+
+// MayQuiesce, Quiesced and Roused implement raftgroup.Elections.
+func (e *election) MayQuiesce(now time.Time) bool {
+	if e.Lanes.Alone() {
+		return true
+	}
+	if !e.loop.Quiescent() && !e.elector.MayQuiesce(now) { // A quiescent loop has passed this check and has had no input since.
+		return false
+	}
+	if e.elector.Leads() {
+		return e.stableAt == e.membershipVersion() && len(e.Peers.Replacements(now)) == 0 && !e.elector.BalanceDue(now)
+	}
+	return e.votes.Load() && !e.Transfers.Receiving(e.group)
+}
+
+func (e *election) Quiesced(now time.Time) {
+	e.quiescentAt = now
+	if leader, beat, heard := e.elector.LastBeat(); e.elector.Leads() {
+		e.Heartbeats.beater.Quiesce(now, e.group, true)
+	} else if leader != "" {
+		e.Heartbeats.watch.Add(heard, leader, beat)
+	}
+}
+
+func (e *election) Roused(now time.Time) {
+	e.behind = 0
+	if e.Lanes.Alone() || e.suspended {
+		return
+	}
+	if heard, known := e.Heartbeats.watch.Remove(now, e.group); known {
+		e.elector.Resume(now, heard)
+	}
+	e.reportState(now) // The elector may have to handle the event that woke the loop.
+}
+
+// RouseSilent wakes the quiescent groups whose leaders may be lost.
+func (s *Elections) RouseSilent(now time.Time) {
+	for _, g := range s.Heartbeats.watch.Silent(now) {
+		s.onElection(g, func(*election) {})
+	}
+}
+
+// isLateAnswer reports whether m answers a message sent before the group became quiescent.
+func (e *election) isLateAnswer(m *raftpb.Message) bool {
+	t := m.GetType()
+	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgAppResp) && e.loop.Quiescent() && e.loop.Now().Sub(e.quiescentAt) < lateAnswers
+}
+
+// askIfBehind asks a quiescent leader to bring this replica up to date, because the leader's last
+// message may have been lost. Called at each tick.
+func (e *election) askIfBehind() {
+	s := e.node.Status()
+	_, beat, _ := e.elector.LastBeat()
+	lacks := e.elector.LeaderQuiescent() && s.Role == replicate.Follower && s.Leader != 0 && s.Term == beat.Term && s.Applied != beat.Position
+	if !lacks {
+		e.behind = 0
+		return
+	}
+	if e.behind++; e.behind%behindTicks == 0 {
+		e.node.AskLeader()
+	}
+}

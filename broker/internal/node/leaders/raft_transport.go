@@ -1,0 +1,114 @@
+package leaders
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// raftTransport sends a group's raft messages. It implements replicate.Transport.
+type raftTransport struct {
+	peers   *peers.Table
+	lanes   *lanes.Lanes
+	byGroup *base.Table[entry.GroupID, *election]
+	group   entry.GroupID
+	// Send reuses these buffers.
+	pieces    [][]byte
+	head      []byte
+	names     []string
+	envelopes []replicate.Envelope
+}
+
+// NewRaftTransport returns the transport for this broker's replica of a group.
+func (s *Elections) NewRaftTransport(g entry.GroupID) replicate.Transport {
+	return &raftTransport{peers: s.Peers, lanes: s.Lanes, byGroup: &s.byGroup, group: g}
+}
+
+// Send implements replicate.Transport. If several mirrors need the same append message, it is
+// encoded and handed to the backbone only once.
+func (t *raftTransport) Send(messages []*raftpb.Message) {
+	t.envelopes = replicate.Coalesce(t.envelopes[:0], messages)
+	for _, e := range t.envelopes {
+		t.names = t.names[:0]
+		for _, id := range e.To {
+			if name := t.peers.BrokerOf(id); name != "" && t.peers.MayReceiveRaft(name) {
+				t.names = append(t.names, name)
+			}
+		}
+		t.head = replicate.AppendMessageHead(binary.AppendUvarint(t.head[:0], uint64(t.group)), e.To, e.Message)
+		t.pieces = append(t.pieces[:0], t.head)
+		for _, entry := range e.Message.GetEntries() {
+			t.pieces = append(t.pieces, entry.GetData())
+		}
+		err := t.lanes.Backbone().SendLane(backbone.Replication, t.names, t.pieces...)
+		clear(t.pieces)
+		if failed, is := errors.AsType[*backbone.SendError](err); is {
+			for _, r := range failed.Refusals {
+				// The report is handled later on the loop, so raft is not reentered while it sends.
+				t.byGroup.Get(t.group).reportUnreachable(r.To)
+			}
+		}
+	}
+	clear(t.envelopes)
+}
+
+// ReceiveRaft hands a raft message to its group.
+func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arrival) error {
+	id, n := binary.Uvarint(payload)
+	if n <= 0 {
+		return gateway.ErrMalformed
+	}
+	e := s.byGroup.Get(entry.GroupID(id))
+	if e == nil || s.IsFounding() {
+		received.Consume()
+		return nil
+	}
+	m, err := replicate.ParseMessage(payload[n:], s.Layout.ID())
+	if err != nil {
+		return err
+	}
+	if m == nil || (!s.Peers.AcceptsRaft(from) && !s.Peers.HearsJoined(from, m.GetFrom())) {
+		received.Consume()
+		return nil
+	}
+	ok := e.loop.CallUrgent(func() {
+		if e.rejects(m) {
+			received.Consume()
+			return
+		}
+		if !e.isLateAnswer(m) {
+			e.loop.Rouse()
+		}
+		if err := e.node.Step(m); err != nil {
+			s.Logger.Debug("raft message refused", "from", from, "err", err)
+		}
+		received.Consume()
+	})
+	if !ok {
+		received.Consume()
+	}
+	return nil
+}
+
+// reportUnreachable tells raft that messages to a broker may have been lost. It may be called from
+// any goroutine.
+func (e *election) reportUnreachable(name string) {
+	e.loop.Call(func() {
+		m := e.node.Members()
+		for _, id := range slices.Concat(m.Voters, m.Learners) {
+			if e.Layout.Name(id) == name {
+				e.node.ReportUnreachable(id)
+			}
+		}
+	})
+}

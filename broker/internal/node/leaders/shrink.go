@@ -1,0 +1,69 @@
+package leaders
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A group shrinks if it gives up a replica without a successor: an operator has lowered the number of replicas, or
+// has removed a broker. That replica may have a stream's chunk that the other disks have damaged, and that nobody
+// has read since. So the leader first completes its own streams. A leader never removes itself.
+
+// completionRetry is the pause after a failed completion.
+const completionRetry = 10 * time.Second
+
+// completion is one attempt to complete a replica's streams, for one version of the member list.
+type completion struct {
+	version uint64
+	began   time.Time
+	// retryAfter is how long after its beginning a failed attempt may be repeated. It is 0 until the attempt has failed.
+	retryAfter atomic.Int64
+	succeeded  atomic.Bool
+}
+
+// mayShrink reports whether this leader may remove a member. If the group shrinks, it starts a completion.
+func (e *election) mayShrink(now time.Time, id uint64) bool {
+	members := e.Layout.Members()
+	p, _ := e.Layout.Placement(e.group)
+	if len(p.Brokers) >= len(p.Before) {
+		return true
+	}
+	if owner := members.OwnerOf(id); owner == nil || owner.RaftID() != id {
+		return true // An operator has replaced the broker, so this replica is gone.
+	}
+	version := members.Version
+	if last := e.completion; last == nil || last.isOver(now, version) {
+		e.completion = &completion{version: version, began: now}
+		e.complete(e.group, e.completion)
+	}
+	return e.completion.version == version && e.completion.succeeded.Load()
+}
+
+// isOver reports whether another attempt is due.
+func (k *completion) isOver(now time.Time, version uint64) bool {
+	if k.succeeded.Load() {
+		return k.version != version
+	}
+	retryAfter := time.Duration(k.retryAfter.Load())
+	return retryAfter > 0 && now.Sub(k.began) >= retryAfter
+}
+
+func (e *election) complete(g entry.GroupID, k *completion) {
+	group := e.Groups.Get(g)
+	if group == nil || group.Streams() == nil {
+		k.succeeded.Store(true)
+		return
+	}
+	e.Spawn(func() {
+		began := time.Now()
+		err := group.Streams().Complete(e.Context)
+		if err == nil {
+			k.succeeded.Store(true)
+			return
+		}
+		e.Logger.Error("a group keeps a replica that it should give up, because the leader's streams are damaged", "group", g, "err", err)
+		k.retryAfter.Store(int64(max(completionRetry, 4*time.Since(began)))) // Each attempt may read all streams.
+	})
+}

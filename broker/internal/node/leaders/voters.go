@@ -1,0 +1,122 @@
+package leaders
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
+// the loop round in which the members change. The update must not wait for the next tick: with an
+// ack quorum below the majority, an election among outdated voters might compare too few logs.
+func (e *election) updateVoters(now time.Time) {
+	if e.group == entry.Topology {
+		e.OnTopologyMembers(e.node.Members())
+	}
+	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
+		e.told = at
+		e.tellVoters(now, e.node.Members())
+		e.Peers.NoteChange()
+	}
+}
+
+// membershipVersion identifies a version of the layout and a version of raft's membership. Together,
+// the layout and the membership determine the members and their names.
+type membershipVersion struct {
+	layout  *topology.Members
+	changes int
+}
+
+func (e *election) membershipVersion() membershipVersion {
+	return membershipVersion{e.Layout.Members(), e.node.MemberChanges()}
+}
+
+func (e *election) tellVoters(now time.Time, m replicate.Members) {
+	layout := e.Layout
+	e.votes.Store(slices.Contains(m.Voters, layout.ID()) && !e.node.ReplaysPromised())
+	if replicas := layout.CountedReplicas(e.group); replicas > 0 {
+		e.node.SetCopies(replicas)
+	}
+	e.node.SetDistant(layout.DistantIDs(m))
+	voters := e.voterNames(m)
+	e.elector.SetListeners(slices.DeleteFunc(slices.Clone(layout.Names()), func(name string) bool { return slices.Contains(voters, name) }))
+	if !slices.Equal(voters, e.voters) {
+		e.setVoters(voters)
+		if err := e.elector.SetVoters(now, voters); err != nil {
+			e.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
+		}
+	}
+	for _, name := range e.Peers.Others() {
+		e.elector.PeerUp(now, name) // The elector takes each voter for down until it is told otherwise.
+	}
+}
+
+// voterNames returns the names of the voters. The preferred leader comes first, and brokers that
+// are giving up their replica come last.
+//
+// A broker that regains a replica replays old log entries, from a time when it was a voter. Until the
+// broker has applied those entries, it stays a learner, and takes the voters from the topology
+// instead of the log. If the broker used the voters from the old entries, it would not find the
+// leader among them. It would then start an election and refuse the rest of the log.
+func (e *election) voterNames(m replicate.Members) []string {
+	layout := e.Layout
+	if e.node.ReplaysPromised() {
+		others := slices.DeleteFunc(slices.Clone(layout.BrokersOf(e.group)), func(name string) bool { return name == layout.Self() })
+		if len(others) > 0 {
+			return others
+		}
+	}
+	byName := make(map[string]uint64)
+	var others []string
+	preferred := slices.Clone(layout.BrokersOf(e.group))
+	base.SortStable(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
+		switch drains := layout.IsDraining(a); {
+		case drains == layout.IsDraining(b):
+			return 0
+		case drains:
+			return 1
+		}
+		return -1
+	})
+	for _, id := range m.Voters {
+		name := layout.Name(id)
+		if name == "" || layout.WasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
+			name = fmt.Sprintf("%x", id)
+		}
+		if byName[name] != 0 {
+			continue
+		}
+		byName[name] = id
+		if !slices.Contains(preferred, name) {
+			others = append(others, name)
+		}
+	}
+	slices.Sort(others)
+	var names []string
+	for _, name := range slices.Concat(preferred, others) {
+		id := byName[name]
+		if id == 0 {
+			continue
+		}
+		if name == layout.Self() && id != layout.ID() {
+			name += lostSuffix
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// voterID returns the raft id of the named voter, or 0.
+func (e *election) voterID(name string) uint64 {
+	for _, id := range e.node.Members().Voters {
+		if e.Layout.Name(id) == name {
+			return id
+		}
+	}
+	return 0
+}

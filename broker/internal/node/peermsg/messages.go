@@ -1,0 +1,99 @@
+package peermsg
+
+import "time"
+
+// Message is one of the struct types of this file.
+type Message interface{ isMessage() }
+
+// Applied announces the sender's progress in the topology's log, and its view of the cluster.
+type Applied struct {
+	// Index is the index of the last entry that the sender has applied.
+	Index uint64
+	// Flushed is also an index. If a queue was relocated at or before it, the sender has no publish in
+	// flight to the queue's former group.
+	Flushed uint64
+	// Phase is the sender's peers.Phase. FormatLevel is the highest format level that it can read.
+	Phase, FormatLevel uint64
+	Replicas, Groups   int
+}
+
+// Status announces the sender's addresses, alarm and load.
+type Status struct {
+	// Addresses are the URLs at which clients reach the sender.
+	Addresses []string
+	// Alarm is the reason why the sender blocks publishers, or "".
+	Alarm string
+	// IsDiskNearlyFull counts only beside a disk alarm. Releases up to 0.6.0 ignore it.
+	IsDiskNearlyFull bool
+	// Sent is the sender's clock, in Unix milliseconds.
+	Sent int64
+	// Uses has three numbers for each vhost and user with limits: a hash of its name, its connections and its channels.
+	Uses []uint64
+}
+
+// Wiped tells the receiver that it has lost its data.
+type Wiped struct {
+	// Incarnation is the receiver's current incarnation.
+	Incarnation      uint64
+	Replicas, Groups int
+	// Members is the sender's encoded member list. It is empty below format level 1.
+	Members []byte
+}
+
+// Replace says that an operator has replaced a broker by a new incarnation.
+type Replace struct {
+	Broker      string
+	Incarnation uint64
+}
+
+// Incarnation says which incarnation the sender has on record for a third broker.
+type Incarnation struct {
+	Broker      string
+	Incarnation uint64
+}
+
+// Question carries a request between the HTTP APIs of two brokers.
+type Question struct {
+	Call    uint64
+	Payload []byte
+}
+
+// SiteQuestion carries a request of package standby. A broker answers it even if it serves no clients.
+type SiteQuestion Question
+
+// Answer answers the Question or SiteQuestion with the same Call. An empty payload means that the
+// broker is busy, or that the answer is too large.
+type Answer struct {
+	Call    uint64
+	Payload []byte
+}
+
+// CatchUp announces that the sender helps a mirror to catch up, and rests after the time Left.
+type CatchUp struct{ Left time.Duration }
+
+// SlowDown asks the sender of a CatchUp to lower its rate, and not to raise it for the time Hold.
+type SlowDown struct{ Hold time.Duration }
+
+// Vouch is a question to a voter of the topology: see package freshness.
+type Vouch struct {
+	// Boot identifies the asking process, and Round numbers its questions.
+	Boot, Round uint64
+	// The voter fills in these two. Voter is its raft id, and Landmark is its replicate.Node.LastLandmark.
+	Voter, Landmark uint64
+}
+
+// Vouched carries a Vouch back to the broker that asked.
+type Vouched Vouch
+
+func (Applied) isMessage()      {}
+func (Status) isMessage()       {}
+func (Wiped) isMessage()        {}
+func (Replace) isMessage()      {}
+func (Incarnation) isMessage()  {}
+func (Question) isMessage()     {}
+func (SiteQuestion) isMessage() {}
+func (Answer) isMessage()       {}
+func (CatchUp) isMessage()      {}
+func (SlowDown) isMessage()     {}
+func (Vouch) isMessage()        {}
+func (Vouched) isMessage()      {}

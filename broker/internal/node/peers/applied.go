@@ -1,0 +1,166 @@
+package peers
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// applyTimeout is how long a topology change waits for the other living brokers to apply it. A
+// client may declare a queue at one broker and immediately publish to it at another. The wait is
+// bounded so that one unhealthy broker can't block all declares.
+const applyTimeout = time.Second
+
+// AppliedIndexes owns each broker's applied index in the topology's log.
+type AppliedIndexes struct {
+	layout *placement.Layout
+	peers  *Table
+	lanes  *lanes.Lanes
+
+	mu      sync.Mutex
+	changed sync.Cond
+	byName  map[string]uint64
+	phases  map[string]Phase // the phase that each peer has announced since it last connected
+	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
+	// before that index, the broker has no publish in flight to the queue's former group.
+	flushed map[string]uint64
+	// overdue holds the index for which a change has waited in vain, by broker.
+	overdue map[string]uint64
+}
+
+// NewAppliedIndexes returns an AppliedIndexes in which every broker is at index 0.
+func NewAppliedIndexes(layout *placement.Layout, peers *Table, lanes *lanes.Lanes) *AppliedIndexes {
+	a := &AppliedIndexes{
+		layout: layout, peers: peers, lanes: lanes,
+		byName: make(map[string]uint64), phases: make(map[string]Phase), flushed: make(map[string]uint64),
+	}
+	a.changed.L = &a.mu
+	return a
+}
+
+// Set records a broker's announcement.
+func (a *AppliedIndexes) Set(name string, index, flushed uint64, phase Phase) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.byName[name], a.flushed[name], a.phases[name] = index, flushed, phase
+	a.changed.Broadcast()
+}
+
+// PeerDown forgets a broker's phase. It wakes the waiting goroutines, so that they check again which
+// brokers are alive.
+func (a *AppliedIndexes) PeerDown(name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.phases, name)
+	a.changed.Broadcast()
+}
+
+// await waits until every broker returned by the callback has reached the index in the given map,
+// which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
+func (a *AppliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
+}
+
+// waitUntil calls the callback after each change, with mu held, until the callback returns true.
+// waitUntil returns false if ctx ends first.
+func (a *AppliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
+	defer context.AfterFunc(ctx, func() {
+		a.mu.Lock()
+		a.changed.Broadcast()
+		a.mu.Unlock()
+	})()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for !done() {
+		if ctx.Err() != nil {
+			return false
+		}
+		a.changed.Wait()
+	}
+	return true
+}
+
+// isBehind reports whether any of the brokers has not reached index yet. REQUIRES: mu held.
+func isBehind(in map[string]uint64, index uint64, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
+}
+
+// Announce sends this broker's applied index, flushed index and startup phase to all other
+// brokers. See AppliedIndexes. Only trusted brokers may get it, because founding relies on that (cluster.Founding).
+func (a *AppliedIndexes) Announce(index, flushed uint64, phase Phase) {
+	a.Set(a.layout.Self(), index, flushed, phase)
+	for _, name := range a.peers.Others() {
+		a.lanes.Tell(name, peermsg.Applied{
+			Index: index, Flushed: flushed, Phase: uint64(phase), FormatLevel: topology.FormatLevel, Replicas: a.layout.Replicas(), Groups: a.layout.Groups(),
+		})
+	}
+}
+
+// AwaitApplied waits until all living brokers have applied the topology's entry with the given
+// index. It waits for at most applyTimeout, and not for a broker that still lacks an entry after such a wait.
+func (a *AppliedIndexes) AwaitApplied(ctx context.Context, index uint64) {
+	a.awaitPunctual(ctx, index, a.peers.Living)
+}
+
+func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living func() []string) {
+	punctual := func() []string {
+		return slices.DeleteFunc(slices.Clone(living()), func(name string) bool { return a.byName[name] < a.overdue[name] })
+	}
+	if a.await(ctx, a.byName, index, punctual) || ctx.Err() != nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, name := range punctual() {
+		base.Put(&a.overdue, name, index)
+	}
+	a.changed.Broadcast()
+}
+
+// AwaitFlushed waits until all brokers have completed the publishes that they routed before the
+// topology's entry with the given index. It returns false after applyTimeout. It also waits for
+// unreachable brokers, because they may have such publishes in flight.
+func (a *AppliedIndexes) AwaitFlushed(ctx context.Context, index uint64) bool {
+	return a.await(ctx, a.flushed, index, a.publishing)
+}
+
+// AwaitLivingFlushed is like AwaitFlushed, but does not wait for unreachable brokers.
+func (a *AppliedIndexes) AwaitLivingFlushed(ctx context.Context, index uint64) {
+	a.await(ctx, a.flushed, index, a.peers.Living)
+}
+
+// publishing returns the brokers whose clients may publish: all members, and removed brokers that
+// are still connected.
+func (a *AppliedIndexes) publishing() []string {
+	names := slices.Clone(a.layout.Names())
+	for _, name := range a.peers.Serving() {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// FlushedEverywhere is like AwaitFlushed but does not wait.
+func (a *AppliedIndexes) FlushedEverywhere(index uint64) bool {
+	names := a.publishing()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !isBehind(a.flushed, index, names)
+}
+
+// HasApplied reports whether a broker has announced that it has applied the topology's entry with the given index.
+func (a *AppliedIndexes) HasApplied(name string, index uint64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.byName[name] >= index
+}

@@ -1,0 +1,50 @@
+package peers
+
+import "github.com/mirrormq/mirrormq/internal/model/topology"
+
+// SetLevel records a broker's number of queue groups, and the highest format level that the broker
+// can read. It reports whether the level is news.
+func (t *Table) SetLevel(name string, level uint64, groups int) (isNews bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if peer := t.mu.byName[name]; peer != nil {
+		isNews = peer.level != level
+		peer.level, peer.groups = level, groups
+	}
+	return isNews
+}
+
+// MostGroups returns the highest number of queue groups that any trusted broker has. The numbers can
+// differ because each broker follows its own flags until the topology has a member list.
+func (t *Table) MostGroups() (groups int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, peer := range t.mu.byName {
+		if peer.state == peerTrusted {
+			groups = max(groups, peer.groups)
+		}
+	}
+	return groups
+}
+
+// FormatLevel returns the highest format level that all brokers can read. It returns 0 while any
+// broker is unreachable, because that broker may come back running another release.
+func (t *Table) FormatLevel() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	level := uint64(topology.FormatLevel)
+	for _, name := range t.layout.BothSites() {
+		if name != t.layout.Self() {
+			level = min(level, t.mu.byName[name].level)
+		}
+	}
+	return level
+}
+
+// LevelOf returns the highest format level that another broker reads, or 0 if it can't be reached.
+func (t *Table) LevelOf(name string) uint64 { return t.get(name).level }
+
+// BelowLowestLevel returns the other brokers that have not announced that they read topology.LowestLevel.
+func (t *Table) BelowLowestLevel() []string {
+	return t.names(func(p *peer, self bool) bool { return !self && p.level < topology.LowestLevel })
+}

@@ -1,0 +1,92 @@
+package peers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// Health owns the summary of each other broker: it combines trust, alarms and routes.
+type Health struct {
+	layout   *placement.Layout
+	peers    *Table
+	lanes    *lanes.Lanes
+	routes   *Routes
+	statuses *Statuses
+}
+
+// NewHealth returns a summary that always reflects the given parts.
+func NewHealth(layout *placement.Layout, peers *Table, lanes *lanes.Lanes, routes *Routes, statuses *Statuses) *Health {
+	return &Health{layout: layout, peers: peers, lanes: lanes, routes: routes, statuses: statuses}
+}
+
+// PeerInfo describes another broker for the status output.
+type PeerInfo struct {
+	Name string
+	// Up means that the broker is reachable and trusted. Wiped means that it is reachable but
+	// excluded because it has lost its data.
+	Up, Wiped bool
+	// Since is when the broker last came up or went down; zero if it never connected.
+	Since time.Time
+	Alarm apitypes.Alarm
+	// IsDiskNearlyFull counts only beside a disk alarm.
+	IsDiskNearlyFull bool
+	// DeadLane names a lane that stays closed although the broker is alive, or is "". A broker with a
+	// dead lane counts as unreachable.
+	DeadLane string
+	// Detour is the broker that relays messages while the direct route is cut, or "".
+	Detour string
+	// IsForeign is true if the broker is excluded because it belongs to another cluster.
+	IsForeign bool
+	// HasOtherFounders is true if the broker can't connect because it belongs to a cluster with other founders.
+	HasOtherFounders bool
+}
+
+// Peers describes all other brokers.
+func (h *Health) Peers() (infos []PeerInfo) {
+	for _, name := range h.layout.Names() {
+		if name != h.layout.Self() {
+			p, deadLane := h.peers.get(name), ""
+			if class, dead := h.lanes.Backbone().DeadLane(name); dead {
+				deadLane = class.String()
+			}
+			infos = append(infos, PeerInfo{
+				Name: name, Up: p.state == peerTrusted, Wiped: p.state == peerWiped && !p.isForeign, IsForeign: p.isForeign,
+				Since: p.since, Alarm: h.statuses.alarm(name), DeadLane: deadLane, Detour: h.lanes.Backbone().Detour(name),
+				HasOtherFounders: p.hasOtherFounders, IsDiskNearlyFull: h.statuses.isDiskNearlyFull(name),
+			})
+		}
+	}
+	return infos
+}
+
+// Outage returns when a broker last came up or went down; zero if it never connected. It also reports
+// whether the broker went down because it announced its stop.
+func (h *Health) Outage(name string) (since time.Time, announced bool) {
+	return h.peers.get(name).since, h.lanes.Backbone().HasLeft(name)
+}
+
+// MayHaveClients returns all members, except those that have announced their stop.
+func (h *Health) MayHaveClients() []string {
+	return slices.DeleteFunc(slices.Clone(h.layout.Names()), func(name string) bool {
+		return name != h.layout.Self() && h.lanes.Backbone().HasLeft(name)
+	})
+}
+
+// ReachedOnlyByOthers returns the brokers to which this one has no direct connection, except those that
+// all living brokers miss.
+func (h *Health) ReachedOnlyByOthers() (names []string) {
+	peers := h.Peers()
+	h.routes.mu.Lock()
+	defer h.routes.mu.Unlock()
+	for _, p := range peers {
+		isAway := !p.Up && !p.Wiped && !p.IsForeign
+		if (p.Up && p.Detour != "") || (isAway && !h.routes.missedByAll(p.Name)) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}

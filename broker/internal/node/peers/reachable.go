@@ -1,0 +1,91 @@
+package peers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Living returns this broker and the reachable, trusted members, ordered by broker number.
+func (t *Table) Living() []string {
+	return t.names(func(p *peer, self bool) bool { return self || p.state == peerTrusted })
+}
+
+// Others returns the brokers from Living, except this broker.
+func (t *Table) Others() []string {
+	return t.names(func(p *peer, _ bool) bool { return p.state == peerTrusted })
+}
+
+// Serving returns this broker and the trusted peers, sorted. It includes removed brokers, but no standby.
+// Clients of a removed broker keep their resources until that broker stops.
+func (t *Table) Serving() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	names := []string{t.layout.Self()}
+	for name, peer := range t.mu.byName {
+		if name != t.layout.Self() && peer.state == peerTrusted && !t.layout.IsStandby(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Unmet returns the brokers that have not connected since this one started.
+func (t *Table) Unmet() []string {
+	return t.names(func(peer *peer, self bool) bool { return !self && peer.since.IsZero() })
+}
+
+// ReachableReplicas returns the other reachable brokers that have a replica of a group.
+func (t *Table) ReachableReplicas(g entry.GroupID) []string {
+	return slices.DeleteFunc(slices.Clone(t.layout.BrokersOf(g)), func(name string) bool { return !t.Trusted(name) })
+}
+
+// OtherReplicas implements bodies.Peers. It reads the version first, so the brokers are at least as new.
+func (t *Table) OtherReplicas(g entry.GroupID) (brokers []string, version uint64) {
+	version = t.layout.Members().Version
+	return slices.DeleteFunc(slices.Clone(t.layout.BrokersOf(g)), func(name string) bool { return name == t.layout.Self() }), version
+}
+
+// ReachesAllOf reports whether every broker with a replica of a group is reachable.
+func (t *Table) ReachesAllOf(g entry.GroupID) bool {
+	living := t.Living()
+	return !slices.ContainsFunc(t.layout.BrokersOf(g), func(name string) bool { return !slices.Contains(living, name) })
+}
+
+// Reaches reports whether the given broker is this one or a trusted peer.
+func (t *Table) Reaches(number uint64) bool {
+	b := t.layout.Members().Member(number)
+	return b != nil && (b.Name == t.layout.Self() || t.Trusted(b.Name))
+}
+
+// lostAfter is how long a broker must be unreachable before the new replicas that were assigned to it
+// are reassigned to other brokers.
+const lostAfter = 30 * time.Second
+
+// Lost reports whether the given broker is unknown or has been unreachable for lostAfter.
+func (t *Table) Lost(number uint64) bool {
+	b := t.layout.Members().Member(number)
+	if b == nil || t.Reaches(number) {
+		return b == nil
+	}
+	since := t.get(b.Name).since
+	if since.IsZero() {
+		since = t.began
+	}
+	return time.Since(since) > lostAfter
+}
+
+// LanesBreakWithin is the longest time between two lane failures that count as simultaneous. The
+// failures count as simultaneous even if the first lane recovers before the last one breaks.
+const LanesBreakWithin = time.Second
+
+// AllLanesBroke reports whether every lane to another broker was down at some time in the last
+// second (LanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
+// the only sign of the pause.
+func (t *Table) AllLanesBroke() bool {
+	return !slices.ContainsFunc(t.Others(), func(name string) bool {
+		return time.Since(t.get(name).since) > LanesBreakWithin
+	})
+}

@@ -1,0 +1,258 @@
+package peers
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A broker "misses" another broker if it can't reach that broker. It reports each missed broker to
+// the remaining brokers. So if the route between a leader and a broker B is broken, the leader learns
+// that B is alive. It then transfers leadership to a broker that reaches both the leader and B.
+//
+// "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
+// A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
+// is alive and misses A, and tells B the same about A. Both are told, because a route that works in
+// only one direction is as useless as a broken route.
+
+const (
+	// missAfter is how long a broker must be silent to be missed. The time is short enough that
+	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
+	// broker is down, its clients' unacked deliveries are requeued.
+	missAfter = 500 * time.Millisecond
+	// doubtAfter is the silence after which another broker may already miss the silent one. Brokers get
+	// their last frames from it, and look at its silence, at different times.
+	doubtAfter = missAfter / 2
+	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
+	// are retried about once a second. During meetTime, a missing connection does not indicate a broken route.
+	meetTime = 2 * time.Second
+	// missedLifetime is how long a report stays valid. Brokers repeat reports with each heartbeat.
+	missedLifetime = 10 * elect.BeatInterval
+	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
+	// the silence of other brokers proves nothing.
+	pauseThreshold = 5 * elect.BeatInterval
+	// busyFor is how long the machine counts as busy after a pause. During that time, this broker
+	// misses only brokers that are down, not brokers that are merely silent. Short silences are normal
+	// on a busy machine, and changing leaders would only add delay.
+	busyFor = 10 * time.Second
+)
+
+// brokenRoute says that one broker misses another.
+type brokenRoute struct{ by, name string }
+
+// Routes owns the brokers' reports of broken routes. Only one goroutine may call Tick.
+type Routes struct {
+	layout *placement.Layout
+	peers  *Table
+	lanes  *lanes.Lanes
+
+	// ticked is the time of the last Tick. awake is the time when this process began to run without a
+	// pause.
+	ticked, awake time.Time
+	busyUntil     time.Time // see busyFor
+	// silentAt holds the last Tick at which each broker had been silent for doubtAfter, or was quiet. A quiet
+	// broker is only presumed to be alive.
+	silentAt map[string]time.Time
+
+	mu struct {
+		sync.Mutex
+		routes map[brokenRoute]heardOf
+		// counts maps each broker to the number of brokers that miss it; nil if none is missed. The map
+		// is replaced, never modified.
+		counts map[string]int
+	}
+}
+
+// NewRoutes returns a Routes without reports.
+func NewRoutes(layout *placement.Layout, peers *Table, lanes *lanes.Lanes) *Routes {
+	r := &Routes{layout: layout, peers: peers, lanes: lanes, silentAt: make(map[string]time.Time)}
+	r.mu.routes = make(map[brokenRoute]heardOf)
+	return r
+}
+
+// heardOf records when a broken route was last reported, and whether the report was direct or relayed.
+type heardOf struct {
+	at       time.Time
+	directly bool
+}
+
+// Tick records which brokers this broker misses, and reports them to the other brokers.
+func (r *Routes) Tick(now time.Time) {
+	if r.layout.StandsBy() {
+		return // Its line must not move the active site's leaders.
+	}
+	pause := now.Sub(r.ticked)
+	if pause > pauseThreshold && !r.ticked.IsZero() {
+		r.awake, r.busyUntil = now, now.Add(busyFor)
+	}
+	if pause > meetTime { // This broker has just started, or its pause may have cost it its connections.
+		r.awake = now.Add(meetTime - missAfter)
+	}
+	r.ticked = now
+	r.noteSilent(now)
+	r.mu.Lock()
+	for _, name := range r.layout.Names() {
+		if name != r.layout.Self() && r.misses(now, name) {
+			r.mu.routes[brokenRoute{r.layout.Self(), name}] = heardOf{now, true}
+		} else {
+			delete(r.mu.routes, brokenRoute{r.layout.Self(), name})
+		}
+	}
+	r.countMissed(now)
+	datagrams := make(map[string][]byte)
+	if len(r.mu.routes) > 0 {
+		for _, to := range r.peers.Others() {
+			datagrams[to] = r.missedFor(now, to)
+		}
+	}
+	r.mu.Unlock()
+	for _, to := range r.peers.Others() {
+		if len(datagrams[to]) > 0 {
+			_ = r.lanes.Backbone().Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
+		}
+	}
+}
+
+// misses reports whether this broker can't reach another.
+func (r *Routes) misses(now time.Time, name string) bool {
+	switch r.peers.get(name).state {
+	case peerWiped:
+		return false // The broker is reachable, just not trusted.
+	case peerAway:
+		return now.Sub(r.awake) > missAfter
+	}
+	if now.Before(r.busyUntil) {
+		return false
+	}
+	return r.silenceOf(now, name) > missAfter && now.Sub(r.awake) > missAfter
+}
+
+func (r *Routes) silenceOf(now time.Time, name string) time.Duration {
+	return now.Sub(r.lanes.Backbone().Heard(name))
+}
+
+// noteSilent updates silentAt.
+func (r *Routes) noteSilent(now time.Time) {
+	for _, name := range r.layout.Names() {
+		if name != r.layout.Self() && (r.lanes.Backbone().IsQuiet(name) || r.silenceOf(now, name) > doubtAfter) {
+			r.silentAt[name] = now
+		}
+	}
+}
+
+// isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
+// Those that miss it then count as badly connected, and give up their groups. So it is not enough that this
+// broker doesn't miss it: a busy broker misses no silent one, and reports outlive a silence.
+func (r *Routes) isEstablished(now time.Time, name string) bool {
+	if name == r.layout.Self() {
+		return now.Sub(r.awake) > missAfter
+	}
+	peer := r.peers.get(name)
+	return peer.state != peerAway && now.Sub(peer.since) > meetTime && now.Sub(r.silentAt[name]) > meetTime
+}
+
+// missedFor returns the datagram of reports for one recipient. It contains:
+//   - the brokers that this broker misses
+//   - the reports of every broker that misses the recipient
+//   - the brokers that the recipient misses although they are alive
+//
+// REQUIRES: mu held.
+func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
+	tell := func(route brokenRoute) {
+		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: r.layout.VolatileGroup(route.name), Name: route.by})
+	}
+	routes := r.mu.routes
+	for route, heard := range routes {
+		_, missesIt := routes[brokenRoute{route.by, to}]
+		switch {
+		case route.by == r.layout.Self(), heard.directly && missesIt:
+			tell(route)
+		case route.by == to && heard.directly && route.name != r.layout.Self() && r.isEstablished(now, route.name):
+			tell(brokenRoute{route.name, to})
+		}
+	}
+	return datagram
+}
+
+// Receive handles another broker's report of a broken route.
+func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
+	names := r.layout.Names()
+	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == r.layout.Self() {
+		return
+	}
+	missed := r.layout.BrokersOf(m.Group)
+	if len(missed) == 0 || !slices.Contains(names, missed[0]) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	route := brokenRoute{m.Name, missed[0]}
+	if m.Name == from || !r.mu.routes[route].directly {
+		r.mu.routes[route] = heardOf{now, m.Name == from}
+	}
+}
+
+// countMissed drops expired reports and counts the rest. If A misses B and B is alive, A counts as
+// missed too, even before B reports that it misses A.
+// REQUIRES: mu held.
+func (r *Routes) countMissed(now time.Time) {
+	counts := make(map[string]int)
+	for route, heard := range r.mu.routes {
+		if now.Sub(heard.at) > missedLifetime || (!heard.directly && r.missedByAll(route.by)) {
+			delete(r.mu.routes, route)
+			continue
+		}
+		counts[route.name]++
+		_, mutual := r.mu.routes[brokenRoute{route.name, route.by}]
+		if !mutual && r.isEstablished(now, route.name) {
+			counts[route.by]++
+		}
+	}
+	r.mu.counts = nil
+	if len(counts) > 0 {
+		r.mu.counts = counts
+	}
+}
+
+// missedByAll reports whether every living broker misses the named broker. If so, reports relayed
+// on that broker's behalf are stale: they were sent before all brokers had noticed its death.
+// REQUIRES: mu held.
+func (r *Routes) missedByAll(name string) bool {
+	for _, by := range append(r.peers.Others(), r.layout.Self()) {
+		if _, misses := r.mu.routes[brokenRoute{by, name}]; by != name && !misses {
+			return false
+		}
+	}
+	return true
+}
+
+// Missed maps each broker to the number of living brokers that miss it. It returns nil if no broker
+// is missed.
+func (r *Routes) Missed() map[string]int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.counts
+}
+
+// Lives reports whether the named broker is alive: either this broker reaches it, or other brokers
+// relay its reports.
+func (r *Routes) Lives(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, tells := r.mu.routes[brokenRoute{name, r.layout.Self()}]
+	return tells || r.peers.Trusted(name)
+}
+
+// Heard returns when a trusted broker was last heard from, and zero for other brokers.
+func (r *Routes) Heard(name string) time.Time {
+	if !r.peers.Trusted(name) {
+		return time.Time{}
+	}
+	return r.lanes.Backbone().Heard(name)
+}

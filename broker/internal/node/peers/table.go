@@ -1,0 +1,171 @@
+package peers
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
+)
+
+// peerState says whether another broker takes part in the cluster.
+type peerState byte
+
+const (
+	// peerAway means that the peer is unreachable.
+	peerAway peerState = iota
+	// peerTrusted means that the peer is reachable and takes part in the cluster.
+	peerTrusted
+	// peerWiped means that the peer is reachable, but has lost its data, including the votes and
+	// acks that it gave. It takes part again once it is a member under its replacement raft id.
+	peerWiped
+)
+
+// peer is the local view of another broker.
+type peer struct {
+	state peerState
+	// incarnation is the incarnation that the peer announced; 0 while it is away.
+	incarnation uint64
+	// joined is true if the peer's raft messages show that the peer has not lost its data since it
+	// joined the cluster, although the local member list still has an earlier broker of that name.
+	joined bool
+	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
+	isForeign bool
+	// hasOtherFounders is true if the peer is away because its cluster has other founders.
+	hasOtherFounders bool
+	// accepts is true if the peer has accepted this founding broker on its current connection. hasData
+	// says whether the peer had applied any entry then.
+	accepts, hasData bool
+	// since is when the peer last came up or went down; zero if it never connected.
+	since time.Time
+	// notified is the time at which peermsg.Wiped was last sent to the peer.
+	notified time.Time
+	// level is the highest format level that the peer can read, as announced on its current connection.
+	level uint64
+	// groups is the number of queue groups that the peer last announced.
+	groups int
+	// replacement is the replacement id that an operator approved, valid until replacementUntil.
+	replacement      uint64
+	replacementUntil time.Time
+}
+
+// Table owns the state of each other broker: whether it is reachable, and whether it is trusted.
+// It is safe for concurrent use.
+type Table struct {
+	layout  *placement.Layout
+	logger  *slog.Logger
+	began   time.Time
+	changed base.Signal // see NextChange
+
+	// The saving mutex is held while the incarnations are written to their file. The saved map holds
+	// the content of that file.
+	saving longlock.Mutex
+	data   datadir.Directory
+	saved  map[string]uint64
+
+	mu struct {
+		sync.Mutex
+		byName map[string]*peer
+		// incarnations holds each broker's trusted incarnation. A broker that connects with a different
+		// incarnation has lost its data.
+		incarnations map[string]uint64
+	}
+}
+
+// OpenTable reads the stored incarnations. The table has no brokers until Add is called.
+func OpenTable(layout *placement.Layout, data datadir.Directory, logger *slog.Logger) (*Table, error) {
+	t := &Table{layout: layout, data: data, logger: logger, began: time.Now()}
+	t.mu.byName = make(map[string]*peer)
+	var err error
+	t.mu.incarnations, err = datadir.ReadIncarnations(data)
+	return t, err
+}
+
+// Add registers a broker if it is unknown.
+func (t *Table) Add(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.byName[name] == nil {
+		t.mu.byName[name] = &peer{}
+	}
+}
+
+// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its
+// incarnation matches the known one. If no incarnation is known and the broker is not a
+// replacement, this method persists the incarnation and then trusts the broker.
+func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
+	joined := t.layout.JoinedIncarnation(name)
+	t.mu.Lock()
+	if joined != 0 { // The stored incarnation may belong to a removed broker of the same name.
+		t.mu.incarnations[name] = joined
+	}
+	known = t.mu.incarnations[name]
+	first := known == 0 && !placement.IsReplacement(incarnation)
+	if first {
+		t.mu.incarnations[name] = incarnation
+	}
+	t.mu.Unlock()
+	if first {
+		t.Save()
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	peer := t.mu.byName[name]
+	peer.state, peer.incarnation, peer.joined, peer.since = peerTrusted, incarnation, false, time.Now()
+	peer.hasOtherFounders = false
+	if !first && known != incarnation {
+		peer.state = peerWiped
+	}
+	return peer.state == peerTrusted, known
+}
+
+// Down notes that a broker can't be reached.
+func (t *Table) Down(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	peer := t.mu.byName[name]
+	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, time.Now(), 0
+	peer.isForeign, peer.accepts = false, false
+}
+
+// get returns a copy of a peer's state, or the zero peer for an unknown name.
+func (t *Table) get(name string) peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if peer := t.mu.byName[name]; peer != nil {
+		return *peer
+	}
+	return peer{}
+}
+
+// Trusted reports whether another broker is reachable and takes part in the cluster.
+func (t *Table) Trusted(name string) bool { return t.get(name).state == peerTrusted }
+
+// IsWiped reports whether a broker has lost its data and does not take part.
+func (t *Table) IsWiped(name string) bool { return t.get(name).state == peerWiped }
+
+// names returns the members for which match returns true, ordered by broker number. The argument
+// self tells match whether the member is this broker.
+func (t *Table) names(match func(peer *peer, self bool) bool) (names []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, name := range t.layout.Names() {
+		if match(t.mu.byName[name], name == t.layout.Self()) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Incarnation returns the incarnation that another broker announced, or 0 if it is unreachable.
+func (t *Table) Incarnation(name string) uint64 { return t.get(name).incarnation }
+
+// NextChange returns a channel that is closed when this broker's view of the cluster may have changed. That view has
+// the reachable brokers, their alarms and releases, the members, each group's voters, and the leaders that accept the gateways.
+func (t *Table) NextChange() <-chan struct{} { return t.changed.Next() }
+
+// NoteChange wakes the goroutines that wait for NextChange.
+func (t *Table) NoteChange() { t.changed.Notify() }

@@ -1,0 +1,128 @@
+package peers
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// A broker that has lost its data is called "wiped". It becomes a "replacement" when it restarts with
+// a new raft id. Package cluster lists the steps that replace a wiped broker.
+
+const (
+	// notifyInterval is how often a broker is told that it has lost its data.
+	notifyInterval = time.Second
+	// replaceTimeout is how long an operator's replace command stays valid. Only the topology group
+	// needs the command; the other groups then admit the replacement automatically.
+	replaceTimeout = 30 * time.Second
+)
+
+// AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
+// sender is trusted, is a replacement, or has joined under a former member's name. In the last two
+// cases the sender need not be trusted, because its raft id is new. Refusing its messages would also
+// do harm: the sender may already lead the topology, while this broker has been down and has not yet
+// learned that the sender is a member.
+func (t *Table) AcceptsRaft(from string) bool {
+	p := t.get(from)
+	return p.state == peerTrusted || (p.state == peerWiped && (placement.IsReplacement(p.incarnation) || p.joined))
+}
+
+// MayReceiveRaft reports whether raft messages may be sent to a broker. A wiped broker that still
+// has its initial raft id must get no messages, or it would act as a member.
+func (t *Table) MayReceiveRaft(name string) bool {
+	p := t.get(name)
+	return p.state != peerWiped || placement.IsReplacement(p.incarnation) || p.joined
+}
+
+// ToNotify returns the brokers that need a peermsg.Wiped now, as a map from name to incarnation (the id of
+// the data directory). These are the wiped brokers that still have their initial raft id.
+func (t *Table) ToNotify() map[string]uint64 {
+	incarnations := make(map[string]uint64)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	for name, peer := range t.mu.byName {
+		if peer.state == peerWiped && !placement.IsReplacement(peer.incarnation) && !peer.joined && now.Sub(peer.notified) >= notifyInterval {
+			peer.notified = now
+			incarnations[name] = peer.incarnation
+		}
+	}
+	return incarnations
+}
+
+// ApproveReplacement records an operator's replace command.
+func (t *Table) ApproveReplacement(name string, replacement uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if peer := t.mu.byName[name]; peer != nil {
+		peer.replacement, peer.replacementUntil = replacement, time.Now().Add(replaceTimeout)
+	}
+}
+
+// Replacements returns the ids of the reachable replacements that should be members of the groups, by
+// broker name. Each of these replacements is already trusted, or an operator has approved it.
+func (t *Table) Replacements(now time.Time) map[string]uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var ids map[string]uint64 // Allocated lazily: this runs at every tick and usually finds none.
+	for name, peer := range t.mu.byName {
+		ordered := peer.replacement == peer.incarnation && now.Before(peer.replacementUntil)
+		if placement.IsReplacement(peer.incarnation) && (peer.state == peerTrusted || ordered) {
+			if ids == nil {
+				ids = make(map[string]uint64)
+			}
+			ids[name] = peer.incarnation
+		}
+	}
+	return ids
+}
+
+// Admit marks as trusted the wiped brokers that have become members again, and returns their names.
+func (t *Table) Admit(m replicate.Members) (admitted []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, name := range t.layout.BothSites() {
+		if peer := t.mu.byName[name]; peer.state == peerWiped && (m.Has(peer.incarnation) || peer.incarnation == t.layout.JoinedIncarnation(name)) {
+			peer.state, peer.since, peer.isForeign = peerTrusted, time.Now(), false
+			t.mu.incarnations[name] = peer.incarnation
+			admitted = append(admitted, name)
+		}
+	}
+	return admitted
+}
+
+// HearsJoined reports whether the raft id proves that a seemingly wiped peer has in fact joined the
+// cluster and kept its data since. If so, it sets peer.joined.
+func (t *Table) HearsJoined(name string, id uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	peer := t.mu.byName[name]
+	if peer == nil || peer.state != peerWiped || id != placement.JoinedID(peer.incarnation) {
+		return false
+	}
+	peer.joined = true
+	return true
+}
+
+// joinedAs returns the peer that joined with the given raft id and is not yet in the member list,
+// or "" if there is no such peer.
+func (t *Table) joinedAs(id uint64) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, peer := range t.mu.byName {
+		if peer.joined && id == placement.JoinedID(peer.incarnation) {
+			return name
+		}
+	}
+	return ""
+}
+
+// BrokerOf returns the name of the broker with a raft id, or "". Unlike the layout, it also knows the
+// brokers that HearsJoined has recognized.
+func (t *Table) BrokerOf(id uint64) string {
+	if name := t.layout.Name(id); name != "" || !placement.IsJoinedID(id) {
+		return name
+	}
+	return t.joinedAs(id)
+}

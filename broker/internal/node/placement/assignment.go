@@ -1,0 +1,64 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	// maxLocalAdvantage is the highest result of localAdvantage.
+	maxLocalAdvantage = 4
+	// unevenShare lets a group have a quarter more queues than the emptiest, before it counts as overloaded.
+	unevenShare = 4
+)
+
+// localAdvantage favors groups whose preferred leader is this broker. A queue that is declared here goes to such
+// a group, unless that group's queue count exceeds the emptiest group's by more than the result.
+//
+// In a small cluster every broker stores every message, so a few more queues in one group matter little. In a
+// larger one they would leave other brokers without work.
+func (m *Layout) localAdvantage(emptiest int) int {
+	if len(m.Names()) <= defaultReplicas {
+		return maxLocalAdvantage
+	}
+	return min(emptiest/unevenShare, maxLocalAdvantage)
+}
+
+// IsUneven reports whether two groups' queue counts differ enough to advise moving queues. A difference that
+// ChooseGroup makes by default is too small for that.
+func (m *Layout) IsUneven(emptiest, fullest int) bool {
+	return fullest > emptiest+1+max(m.localAdvantage(emptiest), emptiest/unevenShare)
+}
+
+// ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its
+// leader, such as "client-local", and may be nil. Ties go to a group with a replica on this broker, which
+// saves its consumers a transfer of each body, and then to the lowest group id. Only groups that
+// have had a leader are considered; if no group has had a leader, all groups are considered. The two
+// callbacks describe a group: whether it has had a leader, and how many queues it holds.
+func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
+	candidates := slices.Collect(m.QueueGroups())
+	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {
+		candidates = works
+	}
+	var local, emptiest entry.GroupID // 0 for none
+	for _, id := range candidates {
+		if emptiest == 0 || queues(id) < queues(emptiest) {
+			emptiest = id
+		}
+		if queues(id) == queues(emptiest) && !m.HasReplica(m.self, emptiest) && m.HasReplica(m.self, id) {
+			emptiest = id
+		}
+		if m.BrokersOf(id)[0] == m.self && (local == 0 || queues(id) < queues(local)) {
+			local = id
+		}
+	}
+	switch {
+	case local == 0:
+		return emptiest
+	case locator == "client-local", locator == nil && queues(local) <= queues(emptiest)+m.localAdvantage(queues(emptiest)):
+		return local
+	default:
+		return emptiest
+	}
+}

@@ -1,0 +1,77 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// FoundingMembers returns the members of a new cluster. Every broker computes the same result
+// without contacting the others. Align adds the cluster's id and the addresses later.
+func FoundingMembers(c LayoutConfig, identity uint64) *topology.Members {
+	names, groups := []string{c.Self}, 1
+	if len(c.Cluster) > 0 {
+		names, groups = c.Cluster, defaultGroups(len(c.Cluster))
+	}
+	replicas := cmp.Or(c.Replicas, min(len(names), defaultReplicas))
+	m := &topology.Members{Founders: names, Next: uint64(len(names)) + 1, Replicas: uint64(replicas)}
+	everywhere := topology.Placement{}
+	for i, name := range names {
+		id := identity
+		if len(c.Cluster) > 0 {
+			id = initialID(names, replicas, name)
+		}
+		b := topology.Member{Number: uint64(i) + 1, Name: name, State: topology.Active, RaftIDs: []uint64{id}}
+		m.Brokers = append(m.Brokers, b)
+		everywhere.Brokers, everywhere.Founders = append(everywhere.Brokers, b.Number), append(everywhere.Founders, id)
+	}
+	m.Groups = []topology.Placement{everywhere}
+	return withGroups(m, cmp.Or(c.Groups, groups))
+}
+
+func initialID(names []string, replicas int, name string) uint64 {
+	h := fnv.New64a()
+	for _, n := range names {
+		h.Write([]byte(n))
+		h.Write([]byte{0})
+	}
+	if replicas < len(names) {
+		fmt.Fprintf(h, "%d copies", replicas)
+		h.Write([]byte{0})
+	}
+	h.Write([]byte(name))
+	return max(h.Sum64()>>1, 1)
+}
+
+// withGroups adds queue groups to m until m has at least the given number. It is used for new
+// clusters and clusters created by version 0.1.0. Every broker computes the same placement.
+func withGroups(m *topology.Members, groups int) *topology.Members {
+	have := len(m.Groups) - 1
+	if groups <= have {
+		return m
+	}
+	var brokers []*topology.Member
+	for i := range m.Brokers {
+		if m.Brokers[i].State != topology.Removed {
+			brokers = append(brokers, &m.Brokers[i])
+		}
+	}
+	more := *m
+	more.Groups = slices.Clone(m.Groups)
+	for _, chosen := range placeGroups(brokers, min(int(m.Replicas), len(brokers)), groups)[have:] {
+		var p topology.Placement
+		for _, b := range chosen {
+			p.Brokers = append(p.Brokers, b.Number)
+		}
+		for _, b := range brokers { // p.Founders keeps the order of the member list.
+			if slices.Contains(chosen, b) {
+				p.Founders = append(p.Founders, b.RaftIDs[0])
+			}
+		}
+		more.Groups = append(more.Groups, p)
+	}
+	return &more
+}

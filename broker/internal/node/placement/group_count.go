@@ -1,0 +1,102 @@
+package placement
+
+import (
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// leastGroups is the default number of queue groups of up to three brokers, chosen with bench/compare-groups.
+// With 100 busy queues, three groups have 1.5 times the throughput of one group, and six groups are no
+// faster than three. A standalone broker has one group: more groups would only split its batches.
+const leastGroups = 3
+
+// defaultGroups returns a cluster's default number of queue groups: one for each broker to lead. A broker then
+// has as many replicas in a large cluster as in a small one. More groups would make the batches smaller.
+func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
+
+// GroupsChooser returns the value of GroupsBy for next, which Align has made from known.
+//
+// Release 0.4.0 didn't record an operator's choice. Its default was leastGroups at any size, so any other number
+// was chosen. Groups can't be removed, so an upgrade alone adds none: the cluster waits until a broker joins.
+func (m *Layout) GroupsChooser(known, next *topology.Members) topology.Chooser {
+	groups, active := len(next.Groups)-1, len(sharesOf(next))
+	switch {
+	case next.GroupsBy != "":
+		return next.GroupsBy
+	case m.hasGroupsFlag:
+		return topology.ByOperator
+	case known == nil && groups == defaultGroups(active):
+		return topology.ByCluster
+	case known != nil && groups == leastGroups && active > len(sharesOf(known)):
+		return topology.ByCluster
+	}
+	return ""
+}
+
+// withDefaultGroups adds the groups that a cluster of this size should have, unless an operator chooses their
+// number. It returns nil if none is missing. No queue moves to the new groups.
+//
+// Only active, reachable brokers count. So the successor of a dead or drained broker adds no group.
+func withDefaultGroups(m *topology.Members, up func(number uint64) bool) *topology.Members {
+	if m.GroupsBy != topology.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
+		return nil
+	}
+	working := 0
+	for i := range m.Brokers {
+		if b := &m.Brokers[i]; b.State == topology.Active && up(b.Number) {
+			working++
+		}
+	}
+	next := WithGroups(m, defaultGroups(working), up)
+	if next != nil {
+		next.Spreading = m.Spreading
+	}
+	return next
+}
+
+// WithChosenGroups is like WithGroups, and also records that an operator has chosen the number. It returns
+// nil if nothing changes, or if groups is 0.
+func WithChosenGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
+	next := WithGroups(m, groups, up)
+	if next == nil {
+		if groups == 0 || m.GroupsBy == topology.ByOperator {
+			return nil
+		}
+		next = m.NextVersion()
+	}
+	next.GroupsBy = topology.ByOperator
+	return next
+}
+
+// Resize returns the member list with new numbers of replicas and queue groups, or nil if nothing
+// changes. An argument of 0 keeps the current number. The callback reports whether a broker is
+// reachable; see WithGroups.
+func Resize(m *topology.Members, replicas, groups int, up func(number uint64) bool) (*topology.Members, error) {
+	active, have := len(sharesOf(m)), len(m.Groups)-1
+	if replicas != 0 && replicas != int(m.Replicas) && (replicas < 1 || replicas > active) {
+		return nil, fmt.Errorf("%d replicas: must be from 1 to the %d brokers that are active", replicas, active)
+	}
+	if err := checkGroups(have, groups); err != nil {
+		return nil, err
+	}
+	next := *m
+	if replicas != 0 {
+		next.Replicas = uint64(replicas)
+	}
+	if with := WithChosenGroups(&next, groups, up); with != nil {
+		return with, nil
+	}
+	if next.Replicas == m.Replicas {
+		return nil, nil
+	}
+	return next.NextVersion(), nil
+}
+
+// checkGroups validates a change in the number of queue groups. A new number of 0 means no change.
+func checkGroups(have, groups int) error {
+	if groups != 0 && (groups < have || groups > MaxGroups) {
+		return fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
+	}
+	return nil
+}

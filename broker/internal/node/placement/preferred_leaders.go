@@ -1,0 +1,84 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
+// returns the new member list, or nil if no such change helps. No replica is moved.
+func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
+	for g := 1; g < len(m.Groups); g++ {
+		brokers := m.Groups[g].Brokers
+		leads := func(number uint64) int {
+			if i := slices.IndexFunc(active, func(s *share) bool { return s.number == number }); i >= 0 {
+				return active[i].leads
+			}
+			return len(m.Groups)
+		}
+		least := slices.MinFunc(brokers, func(a, b uint64) int { return cmp.Compare(leads(a), leads(b)) })
+		if m.Groups[g].Fixed || leads(brokers[0]) <= leads(least)+1 {
+			continue
+		}
+		next := m.NextVersion()
+		prefer(&next.Groups[g], least)
+		return next
+	}
+	return nil
+}
+
+// prefer makes one of a group's brokers its preferred leader.
+func prefer(p *topology.Placement, number uint64) {
+	p.Brokers = slices.Insert(withoutBroker(p.Brokers, number), 0, number)
+}
+
+// withLeadersPassedOn evens out the leadership of two brokers that share no suitable group. The busier one
+// passes a group to a third broker, which passes on one of its own, and so on. Without that, one broker could
+// lead two groups while another leads none. It returns the new member list, or nil if no such chain exists.
+func withLeadersPassedOn(m *topology.Members, active []*share) *topology.Members {
+	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
+	for _, from := range active {
+		if from.leads <= fewest+1 {
+			continue
+		}
+		to, takes := leaderChain(m, active, from)
+		if to == 0 {
+			continue
+		}
+		next := m.NextVersion()
+		for to != from.number {
+			g := takes[to]
+			prefer(&next.Groups[g], to)
+			to = m.Groups[g].Brokers[0]
+		}
+		return next
+	}
+	return nil
+}
+
+// leaderChain searches breadth first for a broker that leads at least two groups fewer than the given one. It
+// returns that broker's number, or 0, and the group that each broker on the way would take over.
+func leaderChain(m *topology.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
+	takes = make(map[uint64]int)
+	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] {
+		giver := reached[0]
+		if giver.leads+1 < from.leads {
+			return giver.number, takes
+		}
+		for g := 1; g < len(m.Groups); g++ {
+			p := &m.Groups[g]
+			if p.Fixed || p.Brokers[0] != giver.number {
+				continue
+			}
+			for _, s := range active {
+				if s != from && slices.Contains(p.Brokers, s.number) && takes[s.number] == 0 {
+					takes[s.number] = g
+					reached = append(reached, s)
+				}
+			}
+		}
+	}
+	return 0, nil
+}

@@ -1,0 +1,348 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// WithGroups adds queue groups to the member list until it has the given number. It returns the new
+// list, or nil if there are enough groups already. A new group is spread over the zones, and goes to the
+// brokers with the fewest replicas. Among those brokers, the one that leads the fewest groups becomes
+// the preferred leader.
+//
+// The group's log begins with the current raft ids of the group's brokers. The callback reports whether a
+// broker is reachable. Unreachable brokers get a replica only as a last resort, and drained ones after them.
+func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
+	if groups < len(m.Groups) {
+		return nil
+	}
+	next := m.NextVersion()
+	next.Spreading = true
+	for len(next.Groups) <= groups {
+		next.Groups = append(next.Groups, newGroup(next, up))
+	}
+	return next
+}
+
+func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Placement) {
+	all := sharesOf(m)
+	away := func(s *share) int {
+		if up(s.number) {
+			return 0
+		}
+		return 1
+	}
+	var chosen []*share
+	var taken []uint64
+	for range min(int(m.Replicas), len(all)) {
+		better := byZoneThenReplicas(m, taken)
+		best := slices.MinFunc(freeOf(all, taken), func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), better(a, b)) })
+		chosen, taken = append(chosen, best), append(taken, best.number)
+	}
+	base.SortStable(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
+	for _, s := range chosen {
+		p.Brokers = append(p.Brokers, s.number)
+	}
+	// With too few replicas, the group might not survive the loss of one disk.
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Replicas) {
+			p.Brokers = append(p.Brokers, b.Number)
+		}
+	}
+	for _, number := range p.Brokers {
+		p.Founders = append(p.Founders, m.Member(number).RaftID())
+	}
+	return p
+}
+
+// share counts the queue groups that a broker holds and leads.
+type share struct {
+	number          uint64
+	replicas, leads int
+}
+
+func byReplicas(a, b *share) int { return cmp.Compare(a.replicas, b.replicas) }
+
+// freeOf returns the shares of all but the given brokers.
+func freeOf(all []*share, brokers []uint64) []*share {
+	return slices.DeleteFunc(slices.Clone(all), func(s *share) bool { return slices.Contains(brokers, s.number) })
+}
+
+func withoutBroker(brokers []uint64, number uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(brokers), func(other uint64) bool { return other == number })
+}
+
+// sharesOf returns the shares of the active brokers, ordered by broker number.
+func sharesOf(m *topology.Members) (all []*share) {
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		if b.State != topology.Active {
+			continue
+		}
+		s := &share{number: b.Number}
+		for _, p := range m.Groups[1:] {
+			if slices.Contains(p.Brokers, b.Number) {
+				s.replicas++
+			}
+			if p.Brokers[0] == b.Number {
+				s.leads++
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Rebalance returns the member list after the next step toward an even spread of queue groups over
+// the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
+// callback up() reports whether a broker is reachable; an unreachable broker gets no new replica. The
+// callback lost() reports whether a broker is lost.
+//
+// A group is rebalanced for these reasons, in order of priority:
+//   - One of the group's brokers is draining. However, that broker keeps its replica if the broker will
+//     stay in the cluster and no other broker can take the replica.
+//   - The group has too few or too many replicas.
+//   - One zone has at least two more of the group's replicas than another zone.
+//   - One broker has at least two more replicas than another broker, or is the preferred leader of at
+//     least two more groups.
+//
+// Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+// Missing groups are added first, even during a step, because each empty replica on a new broker saves a move.
+func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
+	if next := withDefaultGroups(m, up); next != nil {
+		return next
+	}
+	rebalancing := false
+	for g, p := range m.Groups {
+		if len(p.Before) == 0 {
+			continue
+		}
+		rebalancing = true
+		if shouldReverse(m, p, lost) {
+			next := m.NextVersion()
+			next.Groups[g].Brokers = p.Before
+			return next
+		}
+	}
+	if rebalancing {
+		return nil
+	}
+	if next := removeDrained(m, up); next != nil {
+		return next
+	}
+	if m.IsSwitching() {
+		return nextOfSwitch(m, up)
+	}
+	active := sharesOf(m)
+	for g := 1; g < len(m.Groups); g++ {
+		if brokers := wantedReplicas(m, active, m.Groups[g].Brokers, up); brokers != nil {
+			return withPlacement(m, g, brokers)
+		}
+	}
+	if len(active) == 0 {
+		return nil
+	}
+	if next := withZonesSpread(m, active, up); next != nil {
+		return next
+	}
+	if next := withReplicasSpread(m, active, up); next != nil {
+		return next
+	}
+	if next := withLeadersSpread(m, active); next != nil {
+		return next
+	}
+	return withLeadersPassedOn(m, active)
+}
+
+// withReplicasSpread moves one replica from the broker with the most replicas to the reachable broker with the
+// fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
+// the new member list, or nil if no move helps.
+func withReplicasSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
+	sources := slices.Clone(active)
+	base.SortStable(sources, func(a, b *share) int { return byReplicas(b, a) })
+	destinations := slices.DeleteFunc(slices.Clone(active), func(s *share) bool { return !up(s.number) })
+	base.SortStable(destinations, byReplicas)
+	for _, from := range sources {
+		for _, to := range destinations {
+			if from.replicas <= to.replicas+1 {
+				break
+			}
+			if g := groupToRebalance(m, from, to); g > 0 {
+				return withReplicaReassigned(m, g, from, to)
+			}
+			if !hasZones(m) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
+// destination broker is lost or draining, or if an operator has lowered the number of replicas. An
+// operator can thus cancel a step that is stuck.
+func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
+	return len(p.Brokers) > max(len(p.Before), int(m.Replicas)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
+		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
+	})
+}
+
+// PredictBalanced returns the member list as it will be after rebalancing. It treats joining brokers
+// as active. It also returns the number of steps that remain, including any step in progress.
+func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
+	next := m.NextVersion()
+	for i := range next.Brokers {
+		if b := &next.Brokers[i]; b.State == topology.Joining {
+			b.State = topology.Active
+		}
+	}
+	for ; next != nil; next = Rebalance(then, up, func(uint64) bool { return false }) {
+		then = next
+		for g := range then.Groups {
+			if len(then.Groups[g].Before) > 0 {
+				then.Groups[g].Before = nil
+				steps++
+			}
+		}
+	}
+	return then, steps
+}
+
+// wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the
+// current placement stays.
+func wantedReplicas(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
+	isActive := func(number uint64) bool {
+		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
+	}
+	leaving := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
+	if leaving < 0 {
+		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
+	}
+	if leaving < 0 {
+		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return !isActive(number) })
+	}
+	staying := brokers
+	if leaving >= 0 {
+		staying = withoutBroker(brokers, brokers[leaving])
+	} else if len(brokers) == int(m.Replicas) {
+		return nil
+	}
+	free := freeOf(active, brokers)
+	next := leastOf(free, up, byZoneThenReplicas(m, staying))
+	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
+	wanted := slices.Clone(brokers)
+	switch {
+	case len(brokers) > int(m.Replicas) && away >= 0:
+		wanted = slices.Delete(wanted, away, away+1)
+	case leaving >= 0 && len(brokers) > int(m.Replicas):
+		wanted = slices.Delete(wanted, leaving, leaving+1)
+	case leaving >= 0 && next != nil:
+		wanted[leaving] = next.number
+	case leaving >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[leaving]).Leaves:
+		wanted = slices.Delete(wanted, leaving, leaving+1)
+	case next != nil && len(brokers) < int(m.Replicas):
+		wanted = append(wanted, next.number)
+	case leaving < 0 && len(brokers) > int(m.Replicas):
+		wanted = withoutBroker(brokers, worstPlaced(m, active, brokers).number)
+	default:
+		return nil
+	}
+	if !IsMajority(wanted, up) {
+		return nil // Without a reachable majority, the new placement could not confirm anything.
+	}
+	return wanted
+}
+
+// worstPlaced returns the active broker that should be the first to give up its replica of a group, or nil if none
+// of the group's brokers is active. In the group's fullest zone, it is the last broker with the most replicas.
+func worstPlaced(m *topology.Members, active []*share, brokers []uint64) (worst *share) {
+	compare := byZoneThenReplicas(m, brokers)
+	for _, number := range brokers {
+		i := slices.IndexFunc(active, func(s *share) bool { return s.number == number })
+		if i >= 0 && (worst == nil || compare(active[i], worst) >= 0) {
+			worst = active[i]
+		}
+	}
+	return worst
+}
+
+// IsMajority reports whether a majority of the given brokers is reachable.
+func IsMajority[T any](brokers []T, up func(T) bool) bool {
+	there := 0
+	for _, b := range brokers {
+		if up(b) {
+			there++
+		}
+	}
+	return 2*there > len(brokers)
+}
+
+// removeDrained marks one leaving broker as removed, once that broker holds no queue group. It
+// returns the new member list, or nil if no broker can be removed.
+func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		hasReplica := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
+		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasReplica) {
+			continue
+		}
+		next := m.NextVersion()
+		next.Brokers[i].State = topology.Removed
+		all := &next.Groups[0]
+		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
+		// A joining broker has no vote yet.
+		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == topology.Joining })
+		if IsMajority(voters, up) {
+			return next
+		}
+	}
+	return nil
+}
+
+// leastOf returns the smallest share among the reachable brokers, or nil if there are none.
+func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *share {
+	reachable := slices.DeleteFunc(slices.Clone(of), func(s *share) bool { return !up(s.number) })
+	if len(reachable) == 0 {
+		return nil
+	}
+	return slices.MinFunc(reachable, compare)
+}
+
+// groupToRebalance returns a group that has a replica on the source broker and none on the destination
+// broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
+// It skips groups that the move would spread worse over the zones.
+func groupToRebalance(m *topology.Members, from, to *share) (found int) {
+	for g := 1; g < len(m.Groups); g++ {
+		brokers := m.Groups[g].Brokers
+		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
+			continue
+		}
+		if zoneGain(m, brokers, from.number, to.number) < 0 {
+			continue
+		}
+		if found == 0 || brokers[0] != from.number {
+			found = g
+		}
+		if brokers[0] != from.number {
+			break
+		}
+	}
+	return found
+}
+
+func withReplicaReassigned(m *topology.Members, g int, from, to *share) *topology.Members {
+	brokers := slices.Clone(m.Groups[g].Brokers)
+	brokers[slices.Index(brokers, from.number)] = to.number
+	return withPlacement(m, g, brokers)
+}
+
+func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
+	next := m.NextVersion()
+	p := &next.Groups[g]
+	p.Before, p.Brokers = p.Brokers, to
+	return next
+}

@@ -1,0 +1,67 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// A standby is a member that no placement lists. Each group's leader keeps it as a learner. Package standby has the rest.
+
+// Standbys returns the names of the standbys, ordered by number. The caller must not modify the slice.
+func (m *Layout) Standbys() []string { return m.at.Load().standbys }
+
+// IsStandby reports whether the named broker is a standby.
+func (m *Layout) IsStandby(name string) bool { return slices.Contains(m.Standbys(), name) }
+
+// StandsBy reports whether this broker is a standby.
+func (m *Layout) StandsBy() bool { return m.IsStandby(m.self) }
+
+// BothSites returns the names of all members, also of the standbys.
+func (m *Layout) BothSites() []string {
+	v := m.at.Load()
+	return slices.Concat(v.names, v.standbys)
+}
+
+// WantsReplica reports whether this broker should have a replica of a group, with or without a vote.
+func (m *Layout) WantsReplica(g entry.GroupID) bool {
+	return m.HasReplica(m.self, g) || slices.Contains(m.LearnerIDs(g), m.id)
+}
+
+// LearnerIDs returns the raft ids that a group should have without a vote. During a switch of sites, no broker gives
+// up a replica, because its next role may need it.
+func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
+	members := m.Members()
+	isSwitching := members.IsSwitching()
+	for i := range members.Brokers {
+		b := &members.Brokers[i]
+		keepsAll := b.State == topology.Standby || (isSwitching && b.Serves() && !b.Leaves)
+		if keepsAll && int(g) < len(members.Groups) && !slices.Contains(members.Groups[g].Brokers, b.Number) {
+			ids = append(ids, b.RaftID())
+		}
+	}
+	return ids
+}
+
+// DistantIDs returns the learners that are standbys.
+func (m *Layout) DistantIDs(raft replicate.Members) []uint64 {
+	return slices.DeleteFunc(slices.Clone(raft.Learners), func(id uint64) bool { return !m.IsStandby(m.Name(id)) })
+}
+
+// JoinStandby is like Join, for a standby. It replaces a standby of that name that has lost its data, because no vote
+// and no confirm has relied on those.
+func JoinStandby(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
+	before := *m
+	before.Brokers = slices.Clone(m.Brokers)
+	if b := before.Named(name); b != nil && b.State == topology.Standby && b.RaftID() != JoinedID(identity) {
+		b.State = topology.Removed
+	}
+	next, err := Join(&before, name, address, identity)
+	if next != nil {
+		next.Named(name).State = topology.Standby
+		next.Groups[0] = m.Groups[0] // It gets no vote in the topology.
+	}
+	return next, err
+}

@@ -1,0 +1,106 @@
+package placement
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A planned switch of sites is a series of ordinary changes of raft's members, so it loses nothing:
+//
+//  1. BeginSwitch marks all brokers.
+//  2. Each standby gives up its cut, and joins the active brokers (WithStandbyJoining).
+//  3. Once they all vote in the topology, the marked brokers drain. All groups move at once, because the new
+//     brokers have the replicas already. A broker that loses its vote stays a learner.
+//  4. The marked brokers become standbys, lose their vote in the topology, and start again.
+
+// BeginSwitch returns the member list with which a switch begins, or nil if one is under way.
+func BeginSwitch(m *topology.Members) (*topology.Members, error) {
+	if m.IsSwitching() {
+		return nil, nil
+	}
+	if slices.ContainsFunc(m.Groups, func(p topology.Placement) bool { return len(p.Before) > 0 }) {
+		return nil, errors.New("replicas are moving between brokers: try again when they have arrived")
+	}
+	next, hasStandby := m.NextVersion(), false
+	for i := range next.Brokers {
+		b := &next.Brokers[i]
+		if b.State == topology.Joining || b.State == topology.Draining {
+			return nil, fmt.Errorf("%s is %s: let that end first, or undo it", b.Name, b.State)
+		}
+		b.Switches = b.State != topology.Removed
+		hasStandby = hasStandby || b.State == topology.Standby
+	}
+	if !hasStandby {
+		return nil, errors.New("the cluster has no standby: start one with mirrormq serve --standby --join")
+	}
+	return next, nil
+}
+
+// WithStandbyJoining returns the member list in which a marked standby joins the active brokers, or nil if the named
+// broker is none.
+func WithStandbyJoining(m *topology.Members, name string) *topology.Members {
+	next := m.NextVersion()
+	b := next.Named(name)
+	if b == nil || b.State != topology.Standby || !b.Switches {
+		return nil
+	}
+	b.State, b.Switches = topology.Joining, false
+	all := &next.Groups[0]
+	all.Brokers = append(slices.Clone(all.Brokers), b.Number)
+	return next
+}
+
+// nextOfSwitch returns the member list after step 3 or 4, or nil while the new site is not ready.
+// REQUIRES: no group is being rebalanced.
+func nextOfSwitch(m *topology.Members, up func(number uint64) bool) *topology.Members {
+	next := m.NextVersion()
+	var former []*topology.Member
+	for i := range next.Brokers {
+		switch b := &next.Brokers[i]; {
+		case b.State == topology.Joining, b.State == topology.Standby && b.Switches:
+			return nil
+		case b.Serves() && b.Switches:
+			b.State = topology.Draining
+			former = append(former, b)
+		case b.State == topology.Active && !up(b.Number):
+			return nil
+		}
+	}
+	if len(sharesOf(next)) == 0 { // An operator has removed the new site.
+		endSwitch(former, topology.Active)
+		return next
+	}
+	if placeAtNewSite(next, up) {
+		return next
+	}
+	endSwitch(former, topology.Standby)
+	all := &next.Groups[0]
+	all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return !next.Member(number).Serves() })
+	return next
+}
+
+// placeAtNewSite moves the groups that have a marked broker, and reports whether there are any.
+func placeAtNewSite(m *topology.Members, up func(number uint64) bool) (moves bool) {
+	isMarked := func(number uint64) bool { return m.Member(number).Switches }
+	for g := 1; g < len(m.Groups); g++ {
+		if p := &m.Groups[g]; slices.ContainsFunc(p.Brokers, isMarked) {
+			target := slices.DeleteFunc(newGroup(m, up).Brokers, isMarked)
+			p.Before, p.Brokers = p.Brokers, target
+			p.Fixed = false
+			moves = true
+		}
+	}
+	return moves
+}
+
+func endSwitch(former []*topology.Member, state topology.MemberState) {
+	for _, b := range former {
+		b.Switches = false
+		if !b.Leaves {
+			b.State = state
+		}
+	}
+}
