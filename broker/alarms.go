@@ -37,7 +37,7 @@ func (b *Broker) queueLengths(ctx context.Context, group entry.GroupID, queues [
 	if gateway == nil {
 		return lengths, nil
 	}
-	counts, err := gateway.CountNow(ctx, queues)
+	counts, err := gateway.Requests.CountNow(ctx, queues)
 	for i := range counts {
 		lengths[i] = int(counts[i].Messages())
 	}

@@ -228,7 +228,7 @@ func carryMany(t *testing.T, c *testCluster) {
 		return b.Metadata().Queue("/", "many").Group != q.Group
 	})
 	c.Eventually("the first messages to arrive", func() bool {
-		counts, err := b.Gateways().Get(3-q.Group).Count(t.Context(), q.ID)
+		counts, err := b.Gateways().Get(3-q.Group).Requests.Count(t.Context(), q.ID)
 		return err == nil && counts.Delayed > 0
 	})
 	c.Stop(leader)

@@ -161,7 +161,7 @@ func testPendingRemovals(t *testing.T) {
 	m, front := b.Metadata(), frontStore(b.Metadata())
 	q, _, err := m.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	bt.Must(t, err)
-	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
+	_, err = b.Gateways().Get(q.Group).Requests.Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
 	synctest.Wait() // New leaders submit ops of their own. Those end here, and no timer starts more.
 	reach := partitionedFromLeaders(b, entry.Topology)
@@ -187,7 +187,7 @@ func TestLeaderFinishesDeletionStartedByPartitionedBroker(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	bt.Must(t, err)
-	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
+	_, err = b.Gateways().Get(q.Group).Requests.Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
 	wait.For(t, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }

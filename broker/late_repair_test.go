@@ -30,7 +30,7 @@ func (l lateStepTest) pauseWhen(holds func() bool, request func(context.Context)
 }
 
 func (l lateStepTest) groupLacks(q *topology.Queue) bool {
-	_, err := l.Gateways().Get(q.Group).Count(l.t.Context(), q.ID)
+	_, err := l.Gateways().Get(q.Group).Requests.Count(l.t.Context(), q.ID)
 	return errors.Is(err, queue.ErrNoQueue)
 }
 

@@ -239,11 +239,11 @@ func TestCountNowSplitsLargeRequests(t *testing.T) {
 	for i := range ids {
 		ids[i] = entry.QueueID(i + 1)
 	}
-	counts, err := b.Gateways().Get(1).CountNow(t.Context(), ids)
+	counts, err := b.Gateways().Get(1).Requests.CountNow(t.Context(), ids)
 	if err != nil || len(counts) != len(ids) {
 		t.Fatalf("got %d counts, want %d (error: %v)", len(counts), len(ids), err)
 	}
-	if counts, err = b.Gateways().Get(1).CountNow(t.Context(), nil); err != nil || len(counts) != 0 {
+	if counts, err = b.Gateways().Get(1).Requests.CountNow(t.Context(), nil); err != nil || len(counts) != 0 {
 		t.Errorf("CountNow with no queues returned %v, %v; want no counts and no error", counts, err)
 	}
 }
@@ -253,7 +253,7 @@ func TestACancelledCallIsNotSent(t *testing.T) {
 	w := gateway.NewClient(gateway.Config{Group: 1, Session: 1, Voters: 3})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := w.CountNow(ctx, []entry.QueueID{1})
+	_, err := w.Requests.CountNow(ctx, []entry.QueueID{1})
 	testsupport.ExpectError(t, "CountNow without a leader", err, context.Canceled)
 	if _, calls := w.Pending(); calls != 0 {
 		t.Errorf("%d calls are pending for the next leader, want 0", calls)

@@ -41,7 +41,7 @@ func rejectBehindFullWindow(t *testing.T, b *broker.Broker, address string) (rea
 // awaitDiscarded waits until a queue's group has deleted the queue, and so has ended its dead letters.
 func awaitDiscarded(t *testing.T, b *broker.Broker, q *topology.Queue) {
 	wait.For(t, "the group to delete the queue", func() bool {
-		_, err := b.Gateways().Get(q.Group).Count(t.Context(), q.ID)
+		_, err := b.Gateways().Get(q.Group).Requests.Count(t.Context(), q.ID)
 		return errors.Is(err, queue.ErrNoQueue)
 	})
 }

@@ -217,7 +217,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	reader.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
 	wait.For(c.T, "the requeued message to reach its new group", func() bool {
 		q := c.broker.Metadata().Queue("/", "q")
-		counts, err := c.broker.Gateways().Get(q.Group).Count(t.Context(), q.ID)
+		counts, err := c.broker.Gateways().Get(q.Group).Requests.Count(t.Context(), q.ID)
 		return err == nil && counts.Ready == 1
 	})
 	c.Send(1, &amqp.QueueDelete{Queue: "q", IfEmpty: true})

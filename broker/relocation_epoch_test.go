@@ -33,7 +33,7 @@ func holdQueue(t *testing.T, b *broker.Broker, name string) *pausedMover {
 	bt.Must(t, err)
 	m.held = b.Metadata().Queue("/", name)
 	m.submit(q.Group, queue.AppendSeal(nil, q.ID, m.held.Epoch))
-	m.takeOver, _, err = b.Gateways().Get(q.Group).TakeOver(t.Context(), []entry.QueueID{q.ID}, m.held.Epoch)
+	m.takeOver, _, err = b.Gateways().Get(q.Group).Requests.TakeOver(t.Context(), []entry.QueueID{q.ID}, m.held.Epoch)
 	bt.Must(t, err)
 	return m
 }
@@ -52,7 +52,7 @@ func (m *pausedMover) switchGroups() {
 // storedMessages counts the queue's messages in both groups.
 func (m *pausedMover) storedMessages() (n uint64) {
 	for _, g := range []entry.GroupID{m.held.Group, m.held.Next} {
-		counts, err := m.b.Gateways().Get(g).CountNow(m.t.Context(), []entry.QueueID{m.held.ID})
+		counts, err := m.b.Gateways().Get(g).Requests.CountNow(m.t.Context(), []entry.QueueID{m.held.ID})
 		bt.Must(m.t, err)
 		n += counts[0].Messages()
 	}

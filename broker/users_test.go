@@ -112,7 +112,7 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 	bt.Request(t, b, bt.Guest, "DELETE", "vhosts/v", "", 204)
 	goes.ExpectConnectionError(320, "CONNECTION_FORCED - vhost 'v' is deleted")
 	bt.Request(t, b, bt.Guest, "GET", "queues/v", "", 404)
-	if counts, err := b.Gateways().Get(q.Group).Count(t.Context(), q.ID); err == nil && counts.Ready+counts.Unacked > 0 {
+	if counts, err := b.Gateways().Get(q.Group).Requests.Count(t.Context(), q.ID); err == nil && counts.Ready+counts.Unacked > 0 {
 		t.Errorf("the group still counts %+v for the deleted queue, want no messages", counts)
 	}
 	bt.Request(t, b, bt.Guest, "GET", "permissions/v/u", "", 404)

@@ -55,7 +55,7 @@ func (s *Source) askForChanges() map[entry.GroupID]*gateway.Changes {
 		c := &gateway.Changes{All: true}
 		changes[id] = c
 		if leader, members := s.Home(id); stateOf(leader, members, living) == "running" {
-			asking.Go(func() { *c = w.Changes(ctx, s.cursors[id]) })
+			asking.Go(func() { *c = w.Requests.Changes(ctx, s.cursors[id]) })
 		}
 	}
 	asking.Wait()

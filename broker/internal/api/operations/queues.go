@@ -291,7 +291,7 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
 	_, term = w.Known()
-	counts, err := w.CountNow(ctx, ids)
+	counts, err := w.Requests.CountNow(ctx, ids)
 	if err != nil {
 		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
 	}

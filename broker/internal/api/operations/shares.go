@@ -62,7 +62,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 			continue
 		}
 		asking.Go(func() {
-			ids, err := w.Needed(ctx)
+			ids, err := w.Requests.Needed(ctx)
 			if err != nil {
 				return
 			}

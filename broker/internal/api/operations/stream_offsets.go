@@ -50,7 +50,7 @@ func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream
 	if err != nil {
 		return apitypes.StoredOffsets{}, err
 	}
-	info, names, err := group.StreamNames(ctx, q.ID)
+	info, names, err := group.Requests.StreamNames(ctx, q.ID)
 	all := apitypes.StoredOffsets{First: info.First, Next: info.Next, Offsets: []apitypes.StoredOffset{}, Producers: []apitypes.StoredSequence{}}
 	all.StreamID = streamID(q)
 	for _, n := range names {

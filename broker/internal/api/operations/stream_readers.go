@@ -96,7 +96,7 @@ func measureStream(ctx context.Context, leader *gateway.Client, q entry.QueueID,
 	}
 	used := make([]float64, len(readers))
 	if slices.Min(positions) < next {
-		used, _ = leader.RetentionUsed(ctx, q, positions) // After an error, the figure stays unknown.
+		used, _ = leader.Requests.RetentionUsed(ctx, q, positions) // After an error, the figure stays unknown.
 	}
 	for i := range used {
 		readers[i].RetentionUsed = &used[i]

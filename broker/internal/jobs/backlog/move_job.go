@@ -137,7 +137,7 @@ func (j *moveJob) trace(a arrival, to *topology.Queue) {
 func (j *moveJob) exists(q *topology.Queue) (bool, error) {
 	ctx, cancel := context.WithTimeout(j.Context, confirmTime)
 	defer cancel()
-	_, err := j.Gateways.Get(q.Group).Count(ctx, q.ID)
+	_, err := j.Gateways.Get(q.Group).Requests.Count(ctx, q.ID)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return false, nil
 	}

@@ -94,7 +94,7 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 		return err
 	}
 	group := j.history.Group
-	refs, err := j.Gateways.Get(group).Browse(ctx, j.history.ID, j.history.HistoryLength())
+	refs, err := j.Gateways.Get(group).Requests.Browse(ctx, j.history.ID, j.history.HistoryLength())
 	if err != nil {
 		return err
 	}

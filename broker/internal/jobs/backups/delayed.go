@@ -36,7 +36,7 @@ func (e *enqueuer) clockOf(group entry.GroupID) (int64, error) {
 	}
 	ctx, cancel := e.CallContext(e.context)
 	defer cancel()
-	ahead, err := e.Gateways.Get(group).Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock(), nil })
+	ahead, err := e.Gateways.Get(group).Requests.Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock(), nil })
 	if err != nil {
 		return 0, fmt.Errorf("group %d: %w", group, err)
 	}

@@ -35,10 +35,10 @@ func (j *restoration) countRemoved(ctx context.Context) error {
 		if group == nil {
 			return nil
 		}
-		counts, err := group.Count(ctx, to.ID)
+		counts, err := group.Requests.Count(ctx, to.ID)
 		if err == nil && counts.Unacked > 0 { // A dead message counts as unacked until its removal is committed.
-			_ = group.AwaitDeadLetters(patient, to.ID)
-			counts, err = group.Count(ctx, to.ID)
+			_ = group.Requests.AwaitDeadLetters(patient, to.ID)
+			counts, err = group.Requests.Count(ctx, to.ID)
 		}
 		if err == nil {
 			to.removed = counts.Removed

@@ -88,7 +88,7 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	if members.OwnerOf(id).State != topology.Removed {
 		return answer, errNotForThisBroker
 	}
-	votes, err := m.Gateways.Get(entry.Topology).HasMember(ctx, id)
+	votes, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, id)
 	if err == nil && !votes {
 		answer = joinAnswer{Removed: true, Members: members}
 	}
@@ -113,7 +113,7 @@ func (m *Member) end(members *topology.Members) {
 func (m *Member) awaitRemoval() {
 	for base.Sleep(m.Life.Context(), time.Second) == nil {
 		ctx, cancel := context.WithTimeout(m.Life.Context(), changeTimeout)
-		member, err := m.Gateways.Get(entry.Topology).HasMember(ctx, m.Layout.ID())
+		member, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, m.Layout.ID())
 		cancel()
 		if err == nil && !member {
 			m.end(m.Layout.Members())

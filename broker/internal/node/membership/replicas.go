@@ -92,7 +92,7 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 var errStillMember = errors.New("the group still counts on this broker's replica")
 
 func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {
-	member, err := m.Gateways.Get(id).HasMember(ctx, m.Layout.ID())
+	member, err := m.Gateways.Get(id).Requests.HasMember(ctx, m.Layout.ID())
 	if member {
 		err = errStillMember
 	}

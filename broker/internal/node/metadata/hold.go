@@ -70,7 +70,7 @@ func (m *Store) handOver(ctx context.Context, h hold) ([]entry.QueueID, error) {
 	if _, err := former.SubmitAndWait(ctx, h.ops(queue.AppendSeal)); err != nil {
 		return nil, err
 	}
-	ops, missing, err := former.TakeOver(ctx, h.queues, h.epoch)
+	ops, missing, err := former.Requests.TakeOver(ctx, h.queues, h.epoch)
 	adopted := without(h.queues, missing)
 	if err != nil || len(adopted) == 0 {
 		return nil, cmp.Or(err, errKept)

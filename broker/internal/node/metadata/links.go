@@ -32,7 +32,7 @@ func (m *Store) ReachLeader(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		return nil
 	}
-	isMember, err := m.Gateways.Get(entry.Topology).HasMember(ctx, m.Layout.ID())
+	isMember, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, m.Layout.ID())
 	if err == nil && !isMember {
 		return placement.ErrRemoved
 	}

@@ -182,7 +182,7 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 	case ifEmpty && left.Ready+left.Unacked+left.Delayed > 0: // Unacked messages may be in transit to the new group.
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
 	}
-	ready, err := m.Gateways.Get(q.Group).Delete(ctx, q.ID, ifUnused, ifEmpty)
+	ready, err := m.Gateways.Get(q.Group).Requests.Delete(ctx, q.ID, ifUnused, ifEmpty)
 	switch {
 	case errors.Is(err, gateway.ErrInUse):
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
@@ -206,11 +206,11 @@ func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, erro
 	left := uint64(0)
 	if q.Former != 0 {
 		var err error
-		if left, err = m.Gateways.Get(q.Former).Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+		if left, err = m.Gateways.Get(q.Former).Requests.Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return 0, err
 		}
 	}
-	n, err := g.Purge(ctx, q.ID)
+	n, err := g.Requests.Purge(ctx, q.ID)
 	if err == nil {
 		m.recordPurge(ctx, q, left+n)
 	}
@@ -226,7 +226,7 @@ func (m *Store) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
 	}
-	left, err := m.Gateways.Get(q.Former).CountAs(ctx, q.ID, r)
+	left, err := m.Gateways.Get(q.Former).Requests.CountAs(ctx, q.ID, r)
 	if errors.Is(err, queue.ErrNoQueue) {
 		err = nil
 	}
@@ -247,7 +247,7 @@ func (m *Store) MessageCount(ctx context.Context, q *topology.Queue) (uint64, er
 	if err != nil || g == nil {
 		return 0, err
 	}
-	counts, err := g.Count(ctx, q.ID)
+	counts, err := g.Requests.Count(ctx, q.ID)
 	return former.Ready + former.Unacked + former.Delayed + counts.Ready + counts.Unacked + counts.Delayed, err
 }
 
@@ -261,7 +261,7 @@ func (m *Store) countedAs(ctx context.Context, q *topology.Queue, r gateway.Read
 	if g == nil {
 		return gateway.QueueCounts{}, nil
 	}
-	counts, err := g.CountAs(ctx, q.ID, r)
+	counts, err := g.Requests.CountAs(ctx, q.ID, r)
 	if err == nil && q.Former != 0 {
 		var left gateway.QueueCounts
 		left, err = m.formerCounts(ctx, q)

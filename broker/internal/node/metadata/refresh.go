@@ -57,7 +57,7 @@ func (m *Store) Refresh(ctx context.Context) error {
 
 func (m *Store) runRefreshes() {
 	for done := m.refreshes.take(); done != nil; done = m.refreshes.take() {
-		index, err := m.Gateways.Get(entry.Topology).ReadIndex(m.Context)
+		index, err := m.Gateways.Get(entry.Topology).Requests.ReadIndex(m.Context)
 		if err == nil {
 			err = m.replica.await(m.Context, index)
 		}

@@ -67,7 +67,7 @@ func TestALeaderAnswersARefreshOnlyAfterItsMirrorsHaveConfirmedIt(t *testing.T) 
 
 		answered := make(chan error, 1)
 		go func() {
-			_, err := client.ReadIndex(t.Context())
+			_, err := client.Requests.ReadIndex(t.Context())
 			answered <- err
 		}()
 		synctest.Wait()

@@ -323,7 +323,7 @@ func (m *Store) FinishRelocation(ctx context.Context, q *topology.Queue) error {
 // FormerGroupHas reports whether the group q.Former is known to have the queue still. If so, that group will pass on
 // all messages that it has got so far, because it never drops a queue with messages.
 func (m *Store) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
-	if _, err := m.Gateways.Get(q.Former).Count(ctx, q.ID); err != nil {
+	if _, err := m.Gateways.Get(q.Former).Requests.Count(ctx, q.ID); err != nil {
 		return false
 	}
 	moved, err := m.HasRelocated(ctx, q)

@@ -34,7 +34,7 @@ func (m *Store) AwaitFormatLevel(ctx context.Context, level uint64) error {
 	return m.Await(ctx, func(s *topology.State) bool { return s.FormatLevel() >= level })
 }
 
-// AwaitDemand is like gateway.Client.AwaitDemand, but follows the queue to another group. If the queue
+// AwaitDemand is like gateway.Requests.AwaitDemand, but follows the queue to another group. If the queue
 // does not exist, the demand is reported as false.
 func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, known bool) (bool, error) {
 	var q *topology.Queue
@@ -42,7 +42,7 @@ func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, known bool)
 	m.View(func(s *topology.State) { q, applied = s.Queue(vhost, name), s.Applied() })
 	if q != nil {
 		if group := m.Gateways.Get(q.Group); group != nil {
-			if demand, err := group.AwaitDemand(ctx, q.ID, known); !errors.Is(err, queue.ErrNoQueue) {
+			if demand, err := group.Requests.AwaitDemand(ctx, q.ID, known); !errors.Is(err, queue.ErrNoQueue) {
 				return demand, err
 			}
 		}

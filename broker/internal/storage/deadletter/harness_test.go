@@ -157,7 +157,7 @@ func (u *workerTest) rejectIn(g entry.GroupID, id entry.QueueID) (done chan stru
 	w.Get(id, channel, false, func(r gateway.GetReply) { got <- r.Delivery })
 	m := (<-got).Message
 	w.DeadLetter(channel, &topology.Queue{ID: id}, []entry.Range{{First: m, Last: m}}, func() { close(done) })
-	if _, err := w.Count(ctx, id); err != nil {
+	if _, err := w.Requests.Count(ctx, id); err != nil {
 		u.t.Fatal(err)
 	}
 	return done
@@ -166,7 +166,7 @@ func (u *workerTest) rejectIn(g entry.GroupID, id entry.QueueID) (done chan stru
 // expect checks a queue's counts.
 func (u *workerTest) expect(g entry.GroupID, id entry.QueueID, ready, unacked uint64) {
 	u.t.Helper()
-	if c, err := u.gateways[g].Count(u.t.Context(), id); err != nil || c.Ready != ready || c.Unacked != unacked {
+	if c, err := u.gateways[g].Requests.Count(u.t.Context(), id); err != nil || c.Ready != ready || c.Unacked != unacked {
 		u.t.Errorf("the queue has %d ready and %d unacked messages, want %d and %d (error: %v)", c.Ready, c.Unacked, ready, unacked, err)
 	}
 }

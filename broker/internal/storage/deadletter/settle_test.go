@@ -51,7 +51,7 @@ func deadLetterTo(t *testing.T, targets []entry.GroupID, stored bool) {
 	source := u.declare(1, "source", amqp.Table{"x-dead-letter-exchange": "amq.fanout"})
 	isKept := func() bool {
 		synctest.Wait()
-		counts, err := u.gateways[1].Count(t.Context(), source)
+		counts, err := u.gateways[1].Requests.Count(t.Context(), source)
 		if err != nil {
 			t.Fatal(err)
 		}

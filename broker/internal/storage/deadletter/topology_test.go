@@ -237,7 +237,7 @@ func TestADeadLetterOutlivesItsQueueButNotItsVhost(t *testing.T) {
 		dead := u.declare(1, "dead", nil)
 		close(bodies.goOn)
 		<-done
-		if c, err := u.gateways[1].Count(t.Context(), dead); err != nil || c.Ready != want {
+		if c, err := u.gateways[1].Requests.Count(t.Context(), dead); err != nil || c.Ready != want {
 			t.Errorf("BROKEN PROMISE: the vhost is replaced: %t; got %d dead letters (error: %v), want %d", replacesVhost, c.Ready, err, want)
 		}
 	}

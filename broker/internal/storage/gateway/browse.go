@@ -26,8 +26,8 @@ func NewBrowseReply(refs []entry.Ref) *Message {
 
 // Browse returns the references of a queue's last messages, oldest first. The messages stay in the
 // queue. A queue that the group does not have counts as empty.
-func (c *Client) Browse(ctx context.Context, q entry.QueueID, limit int) (refs []entry.Ref, err error) {
-	m, err := c.callAndWait(ctx, NewBrowse(q, limit))
+func (r Requests) Browse(ctx context.Context, q entry.QueueID, limit int) (refs []entry.Ref, err error) {
+	m, err := r.leader.callAndWait(ctx, NewBrowse(q, limit))
 	for n := range slices.Chunk(m.numbers, 3) {
 		if len(n) < 3 {
 			return nil, ErrMalformed

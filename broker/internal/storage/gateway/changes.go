@@ -30,8 +30,8 @@ func NewChangesReply(c Changes) *Message {
 }
 
 // Changes asks the leader. Without an answer, all queues count as changed.
-func (c *Client) Changes(ctx context.Context, since Cursor) Changes {
-	m, err := c.callAndWait(ctx, NewChanges(since))
+func (r Requests) Changes(ctx context.Context, since Cursor) Changes {
+	m, err := r.leader.callAndWait(ctx, NewChanges(since))
 	if err != nil {
 		return Changes{All: true}
 	}

@@ -62,6 +62,9 @@ type Remote interface {
 // may be called from any goroutine.
 type Client struct {
 	Config
+	// Requests asks the leader within this session.
+	Requests Requests
+
 	gone atomic.Bool // set by MarkGone; can be true only in the state "disconnected"
 
 	mu struct {
@@ -81,18 +84,10 @@ type Client struct {
 		epoch      uint32        // the value of Pause.Epoch at the last MsgHello or successful checkSession
 		ownerships ownerships
 
-		lastSeq uint64
-		// unconfirmed holds the submissions from sequence firstSeq on. Completed submissions are nil.
-		unconfirmed []*Submission
-		firstSeq    uint64
-		progress    time.Time // when the last result arrived
-
-		calls     callTable
-		callOrder []uint64 // call numbers in order; may include answered calls
-		lastCall  uint64
-
+		submissions  submissionList
+		calls        callTable
 		consumers    consumerTable
-		channels     map[queue.ChannelID]*channel
+		channels     channelTable
 		inlineBodies inlineBodies
 	}
 	isLocal   atomic.Bool // set while mu.leader is this broker
@@ -116,36 +111,9 @@ func (s clientState) String() string {
 	return [...]string{"disconnected", "greeting", "accepted"}[s]
 }
 
-// consumer is a consumer of one of this broker's connections.
-type consumer struct {
-	queue.Consumer
-	to *Receiver
-	// uncredited counts the deliveries for which Client.Credit has not been called yet.
-	uncredited int
-	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
-	unwritten idset.Set
-	// detached is set if the consumer was detached before all those messages were written.
-	detached bool
-	// resuming is set from the Client's report of the consumer until the leader's answer.
-	resuming bool
-	turn     *turn // nil unless the consumer takes turns
-}
-
-// channel is an AMQP channel's state in this group.
-type channel struct {
-	prefetch uint32
-	ofLink   bool // see queue.Consumer.OfLink
-	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
-	closed  bool
-	unacked map[entry.QueueID]*idset.Set
-	// The field "by" holds, for each queue, the consumer that received the unacked messages, except for those
-	// in the field "others". The consumer 0 stands for basic.get.
-	by     map[entry.QueueID]queue.ConsumerID
-	others map[entry.QueueID]map[entry.MessageID]queue.ConsumerID // has no empty maps
-}
-
 func NewClient(config Config) *Client {
 	c := &Client{Config: config}
+	c.Requests = Requests{leader: c}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -158,8 +126,8 @@ func NewClient(config Config) *Client {
 	if c.RequestTick == nil {
 		c.RequestTick = func() {}
 	}
-	c.mu.firstSeq = 1
-	c.mu.channels = make(map[queue.ChannelID]*channel)
+	c.mu.submissions.firstSeq = 1
+	c.mu.channels = make(channelTable)
 	c.accepted.L = &c.mu
 	return c
 }
@@ -179,8 +147,8 @@ func (c *Client) Stop(err error) {
 		return
 	}
 	c.mu.err = err
-	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
-	c.mu.unconfirmed, c.mu.calls, c.mu.callOrder, c.mu.waiting = nil, callTable{}, nil, nil
+	unconfirmed, calls := c.mu.submissions.takeAll(), c.mu.calls.takeAll()
+	c.mu.waiting = nil
 	c.mu.state = disconnected
 	c.accepted.Broadcast()
 	c.mu.Unlock()
@@ -247,7 +215,7 @@ func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 func (c *Client) Pending() (submissions, calls int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, s := range c.mu.unconfirmed {
+	for _, s := range c.mu.submissions.unconfirmed {
 		if s != nil {
 			submissions++
 		}
@@ -272,9 +240,16 @@ func (c *Client) String() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	text := fmt.Sprintf("leader %q, term %d, state %v, %d unconfirmed submissions from sequence %d to %d, %d calls",
-		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.firstSeq, c.mu.lastSeq, len(c.mu.calls.all))
+		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.submissions.firstSeq, c.mu.submissions.lastSeq, len(c.mu.calls.all))
 	for _, n := range slices.Sorted(maps.Keys(c.mu.calls.all)) {
 		text += fmt.Sprintf(" %+v", c.mu.calls.all[n].message)
 	}
 	return text
+}
+
+// HasChannels reports whether any channel may still hold unacked messages from the Client's group.
+func (c *Client) HasChannels() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.mu.channels) > 0
 }

@@ -35,7 +35,8 @@ func (c *Client) hold(s *Submission) bool {
 	if !s.MayLinger || c.mu.leader == c.Self {
 		return false
 	}
-	if !s.since.Before(h.until) || slices.ContainsFunc(s.Settlements, c.needsAck) {
+	isNeeded := func(n Settlement) bool { return h.needsAck(n, c.mu.channels, &c.mu.consumers) }
+	if !s.since.Before(h.until) || slices.ContainsFunc(s.Settlements, isNeeded) {
 		h.until = s.since.Add(ackHold)
 		return false
 	}
@@ -54,17 +55,17 @@ func (c *Client) hold(s *Submission) bool {
 	return true
 }
 
-// needsAck reports whether deliveries may soon wait for a settlement. REQUIRES: mu held, and the
+// needsAck reports whether deliveries may soon wait for a settlement. REQUIRES: the
 // settlement's messages still count as unacked.
-func (c *Client) needsAck(n Settlement) bool {
-	ch := c.mu.channels[n.Channel]
+func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *consumerTable) bool {
+	ch := channels[n.Channel]
 	if ch == nil || ch.prefetch > 0 { // A channel's shared prefetch also covers other queues.
 		return true
 	}
-	f := c.mu.consumers.all[ch.by[n.Queue]] // This is nil for basic.get.
+	f := consumers.all[ch.by[n.Queue]] // This is nil for basic.get.
 	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}
-	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), c.mu.held.messages
+	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), h.messages
 	return held >= most || ch.unacked[n.Queue].Exceeds(most-held)
 }

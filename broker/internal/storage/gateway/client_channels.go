@@ -7,20 +7,35 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// channel returns a channel's state, creating it if needed. REQUIRES: mu held.
-func (c *Client) channel(id queue.ChannelID) *channel {
-	ch := c.mu.channels[id]
+// channelTable owns the unacked messages of this broker's channels. Client.mu guards it.
+type channelTable map[queue.ChannelID]*channel
+
+// channel is an AMQP channel's state in this group.
+type channel struct {
+	prefetch uint32
+	ofLink   bool // see queue.Consumer.OfLink
+	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
+	closed  bool
+	unacked map[entry.QueueID]*idset.Set
+	// The field "by" holds, for each queue, the consumer that received the unacked messages, except for those
+	// in the field "others". The consumer 0 stands for basic.get.
+	by     map[entry.QueueID]queue.ConsumerID
+	others map[entry.QueueID]map[entry.MessageID]queue.ConsumerID // has no empty maps
+}
+
+// open returns a channel's state, creating it if needed.
+func (t channelTable) open(id queue.ChannelID) *channel {
+	ch := t[id]
 	if ch == nil {
 		ch = &channel{unacked: make(map[entry.QueueID]*idset.Set), by: make(map[entry.QueueID]queue.ConsumerID)}
-		c.mu.channels[id] = ch
+		t[id] = ch
 	}
 	return ch
 }
 
-// Client.delivered records a delivery as unacked. The flag is true if the delivery answers basic.get.
-// REQUIRES: mu held.
-func (c *Client) delivered(d *queue.Delivery, got bool) {
-	ch := c.channel(d.Channel)
+// delivered records a delivery as unacked. The flag is true if the delivery answers basic.get.
+func (t channelTable) delivered(d *queue.Delivery, got bool) {
+	ch := t.open(d.Channel)
 	s := ch.unacked[d.Queue]
 	if s == nil {
 		s = &idset.Set{}
@@ -40,11 +55,10 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 	s.Add(d.Message)
 }
 
-// Client.settled removes settled messages from their channel's unacked set. It runs before the
+// settled removes settled messages from their channel's unacked set. It runs before the
 // Client sends the submission that settles them.
-// REQUIRES: mu held.
-func (c *Client) settled(n Settlement) {
-	if ch := c.mu.channels[n.Channel]; ch != nil {
+func (t channelTable) settled(n Settlement) {
+	if ch := t[n.Channel]; ch != nil {
 		for _, r := range n.Ranges {
 			ch.remove(n.Queue, r)
 		}
@@ -90,9 +104,9 @@ func (ch *channel) byReceiver(q entry.QueueID) map[queue.ConsumerID][]entry.Rang
 }
 
 // forgetClosed forgets a closed channel that has nothing unacked, and reports whether it
-// did. REQUIRES: mu held.
-func (c *Client) forgetClosed(id queue.ChannelID) bool {
-	ch := c.mu.channels[id]
+// did.
+func (t channelTable) forgetClosed(id queue.ChannelID) bool {
+	ch := t[id]
 	if ch == nil || !ch.closed {
 		return false
 	}
@@ -101,13 +115,19 @@ func (c *Client) forgetClosed(id queue.ChannelID) bool {
 			return false
 		}
 	}
-	delete(c.mu.channels, id)
+	delete(t, id)
 	return true
 }
 
-// HasChannels reports whether any channel may still hold unacked messages from the Client's group.
-func (c *Client) HasChannels() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.mu.channels) > 0
+// unackedByReceiver lets a new leader count each message towards the prefetch of its consumer.
+func (t channelTable) unackedByReceiver() map[OwnershipKey]map[queue.ConsumerID][]entry.Range {
+	all := make(map[OwnershipKey]map[queue.ConsumerID][]entry.Range)
+	for id, ch := range t {
+		for q, s := range ch.unacked {
+			if !s.Empty() {
+				all[OwnershipKey{id, q}] = ch.byReceiver(q)
+			}
+		}
+	}
+	return all
 }

@@ -25,7 +25,7 @@ type holdingClient struct {
 
 // answer answers the Client's last call.
 func (u *holdingClient) answer(deliveries ...queue.Delivery) {
-	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall, Deliveries: deliveries})
+	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.calls.last, Deliveries: deliveries})
 }
 
 func (u *holdingClient) nextDelivery(to queue.Consumer) queue.Delivery {

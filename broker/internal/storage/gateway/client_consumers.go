@@ -55,7 +55,7 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	})
 	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to, uncredited: uncredited})
 	if consumed.OfLink {
-		c.channel(consumed.Channel).ofLink = true
+		c.mu.channels.open(consumed.Channel).ofLink = true
 	}
 	c.mu.Unlock()
 }
@@ -67,20 +67,10 @@ func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, 
 func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 	c.Call(NewDetach(id, follows), func(*Message) {
 		c.mu.Lock()
-		c.forget(id)
+		c.mu.consumers.forget(id)
 		c.mu.Unlock()
 		done()
 	})
-}
-
-// forget removes a detached consumer, or marks it for removal once its deliveries are written.
-// REQUIRES: mu held.
-func (c *Client) forget(id queue.ConsumerID) {
-	if f := c.mu.consumers.all[id]; f != nil && !f.unwritten.Empty() {
-		f.detached = true
-	} else {
-		c.mu.consumers.remove(id)
-	}
 }
 
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
@@ -122,7 +112,7 @@ func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Subm
 func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.channel(id).prefetch = prefetch
+	c.mu.channels.open(id).prefetch = prefetch
 	c.toLeader(NewLimit(id, prefetch))
 }
 
@@ -135,7 +125,7 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 		return
 	}
 	defer c.mu.Unlock()
-	c.channel(id) // Record the channel, so that the next leader learns that it is open.
+	c.mu.channels.open(id) // Record the channel, so that the next leader learns that it is open.
 	c.callLocked(NewGet(id, q, noAck), func(m *Message) {
 		switch err := m.Err(); {
 		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
@@ -166,7 +156,7 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
-			if c.forgetClosed(id) { // Resuming the session may have reopened the channel on the leader.
+			if c.mu.channels.forgetClosed(id) { // Resuming the session may have reopened the channel on the leader.
 				c.toLeader(NewClose(id))
 			}
 		}
@@ -194,7 +184,7 @@ func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, do
 	for _, n := range c.mu.consumers.keysOf(id) {
 		c.mu.consumers.remove(n)
 	}
-	withdrawn := c.withdrawCalls(id)
+	withdrawn := c.mu.calls.withdraw(id)
 	connected := c.mu.state != disconnected
 	if connected {
 		request := NewClose(id)
@@ -210,31 +200,4 @@ func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, do
 	if !connected {
 		done() // The next leader never learns of the channel.
 	}
-}
-
-// withdrawCalls removes a closed channel's pending basic.get and basic.consume calls. Otherwise a
-// later leader would deliver to a channel that no longer exists. REQUIRES: mu held.
-func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
-	for _, n := range c.mu.calls.keysOf(id) {
-		w := c.mu.calls.all[n]
-		if w.message.Kind == MsgGet || w.message.Kind == MsgAttach {
-			c.mu.calls.remove(n)
-			calls = append(calls, w)
-		}
-	}
-	return calls
-}
-
-// rejected returns a channel's rejected messages that are not dead-lettered yet. REQUIRES: mu held.
-func (c *Client) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
-	var rejected map[entry.QueueID][]entry.Range
-	for _, n := range c.mu.calls.keysOf(id) {
-		if m := &c.mu.calls.all[n].message; m.Kind == MsgDeadLetter {
-			if rejected == nil {
-				rejected = make(map[entry.QueueID][]entry.Range)
-			}
-			rejected[m.Queue] = append(rejected[m.Queue], m.Ranges...)
-		}
-	}
-	return rejected
 }

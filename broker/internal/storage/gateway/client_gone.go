@@ -36,15 +36,13 @@ func (c *Client) EndGone() {
 		c.mu.Unlock()
 		return
 	}
-	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
-	c.mu.unconfirmed, c.mu.firstSeq = nil, c.mu.lastSeq+1
-	c.mu.calls, c.mu.callOrder = callTable{}, nil
+	unconfirmed, calls := c.mu.submissions.takeAll(), c.mu.calls.takeAll()
 	cancelled := c.mu.consumers.all
 	c.mu.consumers = consumerTable{}
 	for id, ch := range c.mu.channels {
 		ch.unacked, ch.by = make(map[entry.QueueID]*idset.Set), make(map[entry.QueueID]queue.ConsumerID)
 		ch.others = nil
-		c.forgetClosed(id)
+		c.mu.channels.forgetClosed(id)
 	}
 	c.mu.Unlock()
 	for _, s := range unconfirmed {

@@ -61,11 +61,11 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 
 	answered := make(chan error, 3)
 	go func() {
-		_, err := u.Purge(t.Context(), 5)
+		_, err := u.Requests.Purge(t.Context(), 5)
 		answered <- err
-		_, err = u.Count(t.Context(), 5)
+		_, err = u.Requests.Count(t.Context(), 5)
 		answered <- err
-		_, err = u.Delete(t.Context(), 5, true, true)
+		_, err = u.Requests.Delete(t.Context(), 5, true, true)
 		answered <- err
 	}()
 	for _, want := range []error{queue.ErrNoQueue, queue.ErrNoQueue, nil} {

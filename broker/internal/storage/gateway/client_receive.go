@@ -100,7 +100,7 @@ func (c *Client) answered(m *Message) *call {
 		// Record the delivery under the same lock, so that resuming the session can't miss the delivery.
 		m.epoch = c.mu.epoch
 		for i := range m.Deliveries {
-			c.delivered(&m.Deliveries[i], true)
+			c.mu.channels.delivered(&m.Deliveries[i], true)
 		}
 	}
 	return w
@@ -122,7 +122,7 @@ func (c *Client) deliver(m *Message) {
 			parts = append(parts, part{nil, i, i + 1})
 			continue // The delivery's channel is closed by now.
 		}
-		c.delivered(d, false)
+		c.mu.channels.delivered(d, false)
 		if f.NoAck {
 			f.unwritten.Add(d.Message)
 		}

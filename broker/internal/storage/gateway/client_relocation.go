@@ -9,16 +9,16 @@ import (
 
 // TakeOver returns the ops that make another group take over queues that are sealed with the given epoch: see
 // queue.Machine.AppendTakeOver. It also returns the queues that this group lacks, or that would make the ops too large.
-func (c *Client) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
-	m, err := c.callAndWait(ctx, NewTakeOver(queues, epoch))
+func (r Requests) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
+	m, err := r.leader.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()
 	return ops, missing, err
 }
 
 // Expiries returns the remaining lifetime of each message: 0 if the message doesn't expire,
 // otherwise 1 plus the remaining milliseconds. It also returns each message's retry state.
-func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, []queue.RetryState, error) {
-	m, err := c.callAndWait(ctx, NewExpiries(q, ranges))
+func (r Requests) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, []queue.RetryState, error) {
+	m, err := r.leader.callAndWait(ctx, NewExpiries(q, ranges))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -31,14 +31,14 @@ const RelocationPriority = queue.RelocationPriority
 
 // DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
 // needed because a connection may be slow to attach its consumers to the new group.
-func (c *Client) DetachClients(ctx context.Context, q entry.QueueID) error {
-	_, err := c.callAndWait(ctx, NewDetachClients(q))
+func (r Requests) DetachClients(ctx context.Context, q entry.QueueID) error {
+	_, err := r.leader.callAndWait(ctx, NewDetachClients(q))
 	return err
 }
 
 // AwaitDeadLetters waits until a queue's currently pending dead letters are published.
-func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
-	_, err := c.callAndWait(ctx, NewAwaitDeadLetters(q))
+func (r Requests) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
+	_, err := r.leader.callAndWait(ctx, NewAwaitDeadLetters(q))
 	return err
 }
 

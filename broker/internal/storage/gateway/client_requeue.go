@@ -47,7 +47,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	if ch.ofLink {
 		failed = Failed{}
 	}
-	rejected := c.rejected(id)
+	rejected := c.mu.calls.rejected(id)
 	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
 	requeue := func(q entry.QueueID, why queue.Reason, ranges []entry.Range) {
 		if len(ranges) > 0 {
@@ -68,5 +68,5 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	} else {
 		raftgroup.GiveOps(s.Ops)
 	}
-	c.forgetClosed(id)
+	c.mu.channels.forgetClosed(id)
 }

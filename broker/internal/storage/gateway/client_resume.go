@@ -75,8 +75,8 @@ func (c *Client) Tick() (idle bool) {
 		}
 		c.resume()
 	}
-	timedOut, gone, ends := c.takeTimedOut(now), c.IsGone(), c.takeDetachAndCloseCalls()
-	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused)
+	timedOut, gone, ends := c.mu.submissions.takeTimedOut(now, c.Timeout), c.IsGone(), c.takeDetachAndCloseCalls()
+	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.submissions.unconfirmed) == 0 && !gone && !paused)
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(NewReply(nil))
@@ -135,24 +135,24 @@ func (c *Client) resume() {
 		c.Revive()
 	}
 	c.sendConsumers()
-	for _, s := range c.mu.unconfirmed {
+	for _, s := range c.mu.submissions.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			c.toLeader(c.submitMessage(s))
+			c.toLeader(s.message(c.Now))
 		}
 	}
 	// Rejections precede MsgResumed. Once the session has resumed, the leader may delete their queue:
 	// another broker's request may be waiting, or an auto-delete queue may have lost its last consumer.
-	c.mu.callOrder = slices.DeleteFunc(c.mu.callOrder, func(n uint64) bool { return c.mu.calls.all[n] == nil })
+	c.mu.calls.compact()
 	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
 	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
 	c.sendCalls(func(m *Message) bool { return m.Kind != MsgDeadLetter && m.Kind != MsgAttach }) // sendConsumers has sent MsgAttach.
 }
 
 // sendCalls sends the pending calls that the function chooses, oldest first. REQUIRES: mu held, and
-// mu.callOrder lists only pending calls.
+// mu.calls.order lists only pending calls.
 func (c *Client) sendCalls(chosen func(*Message) bool) {
-	for _, n := range c.mu.callOrder {
+	for _, n := range c.mu.calls.order {
 		if m := c.mu.calls.all[n].message; chosen(&m) {
 			c.toLeader(&m)
 		}
@@ -168,7 +168,7 @@ func (c *Client) sendConsumers() {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
-	unreported := c.unackedByReceiver()
+	unreported := c.mu.channels.unackedByReceiver()
 	attached := make(map[queue.ChannelID]bool)
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
@@ -203,17 +203,4 @@ func (c *Client) sendConsumers() {
 			}
 		}
 	}
-}
-
-// unackedByReceiver lets a new leader count each message towards the prefetch of its consumer. REQUIRES: mu held.
-func (c *Client) unackedByReceiver() map[OwnershipKey]map[queue.ConsumerID][]entry.Range {
-	all := make(map[OwnershipKey]map[queue.ConsumerID][]entry.Range)
-	for id, ch := range c.mu.channels {
-		for q, s := range ch.unacked {
-			if !s.Empty() {
-				all[OwnershipKey{id, q}] = ch.byReceiver(q)
-			}
-		}
-	}
-	return all
 }

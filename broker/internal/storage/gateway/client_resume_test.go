@@ -28,7 +28,7 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 // of the process. The helper then verifies the ownership of a delivery from before the pause.
 func (u *clientUnderTest) answerCheck(want Ownership) {
 	u.t.Helper()
-	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall})
+	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.calls.last})
 	if got := u.OwnershipOf(OwnershipKey{}, 1, 0, u.Pause.Epoch()); got != want {
 		u.t.Errorf("the ownership of a delivery from before the pause is %d, want %d", got, want)
 	}

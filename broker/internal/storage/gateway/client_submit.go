@@ -87,28 +87,26 @@ func (c *Client) Submit(s *Submission) {
 // submitLocked numbers a submission, records it and sends it. REQUIRES: mu held, and the Client is
 // not stopped.
 func (c *Client) submitLocked(s *Submission) {
-	c.mu.lastSeq++
-	s.seq, s.since = c.mu.lastSeq, c.Now()
+	c.mu.submissions.add(s, c.Now())
 	s.weak = (s.Quorum == replicate.QuorumLeader && c.Voters > 1) || (s.Quorum > 1 && int(s.Quorum) <= c.Voters/2)
-	c.mu.unconfirmed = append(c.mu.unconfirmed, s)
 	held := c.hold(s)
 	for _, n := range s.Settlements {
-		c.settled(n)
+		c.mu.channels.settled(n)
 	}
-	c.enqueue(c.submitMessage(s))
+	c.enqueue(s.message(c.Now))
 	if !held {
 		c.sendWaiting()
 	}
 }
 
-// submitMessage returns the message that sends a submission now. A transaction, a slow upload or an
-// election may have held the submission up, so its delays are computed again. REQUIRES: mu held.
-func (c *Client) submitMessage(s *Submission) *Message {
+// message returns the message that sends a submission now. A transaction, a slow upload or an
+// election may have held the submission up, so its delays are computed again. REQUIRES: Client.mu held.
+func (s *Submission) message(now func() time.Time) *Message {
 	if s.Delays {
 		if s.resubmitted {
 			s.Ops = slices.Clone(s.Ops) // A former leader on this broker may still read them.
 		}
-		queue.RenewDelays(s.Ops, c.Now())
+		queue.RenewDelays(s.Ops, now())
 	}
 	return NewSubmit(s)
 }
@@ -162,9 +160,8 @@ func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	c.mu.Lock()
 	s := c.submission(term, seq)
 	if s != nil {
-		c.mu.unconfirmed[seq-c.mu.firstSeq] = nil
-		c.trimUnconfirmed()
-		c.mu.progress = c.Now()
+		c.mu.submissions.remove(seq)
+		c.mu.submissions.progress = c.Now()
 	}
 	c.mu.Unlock()
 	if s != nil {
@@ -192,10 +189,10 @@ func (c *Client) weaklyConfirmed(term, seq uint64) {
 // submission returns the pending submission with the given sequence number. It returns nil if there
 // is none, or if the given term is not the current term. REQUIRES: mu held.
 func (c *Client) submission(term, seq uint64) *Submission {
-	if term != c.mu.term || seq < c.mu.firstSeq || seq-c.mu.firstSeq >= uint64(len(c.mu.unconfirmed)) {
+	if term != c.mu.term || !c.mu.submissions.covers(seq) {
 		return nil
 	}
-	return c.mu.unconfirmed[seq-c.mu.firstSeq]
+	return c.mu.submissions.get(seq)
 }
 
 // Withdraw drops a pending submission whose caller has stopped waiting.
@@ -203,9 +200,8 @@ func (c *Client) Withdraw(s *Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// If the Client was already stopped when Submit was called, s never got a sequence number.
-	if at := s.seq - c.mu.firstSeq; s.seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
-		c.mu.unconfirmed[at] = nil
-		c.trimUnconfirmed()
+	if c.mu.submissions.covers(s.seq) {
+		c.mu.submissions.remove(s.seq)
 		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.SubmittedSeq() == s.seq })
 	}
 }
@@ -217,7 +213,7 @@ func (c *Client) unsend(drop func(*Message) bool) {
 }
 
 // end completes the submission unless it is already finished, and releases its ops. REQUIRES: s is
-// no longer in Client.mu.unconfirmed.
+// no longer in Client.mu.submissions.
 func (s *Submission) end(o raftgroup.Outcome) {
 	if !s.finished {
 		s.complete(o)
@@ -226,48 +222,6 @@ func (s *Submission) end(o raftgroup.Outcome) {
 		raftgroup.GiveOps(s.Ops)
 	}
 	s.Ops = nil
-}
-
-// trimUnconfirmed drops completed submissions from the front of mu.unconfirmed. REQUIRES: mu held.
-func (c *Client) trimUnconfirmed() {
-	n := 0
-	for n < len(c.mu.unconfirmed) && c.mu.unconfirmed[n] == nil {
-		n++
-	}
-	c.mu.firstSeq += uint64(n)
-	c.mu.unconfirmed = c.mu.unconfirmed[n:]
-	if len(c.mu.unconfirmed) == 0 {
-		c.mu.unconfirmed = nil
-	}
-}
-
-// takeTimedOut returns the submissions that have waited for at least c.Timeout. Nothing times out
-// while results keep arriving, since the leader is only slow in that case. Acks never time out: a
-// submission with acks stays pending until it is applied, even if its publishes are nacked.
-// REQUIRES: mu held.
-func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
-	if c.Timeout <= 0 {
-		return nil
-	}
-	for i, s := range c.mu.unconfirmed {
-		if s == nil {
-			continue
-		}
-		if now.Sub(s.since) < c.Timeout || now.Sub(c.mu.progress) < c.Timeout {
-			break
-		}
-		if s.finished || (s.NoTimeout && !s.WantsConfirm) {
-			continue
-		}
-		timedOut = append(timedOut, s)
-		if s.NoTimeout {
-			s.finished = true
-		} else {
-			c.mu.unconfirmed[i] = nil
-		}
-	}
-	c.trimUnconfirmed()
-	return timedOut
 }
 
 // mayCompleteAtMirror reports whether the commit is all that a submission waits for. Settlements also change the

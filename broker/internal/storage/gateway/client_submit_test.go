@@ -82,8 +82,8 @@ func TestAWeaklyConfirmedSubmissionIsResubmitted(t *testing.T) {
 	u.expect(nil)
 	u.done("b3", 2, Result{Seq: 2}, Result{Seq: 2, Index: 10}, Result{Seq: 3, Index: 10})
 	u.expect(nil, "c")
-	if u.mu.unconfirmed != nil {
-		t.Errorf("%d submissions are pending, want none", len(u.mu.unconfirmed))
+	if u.mu.submissions.unconfirmed != nil {
+		t.Errorf("%d submissions are pending, want none", len(u.mu.submissions.unconfirmed))
 	}
 }
 

@@ -8,11 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-type (
-	callTable     = table[uint64, *call]
-	consumerTable = table[queue.ConsumerID, *consumer]
-)
-
 // table is a map with an index by channel, so that the cost of closing a channel does not depend on
 // the number of channels. The zero value is empty.
 type table[K cmp.Ordered, V interface{ channelID() queue.ChannelID }] struct {
@@ -49,11 +44,4 @@ func (t *table[K, V]) remove(key K) {
 // keysOf returns the keys of a channel's values, ascending.
 func (t *table[K, V]) keysOf(id queue.ChannelID) []K {
 	return slices.Sorted(maps.Keys(t.byChannel[id]))
-}
-
-func (f *consumer) channelID() queue.ChannelID { return f.Channel }
-
-// channelID returns the channel that the call refers to, or 0 if there is none.
-func (w *call) channelID() queue.ChannelID {
-	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
 }

@@ -55,8 +55,8 @@ func (m *Message) delayedMessages() (list []queue.DelayedMessage, err error) {
 }
 
 // Delayed returns up to MaxDelayed messages in the order of their ids: see NewDelayed.
-func (c *Client) Delayed(ctx context.Context, q entry.QueueID, number uint64, from entry.MessageID) ([]queue.DelayedMessage, error) {
-	m, err := c.callAndWait(ctx, NewDelayed(q, number, from))
+func (r Requests) Delayed(ctx context.Context, q entry.QueueID, number uint64, from entry.MessageID) ([]queue.DelayedMessage, error) {
+	m, err := r.leader.callAndWait(ctx, NewDelayed(q, number, from))
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func (c *Client) Delayed(ctx context.Context, q entry.QueueID, number uint64, fr
 }
 
 // Time returns the time on the group's clock.
-func (c *Client) Time(ctx context.Context) (time.Time, error) {
-	m, err := c.callAndWait(ctx, NewDelayed(0, 0, 0))
+func (r Requests) Time(ctx context.Context) (time.Time, error) {
+	m, err := r.leader.callAndWait(ctx, NewDelayed(0, 0, 0))
 	return time.Unix(0, int64(m.n)), err
 }
 
@@ -76,7 +76,7 @@ const maxReadings, goodReading = 3, 10 * time.Millisecond
 // Ahead returns how many milliseconds the group's clock is ahead of another clock. The result is
 // never too small, so a due time that is converted with it is never early. It is too large by the
 // duration of the best reading. A reading is slow if a group elects a leader meanwhile.
-func (c *Client) Ahead(ctx context.Context, of func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
+func (r Requests) Ahead(ctx context.Context, of func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
 	milliseconds = math.MaxInt64
 	for range maxReadings {
 		began := time.Now()
@@ -84,7 +84,7 @@ func (c *Client) Ahead(ctx context.Context, of func(context.Context) (time.Time,
 		if err != nil {
 			return 0, err
 		}
-		ours, err := c.Time(ctx)
+		ours, err := r.Time(ctx)
 		if err != nil {
 			return 0, err
 		}

@@ -22,7 +22,7 @@ func (m *Message) Demand() bool { return m.flag(0) }
 // After a long wait it may also return an unchanged demand.
 //
 // Errors: queue.ErrNoQueue, also if the queue has left for another group; ctx.Err().
-func (c *Client) AwaitDemand(ctx context.Context, q entry.QueueID, known bool) (bool, error) {
-	m, err := c.callAndWait(ctx, NewDemand(q, known))
+func (r Requests) AwaitDemand(ctx context.Context, q entry.QueueID, known bool) (bool, error) {
+	m, err := r.leader.callAndWait(ctx, NewDemand(q, known))
 	return m.Demand(), err
 }

@@ -30,11 +30,12 @@
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
 //	acks wait for each other                        client_acks.go: Client.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
+//	a queue is counted, purged or deleted           requests.go: Requests.Count, Purge, Delete
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
 //	a consumer that pulls gives its credit back     client_credit.go: Client.Reclaim
 //	a stream's consumers take turns                 turn.go: Client.TakeTurns
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
-//	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
+//	a channel's unacked messages are recorded       client_channels.go: channelTable.delivered, settled
 //	deliveries, results and answers arrive          client_receive.go: Client.Receive
 //	the leader changes, or the lane was broken      client_resume.go: Client.SetLeader, resume
 //	an in-memory group is lost with its broker      client_gone.go: Client.MarkGone

@@ -214,7 +214,7 @@ func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
 	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
 }
 
-// NewExpiriesReply answers a MsgExpiries with one number for each message: see Client.Expiries.
+// NewExpiriesReply answers a MsgExpiries with one number for each message: see Requests.Expiries.
 // If a message has a retry state, two more numbers for each message follow. No message has such a state
 // below format level 3.
 func NewExpiriesReply(left []uint64, retries []queue.RetryState) *Message {

@@ -29,8 +29,8 @@ func NewRetentionReply(used []float64) *Message {
 // RetentionUsed asks the leader for the result of queue.Machine.RetentionUsed.
 //
 // Errors: queue.ErrNoQueue; errors.ErrUnsupported, if the leader's release is too old; ctx.Err().
-func (c *Client) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {
-	m, err := c.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: 1 << retentionFlag, numbers: offsets})
+func (r Requests) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {
+	m, err := r.leader.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: 1 << retentionFlag, numbers: offsets})
 	if err != nil {
 		return nil, err
 	}

@@ -21,8 +21,8 @@ func NewNamesReply(info queue.StreamInfo, names []chunks.Named) *Message {
 // StreamNames describes a stream, and lists its stored offsets and producers.
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
-func (c *Client) StreamNames(ctx context.Context, q entry.QueueID) (queue.StreamInfo, []chunks.Named, error) {
-	m, err := c.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: flagBits(false, true)})
+func (r Requests) StreamNames(ctx context.Context, q entry.QueueID) (queue.StreamInfo, []chunks.Named, error) {
+	m, err := r.leader.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: flagBits(false, true)})
 	if err != nil {
 		return queue.StreamInfo{}, nil, err
 	}

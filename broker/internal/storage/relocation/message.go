@@ -10,7 +10,7 @@ import (
 
 // appendMessage appends the ops that enqueue a message in its queue's new group. The argument
 // "left" is 0 for no TTL, and otherwise 1 more than the remaining TTL in milliseconds.
-// gateway.Client.Expiries returns TTLs in this form.
+// gateway.Requests.Expiries returns TTLs in this form.
 func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, retry queue.RetryState, m *entry.Content) []byte {
 	ops = queue.AppendRelocated(queue.AppendRetryState(ops, retry), d.Message, d.Deliveries, d.Redelivered)
 	annotated := queue.Annotated(*m, d.Annotations)

@@ -1,0 +1,91 @@
+package gateway
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// call is a pending request to the leader. It survives changes of leader.
+type call struct {
+	message Message
+	answer  func(*Message) // called with nil if the broker stops
+}
+
+// channelID returns the channel that the call refers to, or 0 if there is none.
+func (w *call) channelID() queue.ChannelID {
+	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
+}
+
+// callTable owns the calls that have no answer yet, by number. Client.mu guards it.
+type callTable struct {
+	table[uint64, *call]
+	order []uint64 // call numbers in order; may include answered calls
+	last  uint64
+}
+
+// add numbers a call in m.Call, and keeps a copy of it.
+func (t *callTable) add(m *Message, answer func(*Message)) {
+	t.last++
+	m.Call = t.last
+	t.put(m.Call, &call{*m, answer})
+	t.order = append(t.order, m.Call)
+	if len(t.order) > 2*len(t.all)+64 {
+		t.compact()
+	}
+}
+
+// compact removes the answered calls from t.order.
+func (t *callTable) compact() {
+	t.order = slices.DeleteFunc(t.order, func(n uint64) bool { return t.all[n] == nil })
+}
+
+// takeAll removes and returns all calls. Their numbers are not used again.
+func (t *callTable) takeAll() map[uint64]*call {
+	all := t.all
+	*t = callTable{last: t.last}
+	return all
+}
+
+// takeAttach removes and returns a consumer's pending MsgAttach call, if it has one. The consumer may be nil.
+func (t *callTable) takeAttach(f *consumer) []*call {
+	if f == nil {
+		return nil
+	}
+	for _, n := range t.keysOf(f.Channel) {
+		if w := t.all[n]; w.message.Kind == MsgAttach && w.message.Consumer.ID == f.ID {
+			t.remove(n)
+			return []*call{w}
+		}
+	}
+	return nil
+}
+
+// withdraw removes a closed channel's pending basic.get and basic.consume calls. Otherwise a
+// later leader would deliver to a channel that no longer exists.
+func (t *callTable) withdraw(id queue.ChannelID) (calls []*call) {
+	for _, n := range t.keysOf(id) {
+		w := t.all[n]
+		if w.message.Kind == MsgGet || w.message.Kind == MsgAttach {
+			t.remove(n)
+			calls = append(calls, w)
+		}
+	}
+	return calls
+}
+
+// rejected returns a channel's rejected messages that are not dead-lettered yet.
+func (t *callTable) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
+	var rejected map[entry.QueueID][]entry.Range
+	for _, n := range t.keysOf(id) {
+		if m := &t.all[n].message; m.Kind == MsgDeadLetter {
+			if rejected == nil {
+				rejected = make(map[entry.QueueID][]entry.Range)
+			}
+			rejected[m.Queue] = append(rejected[m.Queue], m.Ranges...)
+		}
+	}
+	return rejected
+}
