@@ -14,15 +14,15 @@ type catchUps struct {
 	lanes *lanes.Lanes
 }
 
-// AnnounceCatchUp implements snapshot.Leaders. It doesn't use the lanes for transfers, because a catch-up
-// keeps those full.
+// AnnounceCatchUp tells the other brokers that this one sends a catch-up: see snapshot.Leaders. It uses the
+// gateway lanes, because the catch-up itself keeps the transfer lanes full.
 func (u *catchUps) AnnounceCatchUp(left time.Duration) {
 	for _, name := range u.peers.Others() {
 		u.lanes.Tell(name, peermsg.CatchUp{Left: left})
 	}
 }
 
-// Complain implements snapshot.Leaders.
+// Complain asks the sender of a catch-up to slow down: see snapshot.Leaders.
 func (u *catchUps) Complain(to string, hold time.Duration) {
 	u.lanes.Tell(to, peermsg.SlowDown{Hold: hold})
 }

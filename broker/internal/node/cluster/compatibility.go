@@ -99,9 +99,15 @@ func (k *Compatibility) forget(name string) {
 	delete(k.mu.mismatches, name)
 }
 
-// AwaitReleases waits until a majority of the brokers, and every reachable one, has announced a release that reads
-// topology.LowestLevel. It returns the other brokers. They get StartTimeout to connect, because one of them may run
-// an older release, which the level would shut out. checkRelease then stops this broker.
+// AwaitReleases waits until the cluster may raise its format level to topology.LowestLevel. That level would
+// shut out a broker with an older release, so there are two steps:
+//
+//  1. All brokers get peers.StartTimeout to announce their releases. If one is too old, checkRelease stops this
+//     broker.
+//  2. After that time, it is enough that a majority is reachable, and that each reachable broker reads the
+//     level.
+//
+// It returns the brokers that have not announced such a release.
 func (k *Compatibility) AwaitReleases(ctx context.Context) (absent []string, err error) {
 	brief, cancel := context.WithTimeout(ctx, peers.StartTimeout)
 	defer cancel()

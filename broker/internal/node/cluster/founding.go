@@ -16,15 +16,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A listed broker with an empty log is "founding": it can't know whether its cluster is new, or whether
-// it has lost its data. It ignores raft and the electors until the others have accepted it.
+// A broker that is listed in --cluster and has an empty log is "founding". It can't know whether its cluster is
+// new, or whether it has lost its data. If two of three brokers lost their disks and voted at once, they would
+// found a second, empty cluster. These steps prevent that:
 //
-// A broker accepts only the first data directory that it meets under each name, and sends
-// peermsg.Applied only to brokers that it has accepted. So that message is the proof, also from older releases.
-// If every founder waits for all others, then each log belongs to a broker that has stored all
-// incarnations. While that broker keeps its disk, no set of empty brokers gets its acceptance.
+//  1. A founding broker ignores raft and the electors.
+//  2. Each broker stores the first data directory that it meets under each name, and accepts no other.
+//  3. A broker sends peermsg.Applied only to brokers that it has accepted. Older releases do the same.
+//  4. The founding broker votes once the others have sent it that message.
+//
+// If every founder waits for all others, each broker with a log knows all the original data directories. So one
+// surviving disk is enough to refuse any number of empty brokers.
 
-// Founding owns the wait of an empty broker for its acceptance, and any change of its data directory's role.
+// Founding owns an empty broker's wait for its acceptance. It also rewrites the data directory if the broker
+// turns out to belong to a cluster that exists.
 type Founding struct {
 	layout *placement.Layout
 	peers  *peers.Table
@@ -107,8 +112,8 @@ func (f *Founding) JoinInstead(members *topology.Members) error {
 	return f.rewrite(func() error { return datadir.JoinAs(f.data, f.layout.Self(), members, f.layout.Identity()) })
 }
 
-// CheckUnused returns an error if this founding broker can't join another cluster. A group with one replica
-// needs no other broker's vote, so its log begins at once.
+// CheckUnused returns an error if this founding broker has log entries, and so can't join another cluster. That
+// happens if a group has only one replica: such a group needs no other vote, and writes at once.
 func (f *Founding) CheckUnused() error {
 	if hasAnyEntries(f.log, f.layout) {
 		return errors.New("a listed broker has a cluster already: to join it, start with an empty data directory, and without --copies")
@@ -150,9 +155,11 @@ func hasAnyEntries(log Log, layout *placement.Layout) bool {
 	return false
 }
 
-// CheckFirstMembers compares the topology's first member list with the groups that this broker has opened by its
-// flags. A founder that starts late may have groups that the cluster was founded without. The cluster would give
-// those other voters, so the broker stores the list, and returns ErrDataLost to start again.
+// CheckFirstMembers checks this broker's groups against the topology's first member list.
+//
+// A founder that starts late opens as many groups as its flags say. The cluster may have been founded with
+// fewer. If the cluster added those groups later, it would choose other voters than this broker has assumed. So
+// the broker stores the cluster's list, and returns ErrDataLost to restart with it.
 func (f *Founding) CheckFirstMembers(m *topology.Members) error {
 	own := f.layout.Members()
 	sameVoters := func(a, b topology.Placement) bool { return slices.Equal(a.Founders, b.Founders) }

@@ -115,7 +115,9 @@ func (r *Roster) connectPeer(m *topology.Members, b *topology.Member) {
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
 	if latest.State == topology.Removed {
-		return // Nothing would disconnect it again, and while it reaches a majority it doesn't ask whether it was removed.
+		// Nothing would end this connection. The removed broker would then keep running, because it asks
+		// about its removal only when it can't reach a majority.
+		return
 	}
 	if err := r.lanes.Backbone().AddPeer(b.Name, placement.BackboneSlot(m, b), r.addressOf(latest)); err != nil {
 		r.Logger.Error("another broker can't be reached", "broker", b.Name, "err", err)

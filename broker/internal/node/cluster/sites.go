@@ -32,13 +32,15 @@ func (s *Sites) line(peer string) backbone.Line {
 	return backbone.Line{IsDistant: s.layout.IsStandby(peer), Rate: s.layout.Members().StandbyRate}
 }
 
-// HasRoom implements replicate.Config.HasRoom. Entries leave half of the lane to the heartbeats of all groups.
+// HasRoom reports whether a leader may send more entries to a raft id: see replicate.Config.HasRoom. Entries may
+// fill only half of the lane, so that the heartbeats of all groups still get through.
 func (s *Sites) HasRoom(id uint64) bool {
 	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.GatewayWindow/2)
 }
 
-// isFullStandby reports whether this standby must take no more entries. No publisher is blocked for it, and a
-// promotion needs some room.
+// isFullStandby reports whether this broker is a standby with a disk alarm. A standby's alarm blocks no
+// publisher, so entries would keep arriving until the disk is full. The standby drops them instead, because it
+// needs free space to be promoted.
 func (s *Sites) isFullStandby() bool {
 	return s.layout.StandsBy() && s.statuses.OwnAlarm().Has(apitypes.DiskAlarm)
 }

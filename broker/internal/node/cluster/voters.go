@@ -34,7 +34,8 @@ func (v *Voters) ReachesVoter(id uint64) bool {
 	return id == v.layout.ID() || v.peers.Trusted(v.layout.Name(id))
 }
 
-// vouchFor answers at once. It neither waits for the topology's loop nor wakes it.
+// vouchFor adds this voter's raft id and its replicate.Node.LastLandmark to a question, and sends it back. It
+// neither waits for the topology's loop nor wakes it.
 func (v *Voters) vouchFor(asker string, answer peermsg.Vouch) {
 	_, replica := v.elections.Replica(entry.Topology)
 	if replica == nil {

@@ -41,9 +41,10 @@ func (h *Heartbeats) Interval() time.Duration {
 	return elect.BeatInterval
 }
 
-// beatsToAllEvery says which heartbeats go to all brokers: every fourth. A broker without a replica needs them
-// only to find the leader. The gap is shorter than the electors' LeaderTimeout, so a mirror that this
-// broker's layout doesn't list yet starts no election.
+// beatsToAllEvery says that every fourth heartbeat goes to all brokers. The others go only to the mirrors,
+// because a broker without a replica needs heartbeats only to find the leader. A new mirror may be missing from
+// this broker's layout. It starts no election, because four heartbeats take less than the electors'
+// LeaderTimeout.
 const beatsToAllEvery = 4
 
 // beatAudience chooses the recipients of a busy leader's heartbeats. Only Heartbeats.Send uses it.

@@ -7,9 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A group shrinks if it gives up a replica without a successor: an operator has lowered the number of replicas, or
-// has removed a broker. That replica may have a stream's chunk that the other disks have damaged, and that nobody
-// has read since. So the leader first completes its own streams. A leader never removes itself.
+// A group shrinks if it gives up a replica without a successor: an operator has lowered the number of replicas,
+// or has removed a broker. That replica may hold the only good copy of a stream's chunk, because damage on the
+// other disks goes unnoticed until the chunk is read.
+//
+// So the leader first completes its own streams: it reads them, and repairs them from the other replicas. Only
+// then does it remove the member. A leader never removes itself, so the checked copy stays.
 
 // completionRetry is the pause after a failed completion.
 const completionRetry = 10 * time.Second

@@ -2,13 +2,13 @@ package leaders
 
 import "github.com/mirrormq/mirrormq/internal/model/topology"
 
-// quietFrom is the size of the smallest cluster that has quiet pairs of brokers. In a smaller one, they
-// would save next to nothing.
+// quietFrom is the size of the smallest cluster that has quiet pairs. Two brokers are a quiet pair if neither
+// watches the other: the backbone then saves most of their hellos. A smaller cluster would save next to nothing.
 const quietFrom = 4
 
-// Watched implements backbone.Config.Watched. A broker watches the leaders of its replicas, because their
-// hellos carry the heartbeats of quiescent groups. All brokers have a replica of the topology, so its leader
-// connects them all.
+// Watched returns the brokers whose hellos this broker needs: see backbone.Config.Watched. These are the leaders
+// of its replicas, because hellos carry the heartbeats of quiescent groups. While a leader is unknown, it
+// watches all brokers. Every broker has a replica of the topology, so all of them watch that group's leader.
 func (s *Elections) Watched() (names []string, enabled bool) {
 	all := s.Layout.Names()
 	if len(all) < quietFrom || s.Broker.FormatLevel() < topology.LowestLevel {

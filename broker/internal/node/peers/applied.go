@@ -105,8 +105,9 @@ func (a *AppliedIndexes) Announce(index, flushed uint64, phase Phase) {
 	}
 }
 
-// AwaitApplied waits until all living brokers have applied the topology's entry with the given
-// index. It waits for at most applyTimeout, and not for a broker that still lacks an entry after such a wait.
+// AwaitApplied waits for at most applyTimeout, until all living brokers have applied the topology's entry with
+// the given index. A frozen broker would delay every change by that time. So after one timeout, later waits skip
+// that broker until it has applied the entry that it missed.
 func (a *AppliedIndexes) AwaitApplied(ctx context.Context, index uint64) {
 	a.awaitPunctual(ctx, index, a.peers.Living)
 }

@@ -42,7 +42,8 @@ func (t *Table) ReachableReplicas(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(t.layout.BrokersOf(g)), func(name string) bool { return !t.Trusted(name) })
 }
 
-// OtherReplicas implements bodies.Peers. It reads the version first, so the brokers are at least as new.
+// OtherReplicas returns the other brokers with a replica of a group, and the version of the member list. It
+// reads the version first, so the list of brokers is never older than that version.
 func (t *Table) OtherReplicas(g entry.GroupID) (brokers []string, version uint64) {
 	version = t.layout.Members().Version
 	return slices.DeleteFunc(slices.Clone(t.layout.BrokersOf(g)), func(name string) bool { return name == t.layout.Self() }), version

@@ -85,7 +85,7 @@ type heardOf struct {
 // Tick records which brokers this broker misses, and reports them to the other brokers.
 func (r *Routes) Tick(now time.Time) {
 	if r.layout.StandsBy() {
-		return // Its line must not move the active site's leaders.
+		return // A standby reports nothing, so that a bad link between the sites moves no leader.
 	}
 	pause := now.Sub(r.ticked)
 	if pause > pauseThreshold && !r.ticked.IsZero() {
@@ -147,8 +147,10 @@ func (r *Routes) noteSilent(now time.Time) {
 }
 
 // isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
-// Those that miss it then count as badly connected, and give up their groups. So it is not enough that this
-// broker doesn't miss it: a busy broker misses no silent one, and reports outlive a silence.
+//
+// A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker
+// must therefore never count as established. Asking misses would not ensure that: a busy broker misses no silent
+// one, and the others' reports stay valid after the silence has ended.
 func (r *Routes) isEstablished(now time.Time, name string) bool {
 	if name == r.layout.Self() {
 		return now.Sub(r.awake) > missAfter

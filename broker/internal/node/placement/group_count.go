@@ -15,10 +15,12 @@ const leastGroups = 3
 // has as many replicas in a large cluster as in a small one. More groups would make the batches smaller.
 func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 
-// GroupsChooser returns the value of GroupsBy for next, which Align has made from known.
+// GroupsChooser decides whether the operator or the cluster chooses the number of groups. The result is the
+// value for next.GroupsBy, or "" if that is still open. Align has made next from known.
 //
-// Release 0.4.0 didn't record an operator's choice. Its default was leastGroups at any size, so any other number
-// was chosen. Groups can't be removed, so an upgrade alone adds none: the cluster waits until a broker joins.
+// Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
+// from an operator. A cluster with that default begins to choose only when a broker joins. An upgrade alone must
+// not add groups, because they can't be removed again.
 func (m *Layout) GroupsChooser(known, next *topology.Members) topology.Chooser {
 	groups, active := len(next.Groups)-1, len(sharesOf(next))
 	switch {

@@ -50,8 +50,8 @@ func (m *Layout) DistantIDs(raft replicate.Members) []uint64 {
 	return slices.DeleteFunc(slices.Clone(raft.Learners), func(id uint64) bool { return !m.IsStandby(m.Name(id)) })
 }
 
-// JoinStandby is like Join, for a standby. It replaces a standby of that name that has lost its data, because no vote
-// and no confirm has relied on those.
+// JoinStandby is like Join, for a standby. If a standby of that name has lost its data, the new one replaces it
+// at once. That is safe, because no vote and no confirm relies on a standby's data.
 func JoinStandby(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	before := *m
 	before.Brokers = slices.Clone(m.Brokers)

@@ -10,8 +10,9 @@ import (
 
 // A planned switch of sites is a series of ordinary changes of raft's members, so it loses nothing:
 //
-//  1. BeginSwitch marks all brokers.
-//  2. Each standby gives up its cut, and joins the active brokers (WithStandbyJoining).
+//  1. BeginSwitch marks all brokers (Member.Switches).
+//  2. Each standby applies its whole logs from now on, and joins the active brokers (WithStandbyJoining).
+//     That clears its mark, so only the brokers of the former site stay marked.
 //  3. Once they all vote in the topology, the marked brokers drain. All groups move at once, because the new
 //     brokers have the replicas already. A broker that loses its vote stays a learner.
 //  4. The marked brokers become standbys, lose their vote in the topology, and start again.
@@ -40,7 +41,7 @@ func BeginSwitch(m *topology.Members) (*topology.Members, error) {
 }
 
 // WithStandbyJoining returns the member list in which a marked standby joins the active brokers, or nil if the named
-// broker is none.
+// broker is no marked standby.
 func WithStandbyJoining(m *topology.Members, name string) *topology.Members {
 	next := m.NextVersion()
 	b := next.Named(name)

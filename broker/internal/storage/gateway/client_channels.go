@@ -119,7 +119,8 @@ func (t channelTable) forgetClosed(id queue.ChannelID) bool {
 	return true
 }
 
-// unackedByReceiver lets a new leader count each message towards the prefetch of its consumer.
+// unackedByReceiver returns all unacked messages, by channel, queue and consumer. A new leader needs the
+// consumer to count each message against the right prefetch.
 func (t channelTable) unackedByReceiver() map[OwnershipKey]map[queue.ConsumerID][]entry.Range {
 	all := make(map[OwnershipKey]map[queue.ConsumerID][]entry.Range)
 	for id, ch := range t {

@@ -12,9 +12,9 @@ import (
 
 // MarkGone is called after the group's only replica was lost with its broker, and the group's queues were
 // removed from the registry. From the next Tick on, requests complete as if the queues were deleted. That ends with
-// Revive, or when a broker with the lost broker's name is reachable again.
-//
-// REQUIRES: the caller holds the topology's read lock, under which it has seen that the group has no queues.
+// Revive undoes MarkGone, and reports whether the group was gone. Call it before a new queue of the group
+// becomes visible. The lost broker may be back and declare a queue, while this broker still can't reach it.
+// Without Revive, the Client would confirm that queue's publishes and drop them.
 func (c *Client) MarkGone() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

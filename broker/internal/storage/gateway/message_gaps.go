@@ -5,7 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the messages about gaps in streams.
+// This file has the messages with which a replica repairs a damaged stream. It probes the other replicas for the
+// chunks that it lacks. Each answers with a run of chunks, or with a gap: a range that it lacks too.
 
 // ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {

@@ -31,7 +31,8 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 	return m
 }
 
-// Stream describes a stream, and what it knows about a name. The answer reflects all earlier submissions.
+// Stream describes a stream. The result includes the offset and the sequence number that are stored under the
+// given consumer's or producer's name. It reflects all earlier submissions.
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error) {
@@ -70,6 +71,7 @@ func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64)
 	if m.flag(2) {
 		return m.m, int64(m.seq), nil
 	}
+	// A leader of release 0.4.0 has only described the stream.
 	if info := m.streamInfo(); since > info.Newest {
 		return info.Next, 0, err
 	}

@@ -9,9 +9,10 @@ import (
 const (
 	// ReaderGrace is how long a broker keeps a stream's readers after it has lost the group's majority.
 	ReaderGrace = 2 * time.Second
-	// TurnLease is how long a leader starts no consumer after it has lost a broker that may have an active
-	// one. That broker notices the loss within a second, or three if it is busy. It then stops the deliveries at
-	// once, and tells the client after ReaderGrace. The lease bounds only deliveries: Turn.Epoch fences offsets.
+	// TurnLease keeps two consumers from reading at once. A broker that the leader has lost may still deliver to an
+	// active consumer, so the leader starts no other for this time. The lost broker notices within a second, or
+	// three if it is busy. It then stops the deliveries, and tells its client after ReaderGrace. Stored offsets
+	// don't depend on the lease: Turn.Epoch fences them.
 	TurnLease = ReaderGrace + 2*time.Second
 )
 
