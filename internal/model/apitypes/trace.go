@@ -60,7 +60,7 @@ type TraceGap struct {
 	Text string    `json:"text"`
 }
 
-// Story is the way of one message.
+// Story is the path of one message.
 type Story struct {
 	MessageID     string            `json:"message_id"`
 	CorrelationID string            `json:"correlation_id,omitempty"`

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// maxStays bounds each of a Maker's two generations of stays.
-const maxStays = 50_000
+// maxHops bounds each of a Maker's two generations of hops.
+const maxHops = 50_000
 
 // Maker gives each step a span, which begins at the message's previous step in the same queue. If it doesn't know that
 // step, the span has no length. Not safe for concurrent use.
@@ -24,7 +24,7 @@ type Maker struct {
 	waiting []step
 	// settled is the latest time among the steps before the last Take. Earlier steps of other brokers have come since.
 	settled       time.Time
-	recent, older map[stay]time.Time
+	recent, older map[hop]time.Time
 }
 
 type step struct {
@@ -33,8 +33,8 @@ type step struct {
 	parent   parent
 }
 
-// stay is a message in a queue. Its number is 0 until its first step there, and then tells it from a retry's copy.
-type stay struct {
+// hop is a message in a queue. Its number is 0 until its first step there, and then tells it from a retry's copy.
+type hop struct {
 	fingerprint uint64
 	queue       string
 	number      uint64
@@ -68,24 +68,24 @@ func (m *Maker) advance(s *step) time.Time {
 	if s.Reason == traces.Duplicate { // The original still waits.
 		return s.Time
 	}
-	here := stay{s.Fingerprint, s.Queue, s.Number}
+	here := hop{s.Fingerprint, s.Queue, s.Number}
 	began := m.take(here)
 	if began.IsZero() {
-		began = m.take(stay{s.Fingerprint, s.Queue, 0})
+		began = m.take(hop{s.Fingerprint, s.Queue, 0})
 	}
-	if len(m.recent) >= maxStays {
+	if len(m.recent) >= maxHops {
 		m.recent, m.older = nil, m.recent
 	}
 	if s.Kind == traces.Delivered || s.Kind == traces.Requeued || s.Kind == traces.Rejected {
 		base.Put(&m.recent, here, s.Time)
 	}
 	for _, queue := range s.Queues {
-		base.Put(&m.recent, stay{s.Fingerprint, queue, 0}, s.Time)
+		base.Put(&m.recent, hop{s.Fingerprint, queue, 0}, s.Time)
 	}
 	return cmp.Or(began, s.Time)
 }
 
-func (m *Maker) take(s stay) time.Time {
+func (m *Maker) take(s hop) time.Time {
 	since := cmp.Or(m.recent[s], m.older[s])
 	delete(m.recent, s)
 	delete(m.older, s)

@@ -152,7 +152,9 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if _, _, err := s.Metadata.DeclareQueue(ctx, d.queue()); err != nil {
 		return fmt.Errorf("the trace has no stream yet, and may start later: %w", err)
 	}
-	_, err = s.Metadata.Change(ctx, nil) // The leader may have declared the stream, and nobody has waited for the others then.
+	// If the topology's leader has declared the stream first, our declare has not waited for the other brokers.
+	// An empty change does that.
+	_, err = s.Metadata.Change(ctx, nil)
 	return err
 }
 

@@ -6,10 +6,11 @@
 //	record.go       the stored form of a step
 //	search.go       finds the steps of some messages among millions, in bounded memory
 //	rights.go       decides which of them a viewer may see
-//	weave.go        puts them into causal order
-//	words.go        turns them into sentences
+//	paths.go        assembles them into the path of each message, from queue to queue
+//	hops.go         orders the steps within one queue
+//	sentences.go    turns a path into the story that users read
 //	gaps.go         says where a story may lack steps
-//	space.go        pauses and cuts traces before a disk alarm
+//	space.go        pauses and trims traces before a disk alarm
 //	export.go       reads the steps for package spans
 //
 // A live trace is an ordinary one with a short life, which its follower extends. Only the leader's clock ends a

@@ -39,7 +39,7 @@ func (s *Service) beginExports(all []definition) {
 	}
 }
 
-// export returns once the trace is deleted, or this broker no longer leads.
+// export sends a trace's spans, until the trace is deleted or this broker no longer leads.
 func (s *Service) export(d definition) {
 	defer s.Collector.Disconnect()
 	e := exporter{Service: s, maker: spans.NewMaker(d.Stream)}
@@ -61,6 +61,8 @@ type exporter struct {
 	next  uint64 // the first position that the maker lacks
 }
 
+// round reads up to exportSteps, and sends the finished spans. The maker may hold this round's steps back until the next
+// round. So the stored offset covers only the earlier rounds, and the next leader misses no span.
 func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	ctx, cancel := context.WithTimeout(e.Context, streamTime)
 	defer cancel()

@@ -13,40 +13,46 @@ import (
 )
 
 const (
-	// gapReach is how long before its report a gap usually begins. Reports of one cause within that time are one gap.
+	// A broker reports a gap only afterwards. The gap is assumed to begin gapReach before its report.
 	gapReach = 10 * time.Second
-	// clockSkew is allowed between two brokers.
+	// clockSkew is the assumed limit on the difference between two brokers' clocks.
 	clockSkew = time.Second
-	// Beyond maxGaps, a broker's latest gap of a kind takes its further ones. maxStoryGaps bounds the list of a story.
-	maxGaps, maxStoryGaps = 500, 5
-	// unreachable is the Detail of a mark leadLost that the topology's leader has written. Its User is the broker.
+	// maxGaps bounds the memory of a search. Once the list is this long, a new report extends the latest gap with the
+	// same broker and cause, however old that gap is.
+	maxGaps = 500
+	// maxStoryGaps bounds the gaps that one story lists.
+	maxStoryGaps = 5
+	// An unreachable broker can't report its own gap. So the topology's leader writes a mark of the kind leadLost, with
+	// this Detail. A record has no field for a second broker, so the field User carries the absent broker's name.
 	unreachable = "unreachable"
 )
 
-// gap lasts from since to its Time. A zero Time means that it still lasts.
+// gap is a period in which a broker may have lost steps. Stories list their gaps, because a reader would otherwise take
+// a missing step for a lost message. The period runs from since to Time. A zero Time means that it has not ended.
 type gap struct {
 	apitypes.TraceGap
 	since time.Time
 	cause traces.Kind
 }
 
+// gaps collects the gaps that one search finds.
 type gaps []gap
 
-// note takes a mark, or a step before which its broker has dropped others.
+// note adds the gaps that a record reports. dropped is the number of steps that its broker has dropped just before it.
 func (all *gaps) note(r *record, dropped uint64) {
 	if dropped > 0 {
-		g := all.at(r, gapReport)
+		g := all.extendOrAdd(r, gapReport)
 		g.Steps += dropped
 		g.Text = fmt.Sprintf("Broker %s has dropped up to %d of its steps. The messages were not affected.", r.Broker, g.Steps)
 	}
 	switch {
 	case r.Kind == brokerStarted:
-		all.at(r, r.Kind).Text = fmt.Sprintf("Broker %s has started, so the last steps before its end may be missing.", r.Broker)
+		all.extendOrAdd(r, r.Kind).Text = fmt.Sprintf("Broker %s has started, so the last steps before its end may be missing.", r.Broker)
 	case r.Kind == leadLost && r.Detail == unreachable:
-		r.Broker = r.User
-		all.at(r, unreachable).Text = absenceOf(r.Broker).Text
+		r.Broker = r.User // The gap belongs to the absent broker, not to the one that wrote the mark.
+		all.extendOrAdd(r, unreachable).Text = absenceOf(r.Broker).Text
 	case r.Kind == leadLost:
-		all.at(r, r.Kind).Text = fmt.Sprintf("Broker %s has lost the lead of queues, so steps from just before may be missing.", r.Broker)
+		all.extendOrAdd(r, r.Kind).Text = fmt.Sprintf("Broker %s has lost the lead of queues, so steps from just before may be missing.", r.Broker)
 	}
 }
 
@@ -54,8 +60,9 @@ func absenceOf(broker string) apitypes.TraceGap {
 	return apitypes.TraceGap{Broker: broker, Text: fmt.Sprintf("Broker %s became unreachable, so its last steps may be missing.", broker)}
 }
 
-// at returns the gap that a report continues or begins.
-func (all *gaps) at(r *record, cause traces.Kind) *gap {
+// extendOrAdd returns the gap for a report. Reports with the same broker and cause extend one gap if they are less than
+// gapReach apart. Each start of a broker is a gap of its own, up to maxGaps.
+func (all *gaps) extendOrAdd(r *record, cause traces.Kind) *gap {
 	for i, g := range slices.Backward(*all) {
 		continues := cause != brokerStarted && r.Time.Sub(g.Time) < gapReach
 		if g.Broker == r.Broker && g.cause == cause && (continues || len(*all) >= maxGaps) {
@@ -67,7 +74,8 @@ func (all *gaps) at(r *record, cause traces.Kind) *gap {
 	return &(*all)[len(*all)-1]
 }
 
-// finish sorts the gaps, and adds those that the stream lacks. An absence that lasts replaces its mark.
+// finish adds the gaps that are known from outside the stream, and sorts all gaps by their ends. A broker that is still
+// unreachable may have a mark in the stream too. The two become one gap, which begins where the mark's gap began.
 func (all *gaps) finish(known []apitypes.TraceGap) {
 	for _, k := range known {
 		added := gap{TraceGap: k, since: cmp.Or(k.Time, time.Now()).Add(-gapReach)}
@@ -85,6 +93,7 @@ func (all *gaps) finish(known []apitypes.TraceGap) {
 	base.SortStable(*all, func(a, b gap) int { return a.end().Compare(b.end()) })
 }
 
+// end returns the gap's end, or a time in the far future if the gap has not ended.
 func (g gap) end() time.Time { return cmp.Or(g.Time, time.Unix(math.MaxUint32, 0)) }
 
 func (all gaps) list() []apitypes.TraceGap {
@@ -95,14 +104,15 @@ func (all gaps) list() []apitypes.TraceGap {
 	return list
 }
 
-// touching returns the gaps in which a way may lack steps.
-func (all gaps) touching(w *way) (list []apitypes.TraceGap) {
+// touching returns the gaps in which a path may lack steps. It rules out only the gaps that ended before the publish,
+// and those that began after the last step of a complete path.
+func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 	byTime := func(a, b *record) int { return a.Time.Compare(b.Time) }
-	first, last := slices.MinFunc(w.steps, byTime).Time, slices.MaxFunc(w.steps, byTime).Time
-	hasStart, isWhole := w.steps[0].Queue == "", w.isWhole()
+	first, last := slices.MinFunc(p.steps, byTime).Time, slices.MaxFunc(p.steps, byTime).Time
+	hasStart, isComplete := p.steps[0].Queue == "", p.isComplete()
 	for _, g := range all {
 		isBefore := hasStart && g.end().Add(clockSkew).Before(first)
-		isAfter := isWhole && g.since.After(last)
+		isAfter := isComplete && g.since.After(last)
 		if !isBefore && !isAfter {
 			list = append(list, g.TraceGap)
 		}
@@ -110,14 +120,17 @@ func (all gaps) touching(w *way) (list []apitypes.TraceGap) {
 	return list
 }
 
-// isWhole reports whether a way has ended in all its queues, and each of its steps follows its cause. Otherwise even a
-// gap that was reported much later may hold its steps.
-func (w *way) isWhole() bool {
-	if len(w.open)+len(w.doubtful) > 0 || w.steps[0].Queue != "" {
+// isComplete reports whether a path shows no sign of a missing step:
+//
+//   - It begins with a publish, and the message has left all its queues.
+//   - An answer follows each delivery, and a delivery precedes each answer.
+//   - A requeue precedes each redelivery.
+func (p *path) isComplete() bool {
+	if len(p.open)+len(p.doubtful) > 0 || p.steps[0].Queue != "" {
 		return false
 	}
-	for i, r := range w.steps[1:] {
-		before := w.steps[i].Kind
+	for i, r := range p.steps[1:] {
+		before := p.steps[i].Kind
 		isAnswer := r.Kind == traces.Acked || r.Kind == traces.Rejected || r.Kind == traces.Requeued
 		if isAnswer != (before == traces.Delivered) || (r.Redelivered && before != traces.Requeued) {
 			return false

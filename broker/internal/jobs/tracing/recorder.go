@@ -12,7 +12,7 @@ import (
 // maxWaiting bounds the steps of one trace that wait for its stream, in bytes.
 const maxWaiting = 4 << 20
 
-// recorder is the traces.Sink of one trace. Each has its own publisher, so that a busy trace tears no gaps into another.
+// recorder is the traces.Sink of one trace. Each has its own publisher, so a busy trace can't make another drop steps.
 type recorder struct {
 	broker    string
 	to        emit.Destination
@@ -60,7 +60,7 @@ func (r *recorder) mark(kind traces.Kind) {
 	r.markWith(traces.Step{Kind: kind})
 }
 
-// markAbsent keeps the gap of a broker that may never come back to report it.
+// markAbsent records a gap on behalf of an unreachable broker, which may never come back to report it.
 func (r *recorder) markAbsent(broker string) {
 	r.markWith(traces.Step{Kind: leadLost, Detail: unreachable, User: broker})
 }

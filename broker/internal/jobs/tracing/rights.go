@@ -65,7 +65,8 @@ func (v *rights) mayUseFirehose(r *record) bool {
 	return v.mayBind(traces.FirehoseExchange, "publish."+r.Exchange)
 }
 
-// maySee needs one of the step's queues. If the message has reached none, it needs the exchange or the firehose.
+// maySee reports whether the viewer may see a step. The viewer must be allowed to read one of the step's queues. For a
+// message that has reached no queue, it must be allowed to bind to the exchange or to the firehose.
 func (v *rights) maySee(r *record) bool {
 	if !r.hasQueue() {
 		return v.mayUseFirehose(r) || v.mayBind(r.Exchange, r.RoutingKey)
@@ -73,8 +74,9 @@ func (v *rights) maySee(r *record) bool {
 	return r.anyQueue(v.mayReadQueue)
 }
 
-// maySeeBody needs a queue that the viewer could consume, or the firehose. The permission for an exclusive queue
-// is not enough: users need one for all generated names, and still can't read each other's replies.
+// maySeeBody reports whether the viewer could also get the body by consuming, from one of the step's queues or from the
+// firehose. Exclusive queues don't count. Users have the permission for all generated queue names, and could otherwise
+// read each other's replies.
 func (v *rights) maySeeBody(r *record) bool {
 	mayConsume := func(name string) bool { return !slices.Contains(r.Exclusive, name) && v.mayReadQueue(name) }
 	return r.anyQueue(mayConsume) || v.mayUseFirehose(r)

@@ -13,7 +13,7 @@ import (
 const (
 	// recentSteps is how far a search reads back from Query.From, to find the start of its stories.
 	recentSteps = 20_000
-	// stride is how many steps the search for matches takes at a time, on its way backwards.
+	// stride is how many steps findMatches reads at a time.
 	stride = 10_000
 	// maxSteps and maxGroupBytes bound a group.
 	maxSteps, maxGroupBytes = 400, 128 << 10
@@ -28,8 +28,9 @@ type search struct {
 	exists func(queue string) bool
 	groups map[uint64]*group // by fingerprint
 	gaps   gaps
-	// known holds the gaps that the stream lacks. selectedID is the trace's own condition, if that is any id.
-	known      []apitypes.TraceGap
+	// known holds the gaps that have no record in the stream: see Service.knownGaps.
+	known []apitypes.TraceGap
+	// selectedID is the id that the trace follows, if the trace was started with AnyID.
 	selectedID string
 }
 
@@ -63,29 +64,29 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 		return found, err
 	}
 	s.gaps.finish(s.known)
-	ways := s.matchingWays(searched)
-	if len(ways) > s.Count {
-		ways = ways[:s.Count]
-		searched = ways[s.Count-1].match
+	paths := s.matchingPaths(searched)
+	if len(paths) > s.Count {
+		paths = paths[:s.Count]
+		searched = paths[s.Count-1].match
 	}
 	if searched > s.From {
 		found.Before = &searched
 	}
-	for _, w := range ways {
-		found.Stories = append(found.Stories, s.storyOf(w))
+	for _, p := range paths {
+		found.Stories = append(found.Stories, s.storyOf(p))
 	}
 	found.Gaps = s.gaps.list()
 	return found, s.rights.err
 }
 
-func (s *search) storyOf(w *way) apitypes.Story {
-	story := tell(w, &s.rights, s.exists)
-	story.Gaps = s.gaps.touching(w)
+func (s *search) storyOf(p *path) apitypes.Story {
+	story := tell(p, &s.rights, s.exists)
+	story.Gaps = s.gaps.touching(p)
 	if more := len(story.Gaps) - maxStoryGaps; more > 0 {
 		story.Gaps = story.Gaps[:maxStoryGaps]
 		story.Notes = append(story.Notes, fmt.Sprintf("Its steps may also be missing in %d of the later gaps.", more))
 	}
-	ids := w.steps[0].IDs()
+	ids := p.steps[0].IDs()
 	ids.Client = nil
 	if s.selectedID != "" && !ids.Include(s.selectedID) {
 		story.Notes = append(story.Notes, "This trace follows a client, so it lacks the steps of queues and of other clients.")
@@ -93,7 +94,7 @@ func (s *search) storyOf(w *way) apitypes.Story {
 	return story
 }
 
-// parse hides another user's client id, so that no search can match it.
+// parse reads a record. It blanks another user's client id, so that a search can't probe for that id.
 func (s *search) parse(r *record, position uint64, encoded []byte) error {
 	err := r.parse(position, encoded)
 	if r.Client != "" && !s.rights.Owns(r.User) {
@@ -102,7 +103,8 @@ func (s *search) parse(r *record, position uint64, encoded []byte) error {
 	return err
 }
 
-// findMatches creates the groups. It returns the position from which all matches have one.
+// findMatches is the first pass. It reads backwards, and creates a group for each matching fingerprint, up to
+// Query.Count groups. It returns the position down to which every match has its group.
 func (s *search) findMatches() (uint64, error) {
 	type match struct{ position, fingerprint uint64 }
 	var matches []match
@@ -134,7 +136,8 @@ func (s *search) findMatches() (uint64, error) {
 	return s.From, nil
 }
 
-// collect is the visitor of the second pass.
+// collect is the second pass. It notes the gaps that a record reports, and adds the record to its group if the viewer
+// may see it. A viewer who may see a publish may also see its refusal.
 func (s *search) collect(position uint64, encoded []byte, dropped uint64) error {
 	fingerprint := fingerprintOf(encoded)
 	g := s.groups[fingerprint]
@@ -159,7 +162,8 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	return nil
 }
 
-// add makes room by omitting the oldest steps, until the match is in the middle.
+// add appends a step. A full group should keep the steps on both sides of its match. So it drops its oldest steps until
+// the match is in the middle, and from then on omits the new steps.
 func (g *group) add(r *record) {
 	for len(g.steps) >= maxSteps || g.bytes > maxGroupBytes {
 		g.omitted++
@@ -174,22 +178,22 @@ func (g *group) add(r *record) {
 	g.bytes += r.bytes
 }
 
-// matchingWays returns the ways whose newest match lies in the searched part, newest first. So the next page
-// does not repeat them.
-func (s *search) matchingWays(searched uint64) (ways []*way) {
+// matchingPaths returns the paths whose newest match lies between searched and Query.Before, newest first. A path with
+// matches on several pages of results thus appears on only one.
+func (s *search) matchingPaths(searched uint64) (paths []*path) {
 	for _, g := range s.groups {
-		for _, w := range weave(g) {
+		for _, p := range assemblePaths(g) {
 			matches := false
-			for _, r := range w.steps {
+			for _, r := range p.steps {
 				if s.matches(r) {
-					w.match, matches = max(w.match, r.position), true
+					p.match, matches = max(p.match, r.position), true
 				}
 			}
-			if matches && w.match >= searched && w.match < s.Before {
-				ways = append(ways, w)
+			if matches && p.match >= searched && p.match < s.Before {
+				paths = append(paths, p)
 			}
 		}
 	}
-	base.Sort(ways, func(a, b *way) int { return cmp.Compare(b.match, a.match) })
-	return ways
+	base.Sort(paths, func(a, b *path) int { return cmp.Compare(b.match, a.match) })
+	return paths
 }

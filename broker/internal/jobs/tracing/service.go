@@ -134,6 +134,7 @@ func (s *Service) tick() ([]definition, []*topology.Queue) {
 	return s.mu.traces, s.mu.streams
 }
 
+// markAbsent records a gap in each running trace, for each broker that has become unreachable since the last call.
 func (s *Service) markAbsent(absent []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,8 +148,10 @@ func (s *Service) markAbsent(absent []string) {
 	s.mu.absent = absent
 }
 
-// tidy does the work that is due. A former leader may do it too: definitions change by compare-and-set, and a
-// definition is older than its stream, so a stream without one will never get one.
+// tidy ends and deletes the traces that are due, deletes streams without a trace, and declares missing streams.
+//
+// A deposed leader may still run it, which does no harm. Definitions change by compare-and-set. And a definition is
+// stored before its stream is declared, so a stream without a definition can't belong to a trace that is starting.
 func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()

@@ -11,17 +11,21 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Traces give up their space before a disk alarm can begin. A broker that comes close to its alarm pauses the traces
-// whose streams it holds, at all brokers, and cuts those streams until it has room again.
+// A disk alarm blocks all publishers, so a trace must not cause one. A broker that holds a trace's stream:
+//
+//  1. pauses the trace at all brokers, when its disk is close to the alarm or is filling fast,
+//  2. trims the stream while the disk is close to the alarm,
+//  3. resumes the trace once the disk has had enough room for pauseTime.
 
 const (
-	// minRoom is the distance from the alarm at which that begins, plus what the disk may lose in lookAhead ticks.
+	// A disk is close to its alarm if fewer than minRoom bytes remain until then. It is filling fast if it would get
+	// that close within lookAhead ticks.
 	minRoom, lookAhead = 64 << 20, 4
 	// A pause ends after pauseTime with enough room.
 	pauseTime = 5 * time.Second
 )
 
-// shortage is the latest time at which a trace has given up its space. It is a stored format.
+// shortage describes a trace's latest pause: which broker lacked space, and until when. It is a stored format.
 type shortage struct {
 	Broker string    `json:"broker"`
 	Ended  time.Time `json:"ended,omitzero"`
@@ -29,12 +33,13 @@ type shortage struct {
 
 func (s shortage) lasts() bool { return s.Broker != "" && s.Ended.IsZero() }
 
-// diskWatch belongs to the service's goroutine.
+// diskWatch holds the disk's room at the last tick, and when it last lacked room. The service's goroutine owns it.
 type diskWatch struct {
 	room    int64
 	shortAt time.Time
 }
 
+// guardDisk takes the steps above, once in each tick.
 func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()
@@ -57,12 +62,15 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 	return err
 }
 
+// mayEnd reports whether this broker may end a pause. The broker that lacked space ends it. If that broker is gone, the
+// topology's leader does.
 func (s *Service) mayEnd(short shortage) bool {
 	return short.Broker == s.Broker || (s.Metadata.LeadingTerm() != 0 && !slices.Contains(s.Metadata.Cluster.Peers.Living(), short.Broker))
 }
 
-// giveUpSpace leaves a small trace alone, because its end would not help the disk.
-func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topology.Queue, cuts bool) error {
+// giveUpSpace pauses a trace. If trims is set, it also removes the older half of the steps, or all of them if they fill
+// at most two segments. It leaves a trace below minBytes alone, because that would hardly help the disk.
+func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topology.Queue, trims bool) error {
 	group := s.Metadata.Gateways.Get(stream.Group)
 	info, err := group.Stream(ctx, stream.ID, "")
 	if err != nil || info.Bytes < minBytes {
@@ -73,7 +81,7 @@ func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topolog
 		d.Shortage = shortage{Broker: s.Broker}
 		err = s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, d.value()))
 	}
-	if err != nil || !cuts {
+	if err != nil || !trims {
 		return err
 	}
 	offset := info.Next // Only whole segments are freed.

@@ -120,7 +120,7 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 		return nil, err
 	}
 	if w.config.Tap.IsOn() {
-		w.trace(d, m.ID, &content, way{exchange, keys[0], d.passed, queues, ifNone})
+		w.trace(d, m.ID, &content, tracedRoute{exchange, keys[0], d.passed, queues, ifNone})
 	}
 	if len(queues) == 0 {
 		d.fates.discard(ifNone)

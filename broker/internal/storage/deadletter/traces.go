@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// way is the route of a dead letter.
-type way struct {
+// tracedRoute is the route of a dead letter.
+type tracedRoute struct {
 	exchange, key string
 	passed        []string // further exchanges
 	queues        []*topology.Queue
@@ -17,14 +17,14 @@ type way struct {
 
 // tracedDeath is a dead message that a trace follows. Its step is reported once its fate is known.
 type tracedDeath struct {
-	way
+	tracedRoute
 	message *traces.Traced
 	step    traces.Step
 	letter  int // its index in fates.letters, if it has queues
 }
 
 // trace notes a message if a trace follows it. Call it just before the dead letter is appended.
-func (w *Worker) trace(d *deadLetters, id entry.MessageID, c *entry.Content, to way) {
+func (w *Worker) trace(d *deadLetters, id entry.MessageID, c *entry.Content, to tracedRoute) {
 	from := d.job.record
 	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: c.Body}
 	traced := w.config.Tap.OfQueue(from.Vhost, from.Name).Match(&m)
@@ -50,7 +50,7 @@ func (w *Worker) traceWithoutExchange(d *deadLetters, in *batch, id entry.Messag
 		scope.Missed(1)
 		return
 	}
-	w.trace(d, id, &content, way{ifNone: figures.NoDeadLetterExchange})
+	w.trace(d, id, &content, tracedRoute{ifNone: figures.NoDeadLetterExchange})
 }
 
 // reportTraced reports the messages that leave their queue. REQUIRES: all groups have answered.

@@ -11,23 +11,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// wasWithheld replaces the reason of a queue, which can't tell the broker's rejection from a client's.
+// The broker withholds a message from a client by rejecting it, and the queue records an ordinary rejection. A story
+// shows the reason wasWithheld instead, so that it doesn't blame the client.
 const wasWithheld traces.Reason = "withheld"
 
-// tell turns a way into its story. All names in sentences are quoted, so they hold no control characters.
-func tell(w *way, viewer *rights, exists func(queue string) bool) apitypes.Story {
-	first := w.steps[0]
+// tell turns a path into its story. All names in sentences are quoted, so they hold no control characters.
+func tell(p *path, viewer *rights, exists func(queue string) bool) apitypes.Story {
+	first := p.steps[0]
 	story := apitypes.Story{
 		MessageID: first.MessageID, Exchange: first.Exchange, RoutingKey: first.RoutingKey, Size: first.Size,
 		CorrelationID: first.CorrelationID, TraceID: string(traces.TraceID([]byte(first.Parent))),
-		Headers: map[string]string{}, Payload: w.group.body, Notes: notesOf(w, viewer, exists),
+		Headers: map[string]string{}, Payload: p.group.body, Notes: notesOf(p, viewer, exists),
 	}
 	for name, value := range first.allHeaders() {
 		story.Headers[string(name)] = string(value)
 	}
-	for i, r := range w.steps {
+	for i, r := range p.steps {
 		step := r.Step
-		if i > 0 && w.steps[i-1].Kind == traces.Withheld && r.isRemoval() && r.Reason == traces.WasRejected {
+		if i > 0 && p.steps[i-1].Kind == traces.Withheld && r.isRemoval() && r.Reason == traces.WasRejected {
 			step.Reason = wasWithheld
 		}
 		if !viewer.Owns(step.User) {
@@ -42,9 +43,9 @@ func tell(w *way, viewer *rights, exists func(queue string) bool) apitypes.Story
 	return story
 }
 
-func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []string) {
+func notesOf(p *path, viewer *rights, exists func(queue string) bool) (notes []string) {
 	var waiting, gone, hidden []string
-	for _, queue := range w.open {
+	for _, queue := range p.open {
 		switch {
 		case !viewer.mayReadQueue(queue):
 			hidden = append(hidden, queue)
@@ -57,10 +58,10 @@ func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []st
 	if len(waiting) > 0 {
 		notes = append(notes, fmt.Sprintf("It was last seen in %s.", named("queue", waiting, 0)))
 	}
-	if len(w.doubtful) > 0 {
-		notes = append(notes, fmt.Sprintf("The publish has failed, but %s may hold the message.", named("queue", w.doubtful, 0)))
+	if len(p.doubtful) > 0 {
+		notes = append(notes, fmt.Sprintf("The publish has failed, but %s may hold the message.", named("queue", p.doubtful, 0)))
 	}
-	if slices.ContainsFunc(w.steps, func(r *record) bool { return r.MoreQueues > 0 }) {
+	if slices.ContainsFunc(p.steps, func(r *record) bool { return r.MoreQueues > 0 }) {
 		notes = append(notes, fmt.Sprintf("This story follows only %d queues of a route. The others may still hold the message.", traces.MaxNames))
 	}
 	if len(gone) > 0 {
@@ -69,14 +70,14 @@ func notesOf(w *way, viewer *rights, exists func(queue string) bool) (notes []st
 	if len(hidden) > 0 {
 		notes = append(notes, fmt.Sprintf("You may not read %s, so the steps there are left out.", named("queue", hidden, 0)))
 	}
-	if w.steps[0].Queue != "" {
+	if p.steps[0].Queue != "" {
 		notes = append(notes, "Its publish is not among the steps that were found.")
 	}
-	if w.hasEqual {
+	if p.hasEqual {
 		notes = append(notes, "Other messages are equal to this one, so their steps may be mixed up. They are copies from retries, or lack unique message ids.")
 	}
-	if w.group.omitted > 0 {
-		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", w.group.omitted))
+	if p.group.omitted > 0 {
+		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", p.group.omitted))
 	}
 	return notes
 }

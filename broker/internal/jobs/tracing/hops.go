@@ -1,0 +1,97 @@
+package tracing
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// hop holds the steps of one message in one queue: its deliveries, their outcomes, and its removal. A message that
+// enters the queue again gets a new number there, and so a new hop.
+type hop struct {
+	queue  string
+	number uint64
+	steps  []*record
+}
+
+func (h *hop) wasStored() bool { return h.steps[0].wasStored() }
+
+// precedes orders two hops of one queue by their numbers. A hop whose message was not stored comes last.
+func (h *hop) precedes(other *hop) bool {
+	return h.wasStored() && (h.number < other.number || !other.wasStored())
+}
+
+// wasStored reports whether the step's queue has stored the message. A queue that turns a message away reports a removal
+// with the number 0. The number alone doesn't tell, because a stream's first message has the number 0 too.
+func (r *record) wasStored() bool { return r.Number != 0 || !r.isRemoval() }
+
+// isRemoval reports whether the queue has ended the hop with this step.
+func (r *record) isRemoval() bool {
+	return r.Kind == traces.DeadLettered || r.Kind == traces.Discarded || r.Kind == traces.Refused || r.Kind == traces.WasMoved
+}
+
+// isDone reports whether the step ends the hop, with no further step of the queue.
+func (r *record) isDone() bool {
+	return r.Kind == traces.Acked || (r.Kind == traces.Withheld && r.Reason == "")
+}
+
+// attempt is a delivery with its outcome, or a single step.
+type attempt []*record
+
+// isOpen reports whether the attempt is a delivery without an outcome.
+func (t attempt) isOpen() bool { return len(t) == 1 && t[0].Kind == traces.Delivered }
+
+// rank orders the attempts of a hop: the first delivery, requeued deliveries, unanswered deliveries, the delivery that
+// was settled, and last the removal by the queue.
+func (t attempt) rank() int {
+	switch last := t[len(t)-1]; {
+	case last.isRemoval():
+		return 4
+	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // Even if it was acked, because a failure can lose an ack.
+		return 0
+	case last.Kind == traces.Acked || last.Kind == traces.Rejected || last.Kind == traces.Withheld:
+		return 3
+	case t.isOpen():
+		return 2
+	}
+	return 1
+}
+
+// inOrder returns the hop's steps in causal order. Only the times within one connection can be compared, so it:
+//
+//  1. pairs each delivery with the next outcome on the same connection,
+//  2. pairs each loss of a consumer's broker, which names no connection, with a delivery that is still open,
+//  3. sorts these attempts by rank, and then by their positions in the stream.
+func (h *hop) inOrder() []*record {
+	base.SortStable(h.steps, func(a, b *record) int { return a.Time.Compare(b.Time) })
+	var attempts []attempt
+	for _, r := range h.steps {
+		i := slices.IndexFunc(attempts, func(t attempt) bool { return t.isOpen() && t[0].Connection == r.Connection })
+		if i >= 0 && r.Kind != traces.Delivered && !r.isRemoval() {
+			attempts[i] = append(attempts[i], r)
+		} else if r.Reason != traces.BrokerLost {
+			attempts = append(attempts, attempt{r})
+		}
+	}
+	byRank := func(a, b attempt) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a[0].position, b[0].position)) }
+	base.Sort(attempts, byRank)
+	for _, r := range h.steps {
+		if r.Reason != traces.BrokerLost {
+			continue
+		}
+		if i := slices.IndexFunc(attempts, attempt.isOpen); i >= 0 {
+			attempts[i] = append(attempts[i], r)
+		} else {
+			attempts = append(attempts, attempt{r})
+		}
+	}
+	base.Sort(attempts, byRank)
+	for i, t := range attempts {
+		if t[len(t)-1].Kind == traces.Withheld { // The delivery has not left the broker.
+			attempts[i] = t[len(t)-1:]
+		}
+	}
+	return slices.Concat(attempts...)
+}

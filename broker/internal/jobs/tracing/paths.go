@@ -1,0 +1,160 @@
+package tracing
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// Steps reach the stream in any order, and the brokers' clocks differ. Sorted by time, a story could show an ack before
+// its publish. So the order comes from the meaning of the steps:
+//
+//  1. The steps of one message in one queue form a hop: see hops.go.
+//  2. Each publish begins a path. The publish names its queues, and the path gets one hop in each of them.
+//  3. If a hop ends with a dead letter or a move, the path continues in the target queues.
+//  4. Hops may be left over, because the trace lacks their publish. They begin paths of their own.
+
+// path holds the steps of one message, in causal order.
+type path struct {
+	group    *group
+	steps    []*record
+	open     []string // the queues that the message has entered, but not left
+	doubtful []string // the queues that may have stored it, although its publish has failed
+	hasEqual bool     // other messages have the same fingerprint, so their steps may be mixed up
+	match    uint64   // the position of its newest step that the query matches
+}
+
+// assembler holds the hops that belong to no path yet, in the order in which they begin in the stream.
+type assembler struct{ hops []*hop }
+
+// assemblePaths returns one path for each message of a group. A group has several messages if they are equal, for
+// example after a publisher's retry.
+func assemblePaths(g *group) (paths []*path) {
+	var asm assembler
+	for _, r := range g.steps {
+		if r.Queue != "" {
+			asm.add(r)
+		} else if p := refusedBy(r, paths); p != nil {
+			p.steps = append(p.steps, r)
+		} else {
+			paths = append(paths, &path{group: g, steps: []*record{r}})
+		}
+	}
+	// If a publish was refused and then repeated, a hop most likely belongs to the repeat. So the accepted publishes,
+	// which have one step so far, take their hops before the refused ones, which have two.
+	base.SortStable(paths, func(a, b *path) int { return cmp.Compare(len(a.steps), len(b.steps)) })
+	for _, p := range paths {
+		isRefused := len(p.steps) > 1
+		asm.enter(p, p.steps[0].Queues)
+		if isRefused {
+			p.markDoubtfulQueues()
+		}
+	}
+	for len(asm.hops) > 0 { // The trace lacks the publishes of these messages.
+		if i := slices.IndexFunc(paths, (*path).isInHistory); i >= 0 {
+			asm.enter(paths[i], []string{asm.firstQueue()})
+			continue
+		}
+		p := &path{group: g}
+		asm.enter(p, []string{asm.firstQueue()})
+		paths = append(paths, p)
+	}
+	for _, p := range paths {
+		p.hasEqual = len(paths) > 1
+	}
+	return paths
+}
+
+// isInHistory reports whether an exchange's recent history keeps the message. Such a message also reaches queues that
+// are bound later, which its publish doesn't name.
+func (p *path) isInHistory() bool { return p.steps[0].Reason == traces.InHistory }
+
+// markDoubtfulQueues corrects the path of a refused publish. A queue without any step may or may not have stored the
+// message, so it moves from open to doubtful. After a rollback it has stored nothing, and leaves both lists.
+func (p *path) markDoubtfulQueues() {
+	p.open = slices.DeleteFunc(p.open, func(queue string) bool {
+		hasStep := slices.ContainsFunc(p.steps[1:], func(r *record) bool { return r.Queue == queue || slices.Contains(r.Queues, queue) })
+		if !hasStep && p.steps[1].Reason != traces.RolledBack {
+			p.doubtful = append(p.doubtful, queue)
+		}
+		return !hasStep
+	})
+}
+
+// refuses reports whether the step can be the refusal of the given publish.
+func (r *record) refuses(publish *record) bool {
+	return r.Kind == traces.Refused && r.Queue == "" && publish.Kind == traces.Published && publish.Connection == r.Connection
+}
+
+// refusedBy returns the path whose publish the step refuses, or nil.
+func refusedBy(r *record, paths []*path) *path {
+	for _, p := range slices.Backward(paths) {
+		if len(p.steps) == 1 && r.refuses(p.steps[0]) {
+			return p
+		}
+	}
+	return nil
+}
+
+// add puts a step into the hop with the same queue and number. If the queue has not stored the message, the step has no
+// number, and gets a hop of its own.
+func (asm *assembler) add(r *record) {
+	i := slices.IndexFunc(asm.hops, func(h *hop) bool { return h.queue == r.Queue && h.number == r.Number && h.wasStored() })
+	if i < 0 || !r.wasStored() {
+		i = len(asm.hops)
+		asm.hops = append(asm.hops, &hop{queue: r.Queue, number: r.Number})
+	}
+	asm.hops[i].steps = append(asm.hops[i].steps, r)
+}
+
+// firstQueue guesses where a path without a publish begins. It returns a queue that has more hops than the other hops'
+// dead letters and moves explain. If the hops form a cycle, it returns the queue of the oldest hop.
+func (asm *assembler) firstQueue() string {
+	unexplained := map[string]int{}
+	for _, h := range asm.hops {
+		unexplained[h.queue]++
+		for _, r := range h.steps {
+			for _, queue := range r.Queues {
+				unexplained[queue]--
+			}
+		}
+	}
+	i := slices.IndexFunc(asm.hops, func(h *hop) bool { return unexplained[h.queue] > 0 })
+	return asm.hops[max(i, 0)].queue
+}
+
+// take removes and returns the earliest hop in a queue, or nil.
+func (asm *assembler) take(queue string) (first *hop) {
+	for _, h := range asm.hops {
+		if h.queue == queue && (first == nil || h.precedes(first)) {
+			first = h
+		}
+	}
+	asm.hops = slices.DeleteFunc(asm.hops, func(h *hop) bool { return h == first })
+	return first
+}
+
+// enter extends a path by one hop in each of the queues, and then follows the dead letters and moves of those hops.
+func (asm *assembler) enter(p *path, queues []string) {
+	hops := make([]*hop, len(queues))
+	for i, queue := range queues {
+		hops[i] = asm.take(queue)
+	}
+	for i, h := range hops {
+		if h == nil {
+			p.open = append(p.open, queues[i])
+			continue
+		}
+		p.steps = append(p.steps, h.inOrder()...)
+		switch last := p.steps[len(p.steps)-1]; {
+		case len(last.Queues) > 0:
+			asm.enter(p, last.Queues)
+		case last.Reason == traces.Moved && len(asm.hops) > 0:
+			asm.enter(p, []string{asm.firstQueue()})
+		case !last.isDone() && !last.isRemoval():
+			p.open = append(p.open, h.queue)
+		}
+	}
+}
