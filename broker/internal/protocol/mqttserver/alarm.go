@@ -10,15 +10,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// A client may leave and return during an alarm. Its last messages and its will must precede its new messages, so
-// they pass the alarm. A few messages pass when it leaves, and more only when it returns.
+// An alarm stops the broker from reading publishes. A client may leave and reconnect meanwhile. If its last messages and
+// its will waited for the alarm's end, its new messages could overtake them. So they pass the alarm, within a budget:
+// a small rest of input when the client leaves (afterLeaving), and more when it reconnects (dropsAsReplaced).
 
 // blockedLeaveTime replaces leaveTime during an alarm. A blocked connection looks at its socket once a second.
 const blockedLeaveTime = 1500 * time.Millisecond
 
 var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers, and the broker takes no more wills until it ends")
 
-// afterLeaving runs if the client leaves while its input waits.
+// afterLeaving runs if the client hangs up while its input is still unread. It lets a small rest pass the alarm.
 func (c *connection) afterLeaving(ctx context.Context) {
 	rest, isAll := c.Rest()
 	c.spareWill(ctx, rest)
@@ -27,8 +28,9 @@ func (c *connection) afterLeaving(ctx context.Context) {
 	}
 }
 
-// dropsAsReplaced reports whether a message must not be published, because its connection has lost its session.
-// For a retained one, the commit would end the connection, with the other messages that an alarm has held up.
+// dropsAsReplaced reports whether a message must be dropped, because another connection has taken the session. An
+// ordinary message still passes while the budget for late publishes lasts. A retained message never does: its commit
+// would fail and end the connection, and the messages behind it would be lost too.
 func (c *connection) dropsAsReplaced(p *mqtt.Publish) bool {
 	if p.Retain {
 		return !c.holdsSession()

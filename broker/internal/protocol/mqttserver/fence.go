@@ -26,8 +26,9 @@ func (c *connection) changeBinding(ctx context.Context, ch *channel, b topology.
 	return err
 }
 
-// checkAfterPause asks the cluster whether the connection still holds its session, once after each pause of this
-// process. The socket may hold packets that are older than the successor's, and the queues know no holders.
+// checkAfterPause asks the cluster whether the connection still holds its session, once after each pause of this process.
+// The client may have reconnected elsewhere during the pause. Queues don't check who holds a session, so they would
+// store the old packets in this socket after the client's newer ones.
 func (c *connection) checkAfterPause(ctx context.Context) error {
 	pauses := c.server.Pause.Epoch()
 	if pauses == c.pauses {

@@ -25,9 +25,9 @@ const (
 )
 
 const (
-	// An orphan is a flight whose message may come again: it is from an earlier connection, or its ack may have
-	// missed the message. The message may also be settled, expired or purged. It counts as gone once a new message
-	// comes, orphanTime after the latest orphan has begun.
+	// An orphan is a flight whose message the queue may deliver again: the flight is from an earlier connection, or its
+	// ack may have missed the message. The sender keeps it to recognize that copy. But the copy may never come, if the
+	// message was settled, has expired or was purged. So orphans end after orphanTime: see endOrphans.
 	orphanTime = time.Minute
 	// maxOrphans bounds the orphans of a client that keeps reconnecting. It is twice the largest window.
 	maxOrphans = 2000
@@ -188,8 +188,9 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 	}
 }
 
-// endOrphans is called for a message that was never delivered before. All older ones have come by then, unless
-// the queue is moving.
+// endOrphans stops waiting for the orphans' messages, once orphanTime has passed. It is called for a message that was
+// never delivered before. A queue redelivers older messages first, so no copy can follow, unless the queue is being
+// relocated.
 func (s *sender) endOrphans(h messaging.Handout) {
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
 		return

@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// exactBindings is how many patterns a hub binds as they are. It binds further ones by their first words,
-// and after as many of those, binds "#". So any number of clients takes a bounded part of the topology.
+// exactBindings bounds a hub's share of the topology, however many clients it has. The hub binds this many patterns
+// exactly. It binds as many further ones by their first word, as "word.#". Beyond that, it binds "#".
 const exactBindings = 500
 
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")

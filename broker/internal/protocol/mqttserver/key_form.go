@@ -12,8 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// The form of the routing keys belongs to the cluster: see topology.TopicKeys. A broker whose settings name a form
-// sets it once after its start. A connection keeps the form that it has found, and ends when that changes.
+// The form says how a topic becomes a routing key, for example whether a dot separates levels. Publishers and subscribers
+// with different forms would miss each other, so the whole cluster has one: see topology.TopicKeys. A broker whose
+// settings name a form sets it once after its start. A connection ends when the form changes.
 
 // drainTime is how long a session that has returned may take to read the messages from before a change of the form.
 const drainTime = 24 * time.Hour

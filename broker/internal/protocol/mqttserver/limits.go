@@ -75,8 +75,8 @@ func (c *connection) checkQueueRoom(s *subscription) error {
 	})
 }
 
-// limitsOf returns the limits on what a batch adds at the client's wish. The other changes must not fail: the state
-// of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
+// limitsOf returns the limits for a batch. Only new retained messages and new subscriptions have one. Other changes must
+// not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
 func (c *connection) limitsOf(b *batch) (limits mqttstate.Limits) {
 	all := c.server.Store.MQTTLimits()
 	if len(b.retains) > 0 {

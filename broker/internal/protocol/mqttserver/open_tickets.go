@@ -12,14 +12,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// The reader only begins a ticket and routes its messages. A goroutine then waits for the queues, and ends the ticket.
-// If the reader waited itself, the two logs would never work at the same time, and a queue without a leader would
-// hold up the client's pings and acknowledgements.
+// A ticket keeps the retained messages of a topic in order: see ticket.go. It stays open until the queues have stored its
+// messages. The connection's reader must not wait for that. A queue without a leader would hold up the client's pings and
+// acks, and the topology and the queues could never commit in parallel. So the work is divided:
+//
+//  1. The reader commits a batch that begins a ticket and retains the messages (openTicket).
+//  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
+//  3. A goroutine waits for the queues' confirms, and withdraws the messages that they have refused (finishTicket).
+//  4. The connection's next batch ends the ticket. If none comes soon, the goroutine ends it (endTicket).
 
 const (
-	// lingerTime delays the end of a ticket that nobody awaits. A busy writer's next ticket ends it without a commit.
+	// lingerTime is how long step 4 waits for a next batch, which saves a commit.
 	lingerTime = 10 * time.Millisecond
-	// maxOpenBytes is the size of a connection's open tickets from which the next one waits.
+	// maxOpenBytes bounds the memory of a connection's open tickets. Above it, the reader waits before it opens another.
 	maxOpenBytes = 1 << 20
 	// ticketOps is the number of ops before a batch's first retained message: see connection.openTicket.
 	ticketOps = 2
@@ -31,15 +36,16 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64
 	messages uint32 // see nextNumber
-	// stamp differs between all open tickets, and takes one byte. It is the uid of their retained messages.
-	// Otherwise the withdrawal of a refused message would also hit an equal, later one.
-	stamp    uint64
-	finished atomic.Uint64 // the number of the latest ticket that may end; 0 if a batch has that op already
+	// A withdrawal finds its retained message by the content, so it could also remove an equal message of a later ticket.
+	// To make the two differ, each carries its ticket's stamp as its uid. No two open tickets have the same stamp.
+	stamp uint64
+	// finished is the number of the latest ticket that has passed step 3. It is 0 once a batch has taken over step 4.
+	finished atomic.Uint64
 }
 
 type openTicket struct {
-	finished chan struct{} // closed after those of all earlier tickets
-	bytes    int64         // of its messages and of those that they have replaced
+	finished chan struct{} // closed when this ticket and all earlier ones have passed step 3
+	bytes    int64         // the size of its messages, plus the retained messages that they have replaced
 }
 
 func (t openTicket) isFinished() bool {
@@ -51,7 +57,7 @@ func (t openTicket) isFinished() bool {
 	}
 }
 
-// nextNumber returns a value for answer.retained.
+// nextNumber numbers a retained message, so that a refusal can be matched with it. It skips 0: see answer.retained.
 func (o *openTickets) nextNumber() uint32 {
 	o.messages = o.messages%math.MaxUint32 + 1
 	return o.messages
@@ -65,7 +71,7 @@ func (c *connection) openTicket() {
 	c.batch.ops = append(topology.AppendEndTicket(t.appendFence(nil), c.tickets.finished.Swap(0)), begin...)
 }
 
-// awaitTickets waits until at most so many tickets are open, with at most maxOpenBytes.
+// awaitTickets waits until the open tickets are within the given number, and within maxOpenBytes.
 func (c *connection) awaitTickets(most int) {
 	o := &c.tickets
 	for len(o.list) > 0 {
@@ -81,7 +87,7 @@ func (c *connection) awaitTickets(most int) {
 	}
 }
 
-// routeInOrder does the work that waits for the commit of a batch with retained messages.
+// routeInOrder takes step 2 for a committed batch, and starts the goroutine for steps 3 and 4.
 func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 	t, retains, o := b.ticket, b.retains, &c.tickets
 	if t.ask((*mqttstate.Tickets).MustWait) {
@@ -109,7 +115,8 @@ func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// finishTicket withdraws a ticket's refused messages, and then lets the client know.
+// finishTicket withdraws the retained messages that a queue has refused. Only then does it send the refusals, so that
+// the client never finds a refused message retained.
 func (c *connection) finishTicket(ctx context.Context, t *ticket, retains []pendingRetain) {
 	if refused := c.answers.refusedOf(retains); len(refused) > 0 {
 		if err := t.withdraw(ctx, retains, refused); err != nil {
@@ -121,7 +128,8 @@ func (c *connection) finishTicket(ctx context.Context, t *ticket, retains []pend
 	c.tickets.finished.Store(t.number)
 }
 
-// endTicket commits the end of a finished ticket, unless a later ticket does that.
+// endTicket commits the end of a finished ticket, and retries after a failure. It stops if a later batch or ticket has
+// taken that over. It skips lingerTime if another writer waits for the ticket.
 func (c *connection) endTicket(ctx context.Context, t *ticket) {
 	pause := lingerTime
 	if t.ask((*mqttstate.Tickets).IsAwaited) {

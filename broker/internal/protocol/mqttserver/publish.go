@@ -163,8 +163,9 @@ func (c *connection) receive(id uint16) (sequence uint64, err error) {
 	return in.last, nil
 }
 
-// noteStored marks the messages that are known to be stored, because their queues may have forgotten them by
-// the time of a repeated PUBLISH. It returns the sequence number before the first message that is in doubt.
+// noteStored marks the messages that their queues have confirmed, so that a repeated PUBLISH is only answered. It must not
+// be published again, because the queues may have forgotten its number by then. noteStored returns the sequence number
+// before the first message that is still in doubt.
 func (c *connection) noteStored() (settled uint64) {
 	stored := c.answers.takeStored()
 	slices.Sort(stored)

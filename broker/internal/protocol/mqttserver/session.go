@@ -15,15 +15,24 @@ import (
 )
 
 const (
-	// leaveTime is how long CONNECT waits for the former connection to end by itself. A client that has sent
-	// DISCONNECT may reconnect before the broker has read it, and its will must not be published then.
+	// A client may send DISCONNECT, and reconnect before the broker has read that packet. Replacing the former connection
+	// at once would publish its will by mistake. So CONNECT waits up to leaveTime for that connection to end by itself.
 	leaveTime = 250 * time.Millisecond
-	// tidyTime is how long CONNECT waits for the steward, so that a will precedes the client's new messages.
+	// The steward (package mqttsteward) may be publishing the session's will when the client returns. The will must
+	// precede the client's new messages, so CONNECT waits up to tidyTime for the steward.
 	tidyTime = 5 * time.Second
+	// pollTime is the shortest pause between two attempts to consume a queue that the former connection still has.
 	pollTime = 5 * time.Millisecond
 )
 
-// takeSession makes the connection the holder of its session. It reports whether the session goes on.
+// takeSession makes the connection the holder of its session: the only connection that may change it. The result is
+// CONNACK's flag Session Present. The steps are:
+//
+//  1. Check the will, and that a new session fits the limits.
+//  2. Replace the former holder: see claim.
+//  3. List the connection at the server, which from then on closes it if it loses the session.
+//  4. Check that it has not lost the session between steps 2 and 3, which the server would have missed.
+//  5. Resume the subscriptions.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
 	mine := mqttstate.Session{Client: c.client, Login: c.login()}
 	if p.Will != nil {
@@ -54,8 +63,12 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 	return c.resume(ctx, session, present)
 }
 
-// resume continues a session, and starts the consumers of its queues. Queues without a session come from
-// RabbitMQ or from a backup; their bindings are the subscriptions.
+// resume restores a session's subscriptions and its unfinished messages of QoS 2, and starts to consume its queues.
+// It returns the flag Session Present, corrected for two cases:
+//
+//   - The queues exist without a session, because they come from RabbitMQ or from a backup. Their bindings become the
+//     subscriptions, and the session counts as present.
+//   - A subscription's queue was deleted. The session counts as absent, so that the client subscribes again.
 func (c *connection) resume(ctx context.Context, session *mqttstate.Session, present bool) (bool, error) {
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
@@ -94,7 +107,7 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 	return present, nil
 }
 
-// subscriptionsOf returns the subscriptions for which the bindings of a session's queues stand.
+// subscriptionsOf converts the bindings of a session's queues to subscriptions.
 func (c *connection) subscriptionsOf(queues []*topology.Queue) (list []*subscription) {
 	c.server.Store.View(func(t *topology.State) {
 		for _, q := range queues {
@@ -114,7 +127,8 @@ func (c *connection) holdsSession() bool {
 	return c.server.Sessions.Holds(c.vhost, c.client, c.holder)
 }
 
-// changeOf returns the change that saves some parts of the session. WillPart deletes the will.
+// changeOf returns a change that saves the given parts of the session, if the connection still holds it then. The change
+// never carries a will, so saving WillPart deletes the stored will.
 func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 	change := &mqttstate.Change{IfHolder: c.holder, Parts: parts, Session: mqttstate.Session{Client: c.client}}
 	if parts&mqttstate.SubscriptionsPart != 0 {
@@ -130,7 +144,9 @@ func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 	return change
 }
 
-// leaveSession gives the session up after the connection's end. The steward does the rest.
+// leaveSession gives the session up after the connection has ended. A clean session that leaves no work is deleted, by
+// a change without parts. Any other session is marked as disconnected. The steward then publishes its will, and ends it
+// when it expires.
 func (c *connection) leaveSession(ctx context.Context) {
 	if c.holder == 0 {
 		return
@@ -146,8 +162,8 @@ func (c *connection) leaveSession(ctx context.Context) {
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 		c.addDeparture(change)
 	}
-	// PUBCOMP saves nothing, so the next connection would keep those flights as orphans. After a failure,
-	// the flights may be ahead of the changes that belong to them.
+	// PUBCOMP ends a flight (see flights.go) without a save. So save the flights now, or the next connection would resume
+	// finished ones. Don't save them after a failure: they may then name messages whose changes were never committed.
 	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
 		change.Parts |= mqttstate.FlightsPart
 		change.Flights = c.appendFlights(nil)
@@ -156,7 +172,7 @@ func (c *connection) leaveSession(ctx context.Context) {
 	c.server.forgetHolder(c.holder, err)
 }
 
-// addDeparture says why the connection has ended.
+// addDeparture adds the reason for the connection's end to a change, for operators.
 func (c *connection) addDeparture(change *mqttstate.Change) {
 	change.Parts |= mqttstate.DeparturePart
 	switch fatal := c.fatal.Load(); {
@@ -169,7 +185,8 @@ func (c *connection) addDeparture(change *mqttstate.Change) {
 	}
 }
 
-// claimError is not nil if the connection's claim may still be applied.
+// claimError returns an error if CONNECT has not succeeded. Its claim may still be committed later, and the session would
+// then have a holder without a connection. The error makes forgetHolder ask the steward to look for such a session.
 func (c *connection) claimError() error {
 	if c.accepted.Load() {
 		return nil

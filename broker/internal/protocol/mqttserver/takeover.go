@@ -38,7 +38,7 @@ const (
 // errOvertaken says that the holder has changed since the takeover was planned.
 var errOvertaken = errors.New("the session has another holder")
 
-// takeover is one attempt of claim.
+// takeover is one attempt to replace a session's holder. MQTT calls that a session takeover.
 type takeover struct {
 	conn *connection
 	old  predecessor
@@ -163,7 +163,8 @@ func (t *takeover) storeNewWill(ctx context.Context) error {
 	return err
 }
 
-// limits gives a client that returns the reserve, because its session has no will while it is away.
+// limits returns the limits for the takeover's changes. A returning client stores its will again, so its session grows.
+// A full cluster must not lock that client out, so a persistent session may use the reserve above the limit.
 func (t *takeover) limits() mqttstate.Limits {
 	limits := t.conn.server.Store.MQTTLimits()
 	if t.old.IsPersistent() {

@@ -10,8 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A message with RETAIN passes two logs: first the topology's, and then those of its queues. Its writer takes a
-// ticket for that, so that they agree: see mqttstate.Tickets.
+// A message with RETAIN is stored twice: first in the topology, as its topic's retained message, and then in its queues.
+// Two writers of one topic could reach the queues in the opposite order. Present and future subscribers would then
+// disagree on the latest value. So each writer takes a ticket in the topology, and routes its message only when the
+// earlier tickets for that topic have ended: see mqttstate.Tickets.
 
 const (
 	// ticketTime bounds the wait for earlier writers, whose broker may be lost.
@@ -33,6 +35,7 @@ func (s *Server) beginTicket(vhost, client string, holder uint64) (*ticket, []by
 	return t, topology.AppendBeginTicket(t.appendFence(nil), t.number)
 }
 
+// appendFence makes the next op depend on the ticket's writer still holding its session.
 func (t *ticket) appendFence(dst []byte) []byte {
 	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
 }
@@ -59,9 +62,9 @@ func (t *ticket) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
-// withdraw undoes the retaining of refused messages: such a topic gets its latest accepted message back.
-// A deletion stands, because
-// the topology can't tell it from another writer's later deletion. refused has the values of answer.retained.
+// withdraw undoes the retaining of refused messages: each of their topics gets its latest accepted message back.
+// A refused deletion is not undone, because the topology can't tell it from another writer's later deletion.
+// The keys of refused are values of answer.retained.
 func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
 	for _, r := range retains {
@@ -93,7 +96,8 @@ func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused 
 	return commit()
 }
 
-// replaced returns what a key had before the ticket, or nil if this broker has caught up by a checkpoint since.
+// replaced returns the retained message that a key had before the ticket, or an empty one if it had none. It returns nil
+// if this broker has since caught up from a checkpoint, because checkpoints hold no tickets.
 func (t *ticket) replaced(key string) (former *mqttstate.Retained) {
 	t.server.Store.View(func(state *topology.State) {
 		if m, known := state.MQTTState(t.vhost).Tickets().Replaced(t.holder, t.number, key); known {

@@ -80,12 +80,14 @@ func (s *subscription) refusal(m *message) *traces.Step {
 
 func (s *subscription) refuses(m *message) bool { return s.refusal(m) != nil }
 
-// isNoLocal and keepsRetain hold for all of a bridge's own subscriptions. The session doesn't store that: release 0.4.0
-// would take every message for the bridge's own.
+// isNoLocal reports whether the client must not get its own messages back. A bridge never does, except through a shared
+// subscription. That is derived here, and not stored as an option, because release 0.4.0 would then take every message
+// for the bridge's own.
 func (s *subscription) isNoLocal() bool {
 	return s.Options.NoLocal() || (s.conn.isBridge && !s.isShared)
 }
 
+// keepsRetain reports whether deliveries keep the publisher's flag RETAIN. They always do for a bridge.
 func (s *subscription) keepsRetain() bool { return s.Options.KeepsRetain() || s.conn.isBridge }
 
 // matches reports whether the filter matches a topic by the rules of MQTT, in which a dot separates nothing.
