@@ -6,8 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 )
 
-// A federated line has a downstream vhost. The vhost, its upstream, its queue and its exchange all have
-// the line's name. The line's shovel is the queue's consumer, so it also makes the demand.
+// In a federated line, a federation link brings the messages to a queue in a second, downstream vhost. The line's shovel
+// takes them from there to the destination. A federated queue fetches messages only while it has a consumer, and the
+// shovel is that consumer. The vhost, its upstream, its queue and its exchange all have the line's name.
 
 // upstreamPrefix begins the name of the queue in which an exchange's messages wait at the upstream.
 const upstreamPrefix = "federation: "
@@ -18,7 +19,7 @@ func (l line) federateQueue() []request {
 	return append(l.openDownstream(), l.federate("queues", l.from())...)
 }
 
-// federateExchange binds first, so a link that runs has copied the binding.
+// federateExchange creates the binding before the link. So once the link runs, the upstream has the binding too.
 func (l line) federateExchange() []request {
 	requests := append(l.openDownstream(),
 		put(l.downstream("exchanges"), stage.Object{"type": "topic", "durable": true}),

@@ -16,15 +16,16 @@ import (
 // quietTime is how long a stream's shovel must pass nothing, to count as having reached the stream's end.
 const quietTime = 2 * time.Second
 
-// keeper is the operator of one line.
+// keeper plays the operator of one line: a source, a destination, and the links between them. It disturbs the links
+// through the HTTP API, and checks their status.
 type keeper struct {
 	line
 	route *ledger.Route
 	seen  []apitypes.Link // the latest status of the line's links
-	moves int
+	moves int             // how many moves the keeper has started
 
-	record      *ledger.Link
-	lookedAt    time.Duration // when the keeper asked for the status in seen
+	record      *ledger.Link  // tells the ledger when the links were disturbed
+	polledAt    time.Duration // when the keeper asked for the status in seen
 	steadySince time.Duration // since when the links have run unchanged
 	obstructed  bool          // an obstacle may be in place
 }
@@ -37,27 +38,36 @@ func (k *keeper) play() {
 	}
 }
 
+// keepLinks operates a line with a shovel. The ledger would count a message that stays in the source as lost, so the
+// keeper must leave the line working and empty:
+//
+//  1. While the run has faults, it disturbs the links.
+//  2. Once the cluster is healthy, it removes all obstacles.
+//  3. It watches the links until all publishers have ended.
+//  4. It waits until the destination has all messages.
 func (k *keeper) keepLinks() {
-	if len(k.obstacles) > 0 && k.look() { // Only an obstacle that no fault meets counts as reached.
+	// An obstacle counts as tested only if no fault happens meanwhile, which is likeliest at the start.
+	if len(k.obstacles) > 0 && k.pollStatus() {
 		k.obstruct(stage.Pick(k.Actor, k.obstacles))
 	}
 	for k.Working() && k.Phase() == stage.Stormy {
 		k.disturb()
 		k.watchFor(k.Between(0, 4*time.Second))
 	}
-	// A request without an answer may take effect late. So the last word must wait for healthy brokers.
+	// A request that got no answer may still take effect, and put an obstacle back after its removal. So the final
+	// removal waits until the brokers are healthy.
 	for k.Working() && k.Phase() < stage.Calm {
 		k.pause()
 	}
 	for _, o := range k.obstacles {
-		k.insist(o.remove(k.line)...)
+		k.askUntilAgreed(o.remove(k.line)...)
 	}
 	k.obstructed = false
 	if k.finite {
-		k.insist(k.define(k.definition()))
+		k.askUntilAgreed(k.define(k.definition()))
 	}
-	for !k.othersHaveReturned() {
-		if k.look() && k.Phase() == stage.Calm && k.allPass(k.seen) {
+	for !k.publishersHaveEnded() {
+		if k.pollStatus() && k.Phase() == stage.Calm && k.allRunning(k.seen) {
 			k.Progress()
 		}
 		k.pause()
@@ -65,11 +75,12 @@ func (k *keeper) keepLinks() {
 	for k.Context().Err() == nil && !k.hasPassedAll() {
 		k.pause()
 	}
-	k.look()
+	k.pollStatus()
 }
 
 func (k *keeper) pause() { k.Rest(200*time.Millisecond, 600*time.Millisecond) }
 
+// disturb takes one random action against the links, or none.
 func (k *keeper) disturb() {
 	switch n := k.IntN(6); {
 	case n >= 3 && len(k.obstacles) > 0:
@@ -83,7 +94,8 @@ func (k *keeper) disturb() {
 	}
 }
 
-// redefine stores the shovel again. One that reads a stream then begins at its first message.
+// redefine stores a new definition of the shovel. A shovel that reads a stream then starts again at the first message,
+// so the ledger must expect repeats.
 func (k *keeper) redefine() bool {
 	if k.isStream() {
 		k.record.Rewinds()
@@ -91,9 +103,11 @@ func (k *keeper) redefine() bool {
 	return k.ask(k.define(k.definition()))
 }
 
+// obstruct puts an obstacle in place for up to 3 s. It counts the obstacle's event if only the obstacle can have stopped
+// the link: the link ran before, it now gives a reason for waiting, and no fault has happened in between.
 func (k *keeper) obstruct(o obstacle) {
 	faults := k.Faults()
-	passed := k.allPass(k.seen)
+	passed := k.allRunning(k.seen)
 	k.obstructed = true
 	k.record.Troubled(k.World.Now())
 	k.ask(o.put(k.line)...)
@@ -118,22 +132,25 @@ func (k *keeper) restart(link apitypes.Link) {
 
 // relocateSource moves the source to another group. Its messages must keep their identities there.
 func (k *keeper) relocateSource() {
-	if k.Faults() > 0 { // A run without faults stays one.
+	if k.Faults() > 0 { // A run without faults has stricter checks, so it gets no relocation.
 		k.ask(request{http.MethodPost, "cluster/move", stage.Object{"vhost": "/", "queue": k.from(), "group": 1 + k.IntN(2)}})
 	}
 }
 
+// watchFor publishes and polls for the given time, or until the faults end. If the shovel has deleted itself, watchFor
+// defines it again.
 func (k *keeper) watchFor(d time.Duration) {
 	for end := k.World.Now() + d; k.World.Now() < end && k.Working() && k.Phase() == stage.Stormy; k.pause() {
 		k.publish()
-		if k.look() && k.finite && len(k.seen) == 0 {
+		if k.pollStatus() && k.finite && len(k.seen) == 0 {
 			k.Reach(deletedItself)
 			k.ask(k.define(k.definition()))
 		}
 	}
 }
 
-// publish sends a message with a user id, which a link with another user must move to a header.
+// publish sends a message with the property user_id. A broker refuses that property from any other user, so a link that
+// logs in as another user must move it to a header.
 func (k *keeper) publish() {
 	m := k.Ledger.Publisher(k.Name).Send(k.route, k.IntN(200))
 	properties := stage.Object{"delivery_mode": 2, "user_id": guest}
@@ -144,8 +161,8 @@ func (k *keeper) publish() {
 	}
 }
 
-// look reads and checks the status of the line's links. It reports whether a broker has answered.
-func (k *keeper) look() bool {
+// pollStatus reads and checks the status of the line's links. It reports whether a broker has answered.
+func (k *keeper) pollStatus() bool {
 	asked := k.World.Now()
 	links, err := k.links(stage.Pick(k.Actor, k.Brokers))
 	if err != nil {
@@ -153,7 +170,8 @@ func (k *keeper) look() bool {
 	}
 	for _, link := range links {
 		k.Tell("sees the %s %s at %q after %d messages: %s", link.Kind, link.State, link.Node, link.Passed, link.Reason)
-		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce == (k.repeats == losses.InexactLink)) {
+		wantsExactlyOnce := k.repeats != losses.InexactLink
+		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce != wantsExactlyOnce) {
 			k.Failf("the status of a link is %+v", link)
 		}
 		ranElsewhere := func(old apitypes.Link) bool { return old.Kind == link.Kind && old.Node != "" && old.Node != link.Node }
@@ -163,29 +181,30 @@ func (k *keeper) look() bool {
 	}
 	k.noteTrouble(links)
 	k.seen = links
-	k.lookedAt = asked
+	k.polledAt = asked
 	return true
 }
 
-// noteTrouble tells the ledger whether the links have run undisturbed since the last look. A line without
-// obstacles is exactly once. Without faults, it must keep the order even if it is restarted or changed.
+// noteTrouble tells the ledger whether the links have run undisturbed since the last poll. The ledger lets a link in
+// trouble reorder messages, so a needless report could hide a bug. A restart or a new definition therefore counts as
+// trouble only after a fault, or in a line that has obstacles.
 func (k *keeper) noteTrouble(links []apitypes.Link) {
 	sameRun := func(a, b apitypes.Link) bool {
 		return a.Node == b.Node && a.Since.Equal(b.Since) && a.LastErrorAt.Equal(b.LastErrorAt)
 	}
-	if !k.obstructed && k.allPass(links) && slices.EqualFunc(links, k.seen, sameRun) {
+	if !k.obstructed && k.allRunning(links) && slices.EqualFunc(links, k.seen, sameRun) {
 		k.record.Steady(k.steadySince)
 		return
 	}
 	k.steadySince = k.World.Now()
-	isFirstLook := k.lookedAt == 0
-	if k.Faults() > 0 || (len(k.obstacles) > 0 && !isFirstLook) {
-		k.record.Troubled(k.lookedAt)
+	isFirstPoll := k.polledAt == 0
+	if k.Faults() > 0 || (len(k.obstacles) > 0 && !isFirstPoll) {
+		k.record.Troubled(k.polledAt)
 	}
 }
 
-// othersHaveReturned reports whether no more messages can reach the source.
-func (k *keeper) othersHaveReturned() bool {
+// publishersHaveEnded reports whether all actors except the keepers have ended, so that the source gets no more messages.
+func (k *keeper) publishersHaveEnded() bool {
 	isOther := func(name string) bool { return !strings.HasPrefix(name, role) }
 	return k.Context().Err() != nil || (k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther))
 }
@@ -204,13 +223,14 @@ func (k *keeper) hasPassedAll() bool {
 	}
 }
 
+// isQuiet reports whether the shovel runs for quietTime without a restart, and passes no message in that time.
 func (k *keeper) isQuiet() bool {
-	if !k.look() || !k.allPass(k.seen) {
+	if !k.pollStatus() || !k.allRunning(k.seen) {
 		return false
 	}
 	before := k.seen[0]
 	k.Rest(quietTime, quietTime)
-	return k.look() && k.allPass(k.seen) && k.seen[0].Since.Equal(before.Since) && k.seen[0].Passed == before.Passed
+	return k.pollStatus() && k.allRunning(k.seen) && k.seen[0].Since.Equal(before.Since) && k.seen[0].Passed == before.Passed
 }
 
 // isEmpty reports whether the queue whose name begins with the prefix is known to have no messages.
@@ -250,7 +270,8 @@ func (k *keeper) ask(requests ...request) bool {
 	return true
 }
 
-func (k *keeper) insist(requests ...request) {
+// askUntilAgreed repeats the requests until all of them succeed, or the run ends.
+func (k *keeper) askUntilAgreed(requests ...request) {
 	for k.Context().Err() == nil && !k.ask(requests...) {
 		k.pause()
 	}

@@ -16,7 +16,8 @@ type kind struct {
 	repeats *losses.Excuse
 	// before returns the requests that must precede the shovel. It may be nil.
 	before func(line) []request
-	// shovel changes the definition of a shovel from the source to the destination. A line without it has moves.
+	// shovel adapts the default definition, which leads from the source to the destination. If it is nil, the line
+	// has no shovel, and its keeper starts moves instead.
 	shovel func(line, stage.Object)
 	// federation is the kind of the federation link that feeds the shovel, or "".
 	federation string
@@ -33,7 +34,8 @@ type obstacle struct {
 
 var (
 	classic = stage.Object{}
-	// A source doesn't count the returns of a link. If it did, this queue would lose messages.
+	// strict drops a message at its first failed delivery. A message that a link requeues must not count as failed, and
+	// this queue turns such a bug into a loss, which the ledger finds.
 	strict = stage.Object{"x-queue-type": "quorum", "x-delivery-limit": 0}
 	stream = stage.Object{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 100 << 10}
 )
@@ -63,12 +65,14 @@ func toExchange(l line, definition stage.Object) {
 	definition["dest-exchange-key"] = l.name
 }
 
-// asCourier makes the messages with a user id foreign at the destination.
+// asCourier makes the shovel publish as the user courier, who differs from the user_id of the keeper's messages.
 func asCourier(l line, definition stage.Object) {
 	toExchange(l, definition)
 	definition["dest-uri"] = l.remote(courier, "%2F")
 }
 
+// withCount makes the shovel delete itself after some messages. The last definition of a run has no such limit, because
+// it must empty the source.
 func withCount(l line, definition stage.Object) {
 	if l.Phase() < stage.Calm {
 		definition["src-delete-after"] = stage.Pick(l.Actor, []any{1 + l.IntN(30), 1 + l.IntN(30), "queue-length"})

@@ -17,7 +17,7 @@ const guest, courier = "guest", "courier"
 // startTimeout is how long a link may take to start in a healthy cluster.
 const startTimeout = 30 * time.Second
 
-// line is a kind of line in one run.
+// line is a source, a destination, and the links between them, in one run. Its kind says which links it has.
 type line struct {
 	*stage.Actor
 	*kind
@@ -74,7 +74,7 @@ func (l line) start() error {
 	// A federated exchange misses the messages that are published before its link has first run.
 	for end := l.World.Now() + startTimeout; ; l.Rest(100*time.Millisecond, 100*time.Millisecond) {
 		links, err := l.links(l.Brokers[0])
-		if err != nil || l.allPass(links) {
+		if err != nil || l.allRunning(links) {
 			return err
 		}
 		if l.World.Now() > end {
@@ -83,8 +83,8 @@ func (l line) start() error {
 	}
 }
 
-// definition draws a new definition of the line's shovel. It keeps the name, the destination and the user,
-// on which exactly once rests.
+// definition draws a random definition of the line's shovel. The name, the destination and the user never change,
+// because the destination recognizes a repeated message by them.
 func (l line) definition() stage.Object {
 	definition := stage.Object{
 		"src-uri": l.anyEnd("%2F"), "src-queue": l.from(), "src-predeclared": l.Chance(2),
@@ -109,7 +109,7 @@ func (l line) anyEnd(vhost string) []string {
 	return l.remote(guest, vhost)
 }
 
-// remote names all brokers, because each of them may leave the cluster.
+// remote returns a URI for each broker. One URI would not do, because any broker may leave the cluster.
 func (l line) remote(user, vhost string) (uris []string) {
 	for _, b := range l.Brokers {
 		uris = append(uris, fmt.Sprintf("amqp://%s:%[1]s@%s/%s?heartbeat=2&connection_timeout=2000", user, b.Address(stage.AMQP), vhost))
@@ -123,8 +123,8 @@ func (l line) links(at stage.Broker) (links []apitypes.Link, err error) {
 	return slices.DeleteFunc(links, func(link apitypes.Link) bool { return link.Name != l.name }), err
 }
 
-// allPass reports whether all of the line's links run, and none of them waits.
-func (l line) allPass(links []apitypes.Link) bool {
+// allRunning reports whether all of the line's links run, and none of them waits.
+func (l line) allRunning(links []apitypes.Link) bool {
 	wanted := 1
 	if l.federation != "" {
 		wanted++

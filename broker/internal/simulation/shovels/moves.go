@@ -11,18 +11,19 @@ import (
 
 // keepMoving starts one move after another, until the source stays empty.
 func (k *keeper) keepMoving() {
-	for k.Context().Err() == nil && !(k.othersHaveReturned() && k.hasPassedAll()) {
+	for k.Context().Err() == nil && !(k.publishersHaveEnded() && k.hasPassedAll()) {
 		k.Rest(200*time.Millisecond, 2*time.Second)
 		k.move()
 	}
 }
 
-// move returns when its move has ended. Repeating the request starts no second move.
+// move starts a move of messages, sometimes stops it, and waits for its end. The request names the move, so a repeated
+// request starts no second one.
 func (k *keeper) move() {
 	k.moves++
 	began := k.World.Now()
 	path := fmt.Sprintf("moves/%%2F/%s-%d", k.name, k.moves)
-	k.insist(put(path, stage.Object{"queue": k.from(), "to": k.to()}))
+	k.askUntilAgreed(put(path, stage.Object{"queue": k.from(), "to": k.to()}))
 	if k.Misbehaves(5) {
 		k.ask(remove(path))
 	}

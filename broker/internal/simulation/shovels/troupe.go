@@ -2,7 +2,7 @@
 // protocol. Each line has a source, to which all troupes publish, and a destination, from which all troupes
 // consume. So the ledger judges the links like any other way from a publisher to a queue.
 //
-// A run has a few kinds of lines (kinds.go). Each line has a keeper, who watches and disturbs it through the
+// A run has a few kinds of lines (kinds.go). Each line has a keeper, which watches and disturbs it through the
 // HTTP API (keeper.go).
 package shovels
 
