@@ -18,7 +18,7 @@ func (e *Elector) updateMissed(now time.Time) {
 	for i := range e.voters {
 		v := &e.voters[i]
 		switch {
-		case e.local.Missed[v.name] == 0 || (i != e.self && !v.canTakeOver(now)):
+		case e.local.Missed[v.name] == 0 || (i != e.self && !v.canLead(now)):
 			v.missedSince = time.Time{}
 		case v.missedSince.IsZero():
 			v.missedSince = now

@@ -76,7 +76,7 @@ func (e *Elector) transferTo(now time.Time, name string, reason Reason) error {
 		return nil
 	case v.stopping:
 		return fmt.Errorf("%w: %s is being stopped", ErrTransfer, name)
-	case !v.canTakeOver(now):
+	case !v.canLead(now):
 		return fmt.Errorf("%w: %s is not alive", ErrTransfer, name)
 	}
 	e.transfer(now, name, reason)
@@ -136,7 +136,7 @@ func (e *Elector) successor(now time.Time) *voter {
 	var best *voter
 	for i := range e.voters {
 		v := &e.voters[i]
-		if i != e.self && v.canTakeOver(now) && (best == nil || e.isBetterSuccessor(now, v, best)) {
+		if i != e.self && v.canLead(now) && (best == nil || e.isBetterSuccessor(now, v, best)) {
 			best = v
 		}
 	}
@@ -159,9 +159,9 @@ func (e *Elector) isBetterSuccessor(now time.Time, v, than *voter) bool {
 // clears its activity flags after each election timeout, and this lifetime bridges the resulting gap.
 const activeLifetime = 500 * time.Millisecond
 
-// canTakeOver reports whether a mirror is alive and not being stopped, as far as the
+// canLead reports whether a mirror is alive and not being stopped, as far as the
 // leader knows. A stopping mirror would only hand leadership back.
-func (v *voter) canTakeOver(now time.Time) bool {
+func (v *voter) canLead(now time.Time) bool {
 	return v.up && !v.stopping && now.Sub(v.activeAt) < activeLifetime
 }
 
@@ -200,7 +200,7 @@ func (e *Elector) updateMirrors(now time.Time, mirrors []Mirror) {
 	for i := range e.voters {
 		v := &e.voters[i]
 		switch {
-		case !v.canTakeOver(now) || v.match+caughtUp < e.local.Last.Index:
+		case !v.canLead(now) || v.match+caughtUp < e.local.Last.Index:
 			v.caughtUpSince = time.Time{}
 		case v.caughtUpSince.IsZero():
 			v.caughtUpSince = now

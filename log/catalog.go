@@ -173,7 +173,7 @@ func (c *catalog) discard(g *group, i uint64) {
 	}
 	if i <= g.last {
 		g.last = i - 1
-		g.cutTerms(i)
+		g.truncateTerms(i)
 	}
 }
 

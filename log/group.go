@@ -107,8 +107,8 @@ func (g *group) term(i uint64) (uint64, bool) {
 	return g.terms[k-1].term, true
 }
 
-// cutTerms removes the terms of the entries from i on.
-func (g *group) cutTerms(i uint64) {
+// truncateTerms removes the terms of the entries from i on.
+func (g *group) truncateTerms(i uint64) {
 	n := len(g.terms)
 	for n > 0 && g.terms[n-1].first >= i {
 		n--

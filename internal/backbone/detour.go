@@ -113,13 +113,13 @@ func (w *peerPath) isDetourProved(now time.Time) bool {
 
 func (w *peerPath) isBusy(now time.Time) bool { return now.Sub(w.paused) < busyFor }
 
-// isCut reports whether the direct route fails in either direction.
-func (w *peerPath) isCut(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
+// isBroken reports whether the direct route fails in either direction.
+func (w *peerPath) isBroken(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
 
 // choose returns the relay to use for the peer, or noDetour for the direct route.
 func (w *peerPath) choose(now time.Time) uint8 {
 	switch {
-	case !w.isCut(now) && (w.via == noDetour || now.Sub(w.since) > directFor):
+	case !w.isBroken(now) && (w.via == noDetour || now.Sub(w.since) > directFor):
 		w.via = noDetour
 	case w.via == noDetour && !w.isDetourProved(now):
 	case w.via == noDetour || now.Sub(w.by[w.via]) > detourAfter:
@@ -204,7 +204,7 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 // helloOnDetours sends a hello to a peer through other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	w, now := m.path(n), time.Now()
-	if !m.b.config.Detours() || (!w.isCut(now) && !m.b.detours.has(n)) ||
+	if !m.b.config.Detours() || (!w.isBroken(now) && !m.b.detours.has(n)) ||
 		(m.b.epochs[n].Load() == 0 && now.Sub(w.alive) > searchAfter && m.hellos%searchEvery != 0) {
 		return
 	}

@@ -88,7 +88,7 @@ func Directory(data string, g entry.GroupID) string {
 // removes all that the lists don't have, unless an interrupted CatchUp to a later index has fetched it. Later it
 // repairs the files that are too short.
 func Open(config Config, streams Streams, index uint64) (*Copy, error) {
-	return open(config, index, func(c *Copy) error { return c.takeOver(streams, index) })
+	return open(config, index, func(c *Copy) error { return c.loadFiles(streams, index) })
 }
 
 // OpenAlone is like Open, for the last replica of a group. No checkpoint of the others can follow, so it also
@@ -97,7 +97,7 @@ func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.reset(streams) })
 }
 
-func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error) {
+func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
 	c := &Copy{config: config, repairing: make(chan struct{}, 1), large: newLargeChunks()}
 	c.context, c.cancel = context.WithCancel(context.Background())
@@ -106,14 +106,14 @@ func open(config Config, index uint64, takeOver func(*Copy) error) (*Copy, error
 	c.mu.joinable = make(map[entry.QueueID]*appendJob)
 	c.mu.gaps = make(map[segmentKey][]chunks.Gap)
 	c.mu.index = index
-	if err := takeOver(c); err != nil {
+	if err := loadFiles(c); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *Copy) takeOver(streams Streams, index uint64) error {
+func (c *Copy) loadFiles(streams Streams, index uint64) error {
 	if t := c.readTarget(); t.index > index {
 		return c.resume(streams, t)
 	}
@@ -299,7 +299,7 @@ func (c *Copy) reset(streams Streams) error {
 			if c.isShort(key, g) || c.isMarked(key) {
 				c.suspect(key)
 			}
-			if err := c.cutBack(key, g); err != nil {
+			if err := c.truncateSegment(key, g); err != nil {
 				return err
 			}
 		}

@@ -43,8 +43,8 @@ func (c *Copy) isShort(key segmentKey, g chunks.Segment) bool {
 	return false
 }
 
-// cutBack truncates those of a segment's files that are too long.
-func (c *Copy) cutBack(key segmentKey, g chunks.Segment) error {
+// truncateSegment truncates those of a segment's files that are too long.
+func (c *Copy) truncateSegment(key segmentKey, g chunks.Segment) error {
 	for path, size := range c.sizesOf(key, g) {
 		if info, err := c.config.Files.Stat(path); err != nil || uint64(info.Size()) <= size {
 			continue

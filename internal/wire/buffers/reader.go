@@ -37,9 +37,9 @@ func (r *Reader) Open(from io.Reader) {
 	r.slot, r.budget = noSlot{}, noBudget{}
 }
 
-// TakeOver takes the unread bytes of another Reader of the same stream, which is not used again.
+// TakeUnread takes the unread bytes of another Reader of the same stream, which is not used again.
 // REQUIRES: r has read nothing.
-func (r *Reader) TakeOver(from *Reader) {
+func (r *Reader) TakeUnread(from *Reader) {
 	r.buffer, r.start, r.end, from.buffer = from.buffer, from.start, from.end, nil
 	r.received.Store(from.Received())
 }

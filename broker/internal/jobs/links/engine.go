@@ -106,7 +106,7 @@ func (e *Engine) Stop() {
 }
 
 // HandOver calls Stop, and then gives this broker's links back, so that other brokers continue them
-// at once. If ctx ends first, they continue after takeoverAfter.
+// at once. If ctx ends first, they continue after reassignAfter.
 func (e *Engine) HandOver(ctx context.Context) {
 	e.Stop()
 	for ctx.Err() == nil {

@@ -116,7 +116,7 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 		t.Fatalf("the link's own broker got %v, want a connection", err)
 	}
 	end.Close()
-	if heartbeat := <-heartbeats; heartbeat == 0 || leaseTime+3*heartbeat >= takeoverAfter {
+	if heartbeat := <-heartbeats; heartbeat == 0 || leaseTime+3*heartbeat >= reassignAfter {
 		t.Errorf("heartbeats come every %v, want the peer to miss three between the lease's end and the takeover", heartbeat)
 	}
 	lagging.missed = topology.AppendAssignLink(nil, rigLink, number, "b2", false)

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// takeoverAfter is how long a broker must be unreachable before its links go to other brokers.
-	takeoverAfter = 15 * time.Second
+	// reassignAfter is how long a broker must be unreachable before its links go to other brokers.
+	reassignAfter = 15 * time.Second
 	// inheritedLease is how long a new leader waits before it takes links away from unreachable
 	// brokers. The previous leader may have renewed those brokers' leases right up to the election.
 	inheritedLease = leaseTime + 3*time.Second
@@ -51,7 +51,7 @@ func (l *leader) standings(now time.Time, v *view, unreachable map[string]time.T
 		if since.IsZero() {
 			since = l.elected
 		}
-		if now.Sub(since) >= takeoverAfter && now.Sub(l.elected) >= inheritedLease {
+		if now.Sub(since) >= reassignAfter && now.Sub(l.elected) >= inheritedLease {
 			return expired
 		}
 		return absent

@@ -114,7 +114,7 @@ func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsk
 	})
 	err = ask(ctx, backbone.Question{Request: request, RepeatAfter: surveyInterval, Answered: func(reply []byte) bool {
 		var refusal error
-		if members, refusal = parseAdmission(reply); refusal != nil {
+		if members, refusal = parseJoinAnswer(reply); refusal != nil {
 			f.Waits(refusal.Error())
 		}
 		return refusal == nil

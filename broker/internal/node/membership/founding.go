@@ -109,7 +109,7 @@ func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error
 	if err := m.Cluster.Founding.CheckUnused(); err != nil {
 		return err
 	}
-	members, err := m.Endpoint.awaitAdmission(ctx, f, at)
+	members, err := m.Endpoint.awaitJoin(ctx, f, at)
 	if err != nil {
 		return err
 	}
@@ -128,9 +128,9 @@ func (m *Member) returnInstead(ctx context.Context, f Founding) error {
 	return m.Cluster.Founding.JoinInstead(members)
 }
 
-// awaitAdmission asks the cluster at the given addresses until it admits this broker. It goes on if that
+// awaitJoin asks the cluster at the given addresses until it admits this broker. It goes on if that
 // cluster falls silent, because its data may still exist.
-func (l *Endpoint) awaitAdmission(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
+func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
 	config := l.Config()
 	own, err := address.Towards(config.Peers[config.Name], at[0])
 	if err != nil {
@@ -176,7 +176,7 @@ func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) err
 			return fmt.Errorf("the data belong to a standalone broker, and the broker at %s has a cluster already: "+
 				"empty the data directories of one side, which deletes its messages, queues and users", found.clusters[0])
 		case len(found.clusters) > 0:
-			members, err := l.awaitAdmission(ctx, f, found.clusters)
+			members, err := l.awaitJoin(ctx, f, found.clusters)
 			if err != nil {
 				return err
 			}

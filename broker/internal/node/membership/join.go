@@ -109,7 +109,7 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 	if err != nil {
 		return nil, err
 	}
-	members, err := parseAdmission(reply)
+	members, err := parseJoinAnswer(reply)
 	var answer joinAnswer
 	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level == 0 {
 		err = fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
@@ -117,8 +117,8 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 	return members, err
 }
 
-// parseAdmission returns the members in the answer to a join request.
-func parseAdmission(reply []byte) (*topology.Members, error) {
+// parseJoinAnswer returns the members in the answer to a join request.
+func parseJoinAnswer(reply []byte) (*topology.Members, error) {
 	var answer joinAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil {
 		return nil, fmt.Errorf("the cluster's answer: %w", err)

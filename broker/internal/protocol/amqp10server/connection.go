@@ -44,7 +44,7 @@ func (c *connection) serve(ctx context.Context, socket *transport.Socket) {
 	if socket.Web != nil {
 		c.Socket.UseWeb(socket.Web, frameSize)
 	}
-	c.Input.TakeOver(socket.Input)
+	c.Input.TakeUnread(socket.Input)
 	if err == nil {
 		err = c.handshake(ctx)
 	}

@@ -86,7 +86,7 @@ func retainByAge(v *visit) {
 	c.check(age >= time.Second, "a message was removed after %v, want after 1s", age)
 }
 
-func takeOverAName(v *visit) {
+func claimAName(v *visit) {
 	v.create(none)
 	former, later := v.connect(guest), v.connect(guest)
 	former.call(proto.OK, proto.DeclarePublisher, one, "p", v.stream)

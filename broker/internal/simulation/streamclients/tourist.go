@@ -28,7 +28,7 @@ var scenes = []scene{
 	{"filters", filterChunks},
 	{"retention by size", retainBySize},
 	{"retention by age", retainByAge},
-	{"a producer's name", takeOverAName},
+	{"a producer's name", claimAName},
 	{"stored offsets", storeOffsets},
 	{"permissions", actWithoutPermission},
 	{"refused logins", failToLogIn},

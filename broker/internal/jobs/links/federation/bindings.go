@@ -39,7 +39,7 @@ type binder struct {
 	queue   string
 	channel *pumps.WatchedChannel // for bindings; nil until the first
 
-	madeWay bool                       // the link has stopped consuming because of a rival: see standby.go
+	madeWay bool                       // the link has stopped consuming because of a rival: see rivals.go
 	isStale bool                       // the internal exchange in use may have bindings that b.bound lacks
 	suffix  string                     // of the internal exchange in use: "A" or "B"
 	bound   map[string]upstreamBinding // the bindings to that exchange, by key and encoded arguments

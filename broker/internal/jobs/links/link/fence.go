@@ -38,7 +38,7 @@ func (c Config) fenced(fence topology.Fence) *Config {
 func (a *Attempt) Fence() topology.Fence { return a.fence }
 
 // CheckFence asks the topology's leader, and returns topology.ErrFenced if the link has another assignment now.
-// After a success, no other broker takes the link away for over 10 s: see takeoverAfter and inheritedLease.
+// After a success, no other broker takes the link away for over 10 s: see reassignAfter and inheritedLease.
 func (a *Attempt) CheckFence(ctx context.Context) error {
 	if err := a.Config.Watcher.CatchUp(ctx); err != nil {
 		return err

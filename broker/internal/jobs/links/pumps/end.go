@@ -285,7 +285,7 @@ func (e *End) FindQueue(name string) (*amqp091.Queue, error) {
 }
 
 // fencedHeartbeat makes another broker close a silent connection within about 6 s. That and leaseTime
-// together must stay below takeoverAfter.
+// together must stay below reassignAfter.
 const fencedHeartbeat = 2 * time.Second
 
 // DialFenced is like DialVhost, for requests that must not arrive after another broker has taken the link

@@ -13,15 +13,15 @@ import (
 
 // Several upstreams may lead to one cluster. Their links then have the same queue and the same internal
 // exchanges, and would delete each other's bindings. So a link with such rivals deletes nothing until it
-// has seen that it is the queue's only consumer. The other links stand by.
+// has seen that it is the queue's only consumer. The other links, its rivals, wait.
 //
 // An exclusive queue would be a simpler lock, but RabbitMQ keeps it locked while its node is down.
 
-// standbyPoll is the mean interval at which a link that stands by looks at the queue. The intervals are
+// rivalPoll is the mean interval at which a waiting link looks at the queue. The intervals are
 // random, so that two links don't make way for each other again and again.
-const standbyPoll = 500 * time.Millisecond
+const rivalPoll = 500 * time.Millisecond
 
-const standbyReason = "stands by: another link already consumes from this upstream's queue"
+const rivalReason = "stands by: another link already consumes from this upstream's queue"
 
 // hasRivals reports whether another upstream has a link between the same two exchange names.
 func (b *binder) hasRivals() bool {
@@ -51,8 +51,8 @@ func (b *binder) awaitRivals(ctx context.Context) error {
 	for taken := b.madeWay; ; {
 		if taken {
 			b.attempt.Running(false)
-			b.attempt.Waiting(standbyReason)
-			if err := base.Sleep(ctx, standbyPoll/2+rand.N(standbyPoll)); err != nil {
+			b.attempt.Waiting(rivalReason)
+			if err := base.Sleep(ctx, rivalPoll/2+rand.N(rivalPoll)); err != nil {
 				return err
 			}
 		}
