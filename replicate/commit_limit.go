@@ -6,8 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A standby is a learner that stores its group's log, but applies it only as far as its owner allows. Its raft never
-// learns of a higher commit index, so a restart replays no further, and no checkpoint passes that limit either.
+// A standby is a learner that stores its group's log, but must apply it only as far as its owner allows. Holding back the
+// committed entries would not be enough, because a restart replays the log up to the stored commit index. So the Node
+// lowers the commit index in each message before raft sees it. Neither a replay nor a checkpoint can then pass the limit.
 
 // limitCommit lowers the commit index in a leader's message to Config.CommitLimit.
 func (n *Node) limitCommit(m *raftpb.Message) {
@@ -25,8 +26,8 @@ func (n *Node) Stores(committed entry.Position) bool {
 	return committed.Index <= n.hardState.Commit || n.storage.terms.at(committed.Index) == committed.Term
 }
 
-// CommitTo tells a follower that the group has committed a position, which its leader may never repeat. It does
-// nothing unless the log has that position.
+// CommitTo raises a follower's commit index to a position that the group has committed. The owner calls it after raising
+// the limit, because the leader may never send its commit index again. It does nothing unless the log has that position.
 func (n *Node) CommitTo(committed entry.Position) {
 	if n.role == Leader || committed.Index <= n.hardState.Commit || !n.Stores(committed) {
 		return

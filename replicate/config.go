@@ -72,7 +72,7 @@ type Config struct {
 	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
 	// are not needed for a commit. The owner sends the entries with SendDelayed. See lazy_append.go.
 	LazyAppends bool
-	// IsLandmark selects entries for Node.LastLandmark. It is nil if nobody calls that.
+	// IsLandmark reports whether an entry is a landmark: see landmark.go. It may be nil if nobody calls Node.LastLandmark.
 	IsLandmark func(payload []byte) bool
 	// CommitLimit returns the highest commit index that this learner takes from its leader: see commit_limit.go. It may be nil.
 	CommitLimit func() uint64

@@ -6,7 +6,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A distant member is a learner behind a thin, long line. Nothing waits for it, so its leader saves work and bytes:
+// A distant member is a learner behind a connection with low bandwidth and high latency, here called its line.
+// No commit waits for such a member, so its leader saves work and bytes:
 //
 //   - Its messages go out once a tick, with the entries in large pieces.
 //   - Entries wait while the line is full. A refused message would make raft send all unacknowledged entries again.
@@ -78,7 +79,7 @@ func (d *distantMember) isFollowedBy(m *raftpb.Message) bool {
 	return d.append != nil && d.append.term == m.GetTerm() && d.append.index+uint64(len(d.entries)) == m.GetIndex()
 }
 
-// sendToDistant is called at each tick.
+// sendToDistant sends the waiting messages, as far as each line has room. It is called at each tick.
 func (n *Node) sendToDistant() {
 	for _, d := range n.distant {
 		if n.role != Leader {

@@ -6,16 +6,30 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A landmark is an entry that changes the members, or one that Config.IsLandmark selects. A majority has stored every
-// committed entry. So a member that has applied the last landmark of each voter in a majority lacks no committed
-// landmark, and it needs no leader to learn that. Its own list of voters is good enough for the count: the first change
-// that it lacks was committed by a majority of that list, or of the list one step before.
+// A member that lags behind may act on outdated state, without knowing it. Landmarks let it check that it has missed no
+// important entry, without asking the leader. A landmark is an entry that Config.IsLandmark selects, or one that changes
+// the group's members. The Node's owner performs the check:
+//
+//  1. It asks the voters for their LastLandmark.
+//  2. It counts the voters whose answer is at most its own applied index.
+//  3. If they are a majority, it has applied every landmark that was committed before it asked.
+//
+// The reason: a majority has stored each committed landmark, and any two majorities share a voter. That voter would have
+// answered with a higher index.
+//
+// The check also works if the member's list of voters is outdated. The first change of members that it has missed is a
+// landmark too. A majority of that list, or of the list one change earlier, has stored it. Both share a voter with the
+// majority of step 3, so the check fails, as it should.
 
-// LastLandmark returns an index above which this member has stored no landmark. It rises before the member acknowledges
-// such an entry. Safe from any goroutine.
+// LastLandmark returns the index of the last landmark in this member's log, or a higher index if the member is unsure.
+// The result covers a landmark before this member acknowledges it to the leader. Safe from any goroutine.
 func (n *Node) LastLandmark() uint64 { return n.landmark.Load() }
 
-// noteStored must see each entry before the log does. The entry may replace a landmark that was never committed.
+// noteStored updates LastLandmark for an entry that has just become the log's last one. It must run before the entry is
+// written, because the acknowledgement follows the write.
+//
+// A new leader's entry may also overwrite the log at or below the last landmark. That landmark is then gone, and the index
+// of the one before it is unknown. So the new entry counts as a landmark.
 func (n *Node) noteStored(e *raftpb.Entry) {
 	if n.config.IsLandmark == nil {
 		return
@@ -25,7 +39,11 @@ func (n *Node) noteStored(e *raftpb.Entry) {
 	}
 }
 
-// assumeLandmark takes the log's last entry for a landmark. A member that has discarded entries can rule out none.
+// assumeLandmark treats the log's last entry as a landmark. That is always safe, because an index that is too high can
+// only fail a check.
+//
+// A member that has discarded its log may have acknowledged landmarks that it no longer has. Until it has caught up,
+// it reports the highest possible index.
 func (n *Node) assumeLandmark() {
 	if n.LacksPromised() {
 		n.landmark.Store(math.MaxUint64)

@@ -8,18 +8,22 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Among three voters, the leader and any mirror are a majority. So an entry of the leader's term is committed once both
-// have synced it. The leader can tell a mirror so right after its own fsync, and save that mirror a round trip. It sends
-// an empty append with that entry as the commit index.
+// A mirror normally learns of a commit one round trip after its own fsync: it acknowledges the entry, and the leader
+// answers with the commit index. A group of three voters can save that round trip. The leader and any mirror are a
+// majority there, so an entry of the leader's term is committed once both have synced it.
 //
-// The mirror accepts the append only if it holds the entry and is still in the leader's term. It applies nothing before
-// its own fsync, and its vote waits for that fsync too. So every later leader has the entry, unless the mirror
-// crashes first, and then nobody has acted on it.
+//  1. Right after its own fsync, the leader sends the mirror an empty append with that entry as the commit index.
+//  2. The mirror accepts the append only if it holds the entry and is still in the leader's term.
+//  3. The mirror applies the entry after its own fsync.
+//
+// The danger is that the mirror acts on an entry which a later leader lacks. That can't happen, because the mirror neither
+// applies the entry nor votes before its fsync. After that fsync, a majority has the entry, and so has every later leader.
+// If the mirror crashes before it, nobody has acted on the entry.
 
 // sharedSync is a mirror that learns of the leader's fsyncs.
 type sharedSync struct {
 	id    uint64
-	until uint64 // the last tick
+	until uint64 // the last tick at which the leader tells it
 	told  uint64 // the last index that it has learned of
 }
 
@@ -33,7 +37,7 @@ func (n *Node) ShareSyncs(id uint64) {
 	}
 	if until := n.ticks + suspendTicks; n.sharing[at].until != until {
 		n.sharing[at].until = until
-		n.SendCommits(func(other uint64) bool { return other == id }) // It must not be a lazy mirror.
+		n.SendCommits(func(other uint64) bool { return other == id }) // This also stops delaying its entries.
 	}
 }
 

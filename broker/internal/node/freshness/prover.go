@@ -9,10 +9,11 @@ import (
 )
 
 const (
-	// roundGap is the least time between two rounds of questions, while the first has no answer. Rounds must overlap,
-	// or a publish would wait for half a round trip more. A round for each publish would cost too many packets.
+	// roundGap is how long a new round waits after the start of a round that is still incomplete. Without a gap, each
+	// publish would cost a round of packets. Waiting for the earlier round's end would instead delay a publish by
+	// half a round trip on average.
 	roundGap = time.Millisecond
-	// patience is how long the voters may take, before a refresh begins. A question may have been lost.
+	// patience is how long a proof waits for the voters. A question may have been lost, so a refresh then takes over.
 	patience = 500 * time.Millisecond
 )
 
@@ -29,24 +30,26 @@ type Config struct {
 	Spawn   func(func()) bool
 	Boot    uint64 // identifies this process
 	Voters  Voters
-	// Pauses returns the number of this process's known pauses.
+	// Pauses returns how often this process has noticed that it was paused.
 	Pauses func() uint32
 	// BeginRefresh returns a channel that is closed once the topology has all changes committed before the call.
 	BeginRefresh func() <-chan struct{}
 	// Admission returns this process's admission in the applied topology, or 0.
 	Admission func() uint64
-	// SeekAdmission asks for one in the background.
+	// SeekAdmission asks for an admission in the background.
 	SeekAdmission func()
 }
 
-// View is the applied topology at one index.
+// View holds what a Prover needs to know of the local topology: the applied index, and the voters and this process's
+// admission at that index.
 type View struct {
 	Applied   uint64
 	Voters    []uint64
 	Admission uint64
 }
 
-// Prover makes the proofs of one broker. Safe for concurrent use.
+// Prover makes the proofs of one broker. For each proof it asks all voters once, which is called a round.
+// Rounds are numbered, and may overlap. A Prover is safe for concurrent use.
 type Prover struct {
 	config Config
 	wake   chan struct{}
@@ -58,10 +61,10 @@ type Prover struct {
 		next    *Proof   // shared by all callers until its round begins
 		asked   []*Proof // the incomplete rounds, oldest first
 		round   uint64
-		vouched map[uint64]uint64 // each voter's latest round
-		// doubts is set while the voters can't complete the proofs, so that a refresh must.
+		vouched map[uint64]uint64 // by voter, the latest round for which it has vouched
+		// doubts is set when the voters have failed to complete a proof. A refresh must then complete it.
 		doubts bool
-		pauses uint32 // of the latest complete proof
+		pauses uint32 // Proof.pauses of the latest complete proof
 	}
 }
 
@@ -72,7 +75,7 @@ func New(c Config) *Prover {
 	return p
 }
 
-// SetView must follow the entries that the topology applies. It may be late.
+// SetView must be called after the topology has applied entries. A late call is safe, but may cause a needless refresh.
 func (p *Prover) SetView(v View) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,7 +89,9 @@ func (p *Prover) Begin() *Proof {
 	defer p.mu.Unlock()
 	if p.mu.next == nil {
 		next := &Proof{done: make(chan struct{}), pauses: p.config.Pauses()}
-		// These signs only spare clients a failed publish. A broker may be skipped without any of them.
+		// After doubts, a pause or a network partition, this broker has probably been skipped. A publish that it
+		// routed at once might then fail. So the proof gets no admission, and the publish waits for it.
+		// Safety doesn't depend on this guess, because Proof.Kept detects every skip.
 		if !p.mu.doubts && next.pauses == p.mu.pauses && p.isMajority(p.config.Voters.ReachesVoter) {
 			next.admission = p.mu.view.Admission
 		}
@@ -96,7 +101,8 @@ func (p *Prover) Begin() *Proof {
 	return p.mu.next
 }
 
-// Vouched takes a voter's answer. It also holds for all earlier rounds.
+// Vouched takes a voter's answer. The voter vouches if this broker is admitted and has applied the voter's last
+// landmark. That counts for the answer's round and for all earlier rounds. Otherwise a refresh begins.
 func (p *Prover) Vouched(answer peermsg.Vouch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +182,11 @@ func (p *Prover) run() {
 	}
 }
 
-// beginRound begins the next proof, if one waits and its time has come. It returns the latest round, and the voters to
-// ask. No round begins while a refresh is the only hope, so a partitioned broker doesn't pile them up.
+// beginRound begins the round of the waiting proof, if there is one and roundGap allows it. It returns the number of
+// the latest round, and the voters to ask now.
+//
+// A partitioned broker gets no answers, so its rounds would pile up. Therefore no round begins while the earlier
+// ones wait for a refresh.
 func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, voters []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,7 +198,8 @@ func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, vot
 	next.round, next.began = p.mu.round, now
 	p.mu.next, p.mu.asked = nil, append(asked, next)
 	if p.mu.view.Admission == 0 {
-		return p.mu.round, nil // A broker of an earlier release doesn't know the question.
+		// Only a refresh can complete this proof. Besides, a voter of an earlier release wouldn't know the question.
+		return p.mu.round, nil
 	}
 	return p.mu.round, p.mu.view.Voters
 }
@@ -204,7 +214,7 @@ func (p *Prover) needsRefresh(now time.Time) bool {
 	return p.mu.doubts
 }
 
-// nextDue returns when run must look again without a signal, or zero.
+// nextDue returns when roundGap or patience ends, so that run must wake up. It returns zero if run needs no timer.
 func (p *Prover) nextDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,7 +228,8 @@ func (p *Prover) nextDue() time.Time {
 	}
 }
 
-// endRefresh completes the rounds that a refresh covers. The view may be late, so it asks the topology itself.
+// endRefresh completes the rounds that began before the refresh. It reads the admission from the topology and not from
+// the view: the refresh may have applied a skip that SetView has not reported yet.
 func (p *Prover) endRefresh(covered uint64) {
 	admission := p.config.Admission()
 	if admission == 0 {
