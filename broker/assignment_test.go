@@ -15,7 +15,7 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 	const groups, queues = 4, 40
 	b := broker.StartInMemory(t, groups)
 	declare := func(name string) {
-		if _, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true}); err != nil {
+		if _, _, err := b.Metadata().Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -41,7 +41,7 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 	deleted := 0
 	for i := range queues {
 		if q := b.Metadata().Queue("/", fmt.Sprint("q", i)); q.Group == emptied {
-			if _, err := b.Metadata().DeleteQueue(t.Context(), q, false, false); err != nil {
+			if _, err := b.Metadata().Deleter.DeleteQueue(t.Context(), q, false, false); err != nil {
 				t.Fatal(err)
 			}
 			deleted++

@@ -224,7 +224,7 @@ func carryMany(t *testing.T, c *testCluster) {
 	}
 	began := time.Now()
 	c.Eventually("the queue to switch groups", func() bool {
-		_, _ = b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses; Eventually retries.
+		_, _ = b.Metadata().Relocator.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses; Eventually retries.
 		return b.Metadata().Queue("/", "many").Group != q.Group
 	})
 	c.Eventually("the first messages to arrive", func() bool {

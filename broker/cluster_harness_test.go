@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
-	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
@@ -167,11 +167,11 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	q := b.Metadata().Queue("/", name)
 	timedOut := false
 	c.Eventually("the brokers to pause their publishes", func() bool {
-		moved, err := b.Metadata().RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
+		moved, err := b.Metadata().Relocator.RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
 		// A relocation gives up after two seconds, which a busy machine can exceed. Its last step or its
 		// undoing may then still be pending.
 		timedOut = timedOut || errors.Is(err, context.DeadlineExceeded)
-		if errors.Is(err, metadata.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || (timedOut && err == nil && len(moved) == 0) {
+		if errors.Is(err, grouping.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || (timedOut && err == nil && len(moved) == 0) {
 			return b.Metadata().Queue("/", name).Group == to
 		}
 		if err != nil || len(moved) != 1 {

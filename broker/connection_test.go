@@ -381,7 +381,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 func TestStopLeavesNoGoroutine(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	before := goleak.IgnoreCurrent()
-	f := newFront(b.Metadata(), testFrontConfig(b))
+	f := newFront(b.Metadata().ForClients(), testFrontConfig(b))
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l, f.Server) }()

@@ -38,7 +38,7 @@ func TestAConditionalDeletionFollowsItsQueue(t *testing.T) {
 
 	third := 1 + 2 + 3 - q.Group - dead.Group
 	wait.For(t, "the queue to move", func() bool {
-		moved, _ := b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, third) // A busy broker refuses.
+		moved, _ := b.Metadata().Relocator.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, third) // A busy broker refuses.
 		return len(moved) == 1
 	})
 	reach()

@@ -197,7 +197,7 @@ func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	left := make(chan struct{})
 	watchDeletes(t, b, func() { leave(); <-left }, func(uint64) {})
-	_, err := b.Metadata().DeleteQueue(ctx, b.Metadata().Queue("/", "q"), false, false)
+	_, err := b.Metadata().Deleter.DeleteQueue(ctx, b.Metadata().Queue("/", "q"), false, false)
 	testsupport.ExpectError(t, "DeleteQueue", err, context.Canceled)
 	close(left)
 	wait.For(t, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
@@ -277,12 +277,12 @@ func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 	soon, cancel := context.WithCancel(ctx)
 	cancel()
 	unregistered := map[entry.QueueID]bool{stray: true}
-	left, err := b.Metadata().Reconcile(soon, g, unregistered)
+	left, err := b.Metadata().Reconciler.Reconcile(soon, g, unregistered)
 	if err == nil || !left[stray] || !there() {
 		t.Errorf("Reconcile returned error %v and the remaining queues %v (queue exists: %v); want an error and the queue kept", err, left, there())
 	}
 	reach()
-	if _, err := b.Metadata().Reconcile(ctx, g, unregistered); err != nil || there() {
+	if _, err := b.Metadata().Reconciler.Reconcile(ctx, g, unregistered); err != nil || there() {
 		t.Errorf("Reconcile returned %v, queue exists: %v; want the queue removed", err, there())
 	}
 }

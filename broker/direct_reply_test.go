@@ -15,7 +15,7 @@ func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
 	client := bt.Requester(t, address)
-	bt.Must(t, b.Metadata().DeleteMemoryQueues(t.Context(), "b1", 0))
+	bt.Must(t, b.Metadata().MemoryQueues.DeleteMemoryQueues(t.Context(), "b1", 0))
 	if m := bt.Receive[*amqp.ConnectionClose](client, 0); m.ReplyCode != amqp.CodeConnectionForced {
 		t.Errorf("connection.close is %+v, want the code 320", m)
 	}

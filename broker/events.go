@@ -65,7 +65,7 @@ func (b events) OnRevived(name string, group entry.GroupID) {
 // OnAlarm blocks or unblocks publishers. A memory alarm also delays new declarations.
 func (b events) OnAlarm(alarm apitypes.Alarm) {
 	memory := alarm.Has(apitypes.MemoryAlarm)
-	b.metadata.SetMemoryAlarm(memory)
+	b.metadata.Limits.SetMemoryAlarm(memory)
 	b.messaging.SetMemoryAlarm(memory)
 	b.messaging.Block(string(alarm))
 }

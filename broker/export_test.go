@@ -138,10 +138,9 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		t.Fatal(err)
 	}
 	b.openGateways(b.layout.Members())
-	b.makeTopology(b.loopConfig(entry.Volatile, "topology"), topology.New())
+	b.makeTopology(b.loopConfig(entry.Volatile, "topology"), topology.New(), withoutServer{events{b}})
 	b.metadata.Loop().SetConsensus(raftgroup.NewMemoryLog())
 	b.metadata.Join(nil, raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{Logger: b.logger}), nil)
-	b.metadata.Observer = withoutServer{events{b}}
 	b.deadLetters.TopologyReady()
 	b.life.Run(b.deadLetters.Run)
 	b.openMemoryGroup(b.layout.VolatileGroup(b.config.Name), b.loopConfig(entry.Volatile, "volatile"))

@@ -50,7 +50,7 @@ func wrapped(input []byte) (out []byte) {
 // The connection must end when the client leaves, and the next client must be served.
 func FuzzConnection(f *testing.F) {
 	b := broker.StartInMemory(f, 2)
-	server := newFront(b.Metadata(), testFrontConfig(b))
+	server := newFront(b.Metadata().ForClients(), testFrontConfig(b))
 	frames := func(methods ...amqp.Method) (out []byte) {
 		for _, m := range methods {
 			out = amqp.AppendMethod(out, 1, m)

@@ -53,7 +53,7 @@ func serveFront(t testing.TB, b *broker.Broker, change ...func(*frontConfig)) (f
 	for _, f := range change {
 		f(&config)
 	}
-	return serveMetadata(t, b.Metadata(), config)
+	return serveMetadata(t, b.Metadata().ForClients(), config)
 }
 
 // serveMetadata is like serveFront, but lets the test replace the metadata and the configuration.

@@ -71,7 +71,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("q", bt.DurableQueue)
 	c.Publish("", "q", "kept")
-	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
+	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata().ForClients())
 	wait.For(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q, gateway.Strict); return n == 1 })
 	reachAll := partitionedFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
@@ -80,9 +80,9 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 		_, err := m.Change(told, ops)
 		return err
 	}
-	_, deleted := m.DeleteQueue(told, q, false, false)
+	_, deleted := m.Deleter.DeleteQueue(told, q, false, false)
 	_, purged := front.PurgeQueue(told, q)
-	_, _, declared := m.DeclareQueue(told, topology.Queue{Vhost: "/", Name: "new", Durable: true})
+	_, _, declared := m.Declarer.DeclareQueue(told, topology.Queue{Vhost: "/", Name: "new", Durable: true})
 	for what, err := range map[string]error{
 		"delete": deleted, "purge": purged, "declare": declared,
 		"delete an exchange": change(topology.AppendDeleteExchange(raftgroup.TakeOps(), "/", "amq.topic", false)),
@@ -126,12 +126,12 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("made again", bt.DurableQueue)
 	c.Declare("gone", bt.DurableQueue)
-	m, front := b.Metadata(), frontStore(b.Metadata())
+	m, front := b.Metadata(), frontStore(b.Metadata().ForClients())
 	again, gone := m.Queue("/", "made again"), m.Queue("/", "gone")
 	reach := partitionedFromLeaders(b, entry.Topology)
 	for _, q := range []*topology.Queue{again, gone} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		_, err := m.DeleteQueue(ctx, q, false, false)
+		_, err := m.Deleter.DeleteQueue(ctx, q, false, false)
 		testsupport.ExpectError(t, "DeleteQueue", err, context.DeadlineExceeded)
 		cancel()
 		if _, _, err := front.QueueCounts(t.Context(), q, gateway.Strict); !errors.Is(err, queue.ErrNoQueue) {
@@ -158,8 +158,8 @@ func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 
 func testPendingRemovals(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
-	m, front := b.Metadata(), frontStore(b.Metadata())
-	q, _, err := m.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
+	m, front := b.Metadata(), frontStore(b.Metadata().ForClients())
+	q, _, err := m.Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	bt.Must(t, err)
 	_, err = b.Gateways().Get(q.Group).Requests.Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
@@ -169,7 +169,7 @@ func testPendingRemovals(t *testing.T) {
 	tell()
 	for i := range 100 {
 		_ = front.UnregisterMissing(told, q)
-		_, _ = m.DeleteQueue(told, q, false, false)
+		_, _ = m.Deleter.DeleteQueue(told, q, false, false)
 		_ = front.DeleteOwned(told, fmt.Sprint(i))
 	}
 	synctest.Wait()
@@ -185,7 +185,7 @@ func testPendingRemovals(t *testing.T) {
 func TestLeaderFinishesDeletionStartedByPartitionedBroker(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
-	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
+	q, _, err := b.Metadata().Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	bt.Must(t, err)
 	_, err = b.Gateways().Get(q.Group).Requests.Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)

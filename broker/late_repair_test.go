@@ -59,7 +59,7 @@ func TestABrokerThatFindsAQueueMissingDuringItsRepairDoesNotUnregisterIt(t *test
 		synctest.Wait() // No goroutine of the broker uses its logger now.
 		var finish func() error
 		m.Logger = slog.New(slog.NewTextHandler(onLine{"recreating", func() {
-			finish = l.pause(func(ctx context.Context) error { return m.UnregisterMissing(ctx, q) })
+			finish = l.pause(func(ctx context.Context) error { return m.Removals.UnregisterMissing(ctx, q) })
 		}}, nil))
 		l.sweepTwice()
 		if finish == nil {
@@ -76,7 +76,7 @@ func TestAVhostOutlastsAQueueThatAppearsDuringItsDeletion(t *testing.T) {
 	for name, addQueue := range map[string]func(lateStepTest){
 		"recreated": lateStepTest.sweepTwice,
 		"declared": func(l lateStepTest) {
-			_, _, err := l.Metadata().DeclareQueue(l.t.Context(), topology.Queue{Vhost: "/", Name: "new", Durable: true})
+			_, _, err := l.Metadata().Declarer.DeclareQueue(l.t.Context(), topology.Queue{Vhost: "/", Name: "new", Durable: true})
 			bt.Must(l.t, err)
 		},
 	} {
@@ -85,7 +85,7 @@ func TestAVhostOutlastsAQueueThatAppearsDuringItsDeletion(t *testing.T) {
 				bt.Must(l.t, l.declare(l.t.Context()))
 				q := l.Metadata().Queue("/", "q")
 				resumeDeletion, deleted := l.pauseWhen(func() bool { return l.groupLacks(q) }, func(ctx context.Context) error {
-					_, err := l.Metadata().DeleteVhost(ctx, "/")
+					_, err := l.Metadata().Deleter.DeleteVhost(ctx, "/")
 					return err
 				})
 				addQueue(l)
@@ -105,10 +105,10 @@ func TestAVhostOutlastsAQueueThatAppearsDuringItsDeletion(t *testing.T) {
 func TestOnlyTheMemoryQueuesOfOtherRunsAreDeleted(t *testing.T) {
 	runLateStepTest(t, func(l lateStepTest) {
 		m := l.Metadata()
-		_, _, err := m.DeclareQueue(l.t.Context(), topology.Queue{Vhost: "/", Name: "q"})
+		_, _, err := m.Declarer.DeclareQueue(l.t.Context(), topology.Queue{Vhost: "/", Name: "q"})
 		bt.Must(l.t, err)
 		for _, run := range []uint64{m.Boot, m.Boot + 1} {
-			bt.Must(l.t, m.DeleteMemoryQueues(l.t.Context(), l.Config().Name, run))
+			bt.Must(l.t, m.MemoryQueues.DeleteMemoryQueues(l.t.Context(), l.Config().Name, run))
 			if kept := m.Queue("/", "q") != nil; kept != (run == m.Boot) {
 				l.t.Errorf("the queue of run %d is kept by run %d: %t, want it kept only by its own run", m.Boot, run, kept)
 			}

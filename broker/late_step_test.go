@@ -55,7 +55,7 @@ func (l lateStepTest) sweepTwice() {
 	left := map[entry.QueueID]bool{}
 	for range 2 {
 		var err error
-		left, err = l.Metadata().Reconcile(l.t.Context(), l.Groups().Get(bt.FirstGroup), left)
+		left, err = l.Metadata().Reconciler.Reconcile(l.t.Context(), l.Groups().Get(bt.FirstGroup), left)
 		bt.Must(l.t, err)
 	}
 }
@@ -72,19 +72,19 @@ func (l lateStepTest) expectOneMessage() {
 	if q == nil {
 		l.t.Fatal(bt.BrokenPromise + "the queue is gone, want it to have its message")
 	}
-	if n, err := l.Metadata().MessageCount(l.t.Context(), q); n != 1 || err != nil {
+	if n, err := l.Metadata().Contents.MessageCount(l.t.Context(), q); n != 1 || err != nil {
 		l.t.Errorf(bt.BrokenPromise+"the queue has %d messages (error %v), want 1", n, err)
 	}
 }
 
 func (l lateStepTest) declare(ctx context.Context) error {
-	_, _, err := l.Metadata().DeclareQueue(ctx, topology.Queue{Vhost: "/", Name: "q", Durable: true})
+	_, _, err := l.Metadata().Declarer.DeclareQueue(ctx, topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	return err
 }
 
 func (l lateStepTest) importQueue(ctx context.Context) error {
 	q := &topology.Queue{Vhost: "/", Name: "q", Durable: true}
-	_, err := l.Metadata().Import(ctx, []*topology.Queue{q}, topology.Growth{}, func() ([]byte, error) { return topology.AppendDeclareQueue(nil, q) })
+	_, err := l.Metadata().Declarer.Import(ctx, []*topology.Queue{q}, topology.Growth{}, func() ([]byte, error) { return topology.AppendDeclareQueue(nil, q) })
 	return err
 }
 
@@ -107,7 +107,7 @@ func TestALateDeletionKeepsTheMessagesOfTheRecreatedQueue(t *testing.T) {
 		bt.Must(l.t, l.declare(l.t.Context()))
 		q := l.Metadata().Queue("/", "q")
 		finish := l.pause(func(ctx context.Context) error {
-			_, err := l.Metadata().DeleteQueue(ctx, q, false, false)
+			_, err := l.Metadata().Deleter.DeleteQueue(ctx, q, false, false)
 			return err
 		})
 		l.sweepTwice()
@@ -123,7 +123,7 @@ func TestALateDeletionRemovesARecreatedQueueThatNobodyUses(t *testing.T) {
 	runLateStepTest(t, func(l lateStepTest) {
 		bt.Must(l.t, l.declare(l.t.Context()))
 		finish := l.pause(func(ctx context.Context) error {
-			_, err := l.Metadata().DeleteQueue(ctx, l.Metadata().Queue("/", "q"), false, false)
+			_, err := l.Metadata().Deleter.DeleteQueue(ctx, l.Metadata().Queue("/", "q"), false, false)
 			return err
 		})
 		l.sweepTwice()

@@ -41,7 +41,7 @@ func TestArgumentSizeLimitAppliesOnlyToNewObjects(t *testing.T) {
 	bt.Must(t, err)
 	_, err = b.Metadata().Change(t.Context(), exchange)
 	bt.Must(t, err)
-	_, _, err = b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "old", Durable: true, Arguments: old, Type: "classic"})
+	_, _, err = b.Metadata().Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "old", Durable: true, Arguments: old, Type: "classic"})
 	bt.Must(t, err)
 	binding, err := topology.AppendBind(raftgroup.TakeOps(), &topology.Binding{Vhost: "/", Source: "old", Destination: "old", Arguments: old})
 	bt.Must(t, err)

@@ -142,11 +142,11 @@ func (b *Broker) openGateways(m *topology.Members) {
 	}
 }
 
-func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
+func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, observer metadata.Observer) {
 	b.room = b.newRoom()
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
-		Cluster: b.cluster, Counters: b.counters, Observer: events{b}, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
+		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
 		OnUnrecorded: b.droppedCounter("history"), Room: b.room,
 	}, state)
@@ -193,7 +193,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	if c.Node != nil {
 		c.Cluster, c.Gateway = groupCluster{b.cluster.Lanes, b.cluster.Elections}, b.gateways.Get(id)
 	}
-	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
+	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata.ForGroups(), b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
 	c.MayHaveClients = b.cluster.Health.MayHaveClients
 	c.Tap, c.Spawn, c.Room = &b.tap, b.life.Spawn, b.room
@@ -227,7 +227,7 @@ func (b *Broker) newRelocator() *relocation.Worker {
 			quorums := b.metadata.AckQuorums()
 			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // At least a majority, because no publisher would resend a lost message.
 		},
-		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
+		IsFlushed: b.metadata.Flushes.IsFlushed, Finish: b.metadata.Relocator.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
 	})
 }
 

@@ -54,7 +54,7 @@ func TestDeadLettersOutliveTheirExclusiveQueue(t *testing.T) {
 	_, address := serveFront(t, b)
 	reach := rejectBehindFullWindow(t, b, address)
 	work := b.Metadata().Queue("/", "work")
-	bt.Must(t, frontStore(b.Metadata()).DeleteOwned(t.Context(), work.Owner))
+	bt.Must(t, frontStore(b.Metadata().ForClients()).DeleteOwned(t.Context(), work.Owner))
 	next := bt.OpenChannelRaw(t, address)
 	next.Declare("work") // The name is free at once, and the new queue has no dead-letter exchange.
 	reach()
@@ -71,14 +71,14 @@ func TestDeadLettersEndWithTheirVhost(t *testing.T) {
 	reach := rejectBehindFullWindow(t, b, address)
 	m := b.Metadata()
 	work := m.Queue("/", "work")
-	bt.Must(t, frontStore(m).DeleteOwned(t.Context(), work.Owner))
+	bt.Must(t, frontStore(m.ForClients()).DeleteOwned(t.Context(), work.Owner))
 	_, err := m.Change(t.Context(), topology.AppendPutVhost(topology.AppendDeleteVhost(raftgroup.TakeOps(), "/"), topology.Vhost{Name: "/"}))
 	bt.Must(t, err)
-	dead, _, err := m.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "dead"})
+	dead, _, err := m.Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "dead"})
 	bt.Must(t, err)
 	reach()
 	awaitDiscarded(t, b, work)
-	if n, _, err := frontStore(m).QueueCounts(t.Context(), dead, gateway.Strict); n != 0 || err != nil {
+	if n, _, err := frontStore(m.ForClients()).QueueCounts(t.Context(), dead, gateway.Strict); n != 0 || err != nil {
 		t.Errorf("the new vhost's queue has %d messages (error %v), want none", n, err)
 	}
 }

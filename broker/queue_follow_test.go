@@ -39,7 +39,7 @@ func startTwoGroups(t *testing.T, arguments amqp.Table) *twoGroups {
 func (c *twoGroups) move() {
 	c.T.Helper()
 	q := c.broker.Metadata().Queue("/", "q")
-	if moved, err := c.broker.Metadata().RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, 3-q.Group); err != nil || len(moved) != 1 {
+	if moved, err := c.broker.Metadata().Relocator.RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, 3-q.Group); err != nil || len(moved) != 1 {
 		c.T.Fatalf("relocating the queue from group %d failed: %v", q.Group, err)
 	}
 }
@@ -99,7 +99,7 @@ func TestATransactionKeepsItsOrder(t *testing.T) {
 	c.Declare("there", bt.DurableQueue)
 	q, there := c.broker.Metadata().Queue("/", "q"), c.broker.Metadata().Queue("/", "there")
 	if there.Group == q.Group {
-		if moved, err := c.broker.Metadata().RelocateQueues(t.Context(), []entry.QueueID{there.ID}, 3-q.Group); err != nil || len(moved) != 1 {
+		if moved, err := c.broker.Metadata().Relocator.RelocateQueues(t.Context(), []entry.QueueID{there.ID}, 3-q.Group); err != nil || len(moved) != 1 {
 			t.Fatal(err)
 		}
 	}

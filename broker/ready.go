@@ -65,7 +65,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	}
 	// Delete the in-memory queues that remain from earlier runs of this broker, and from the
 	// connections of those runs.
-	if err := retryOnTimeout(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.metadata.Boot) }); err != nil {
+	if err := retryOnTimeout(func() error { return b.metadata.MemoryQueues.DeleteMemoryQueues(ctx, b.config.Name, b.metadata.Boot) }); err != nil {
 		return err
 	}
 	if err := retryOnTimeout(func() error { return b.metadata.ForgetTransient(ctx) }); err != nil {
@@ -85,7 +85,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	}
 	for _, g := range b.groups.All() {
 		if g.Node() != nil {
-			if _, err := b.metadata.Reconcile(ctx, g, nil); err != nil {
+			if _, err := b.metadata.Reconciler.Reconcile(ctx, g, nil); err != nil {
 				return fmt.Errorf("group %d: %w", g.ID(), err)
 			}
 		}

@@ -32,7 +32,7 @@ func TestARecreatedQueueRepeatsNoIdentity(t *testing.T) {
 	before, q := firstIdentity(), b.Metadata().Queue("/", "q")
 	_, err := b.Gateways().Get(q.Group).SubmitAndWait(t.Context(), queue.AppendDelete(raftgroup.TakeOps(), q.ID, false))
 	bt.Must(t, err)
-	_, err = b.Metadata().Reconcile(t.Context(), b.Groups().Get(q.Group), nil)
+	_, err = b.Metadata().Reconciler.Reconcile(t.Context(), b.Groups().Get(q.Group), nil)
 	bt.Must(t, err)
 	if after := firstIdentity(); len(before) == 0 || len(after) == 0 || bytes.Equal(before, after) {
 		t.Errorf("the first messages have the identities %x and %x, want two different ones", before, after)

@@ -174,7 +174,7 @@ func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 	if len(kept) != queues/2 {
 		t.Fatalf("the first group has kept %d queues, want %d", len(kept), queues/2)
 	}
-	b.Metadata().SpreadSome()
+	b.Metadata().Spreader.SpreadSome()
 	for _, q := range kept {
 		if now := b.Metadata().Queue("/", q.Name).Home(); now != q.Home() {
 			t.Errorf("after the deletions, queue %s is at %+v, want it to stay in its group", q.Name, now)
@@ -185,5 +185,5 @@ func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 		t.Errorf("%d queues should be spread, want %d", got, len(kept)/2)
 	}
 	bt.Must(t, b.Source().SpreadQueues(t.Context()))
-	c.Eventually("the queues to be spread again", func() bool { return b.Metadata().SpreadSome() && left() == 0 })
+	c.Eventually("the queues to be spread again", func() bool { return b.Metadata().Spreader.SpreadSome() && left() == 0 })
 }

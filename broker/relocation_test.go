@@ -77,7 +77,7 @@ func TestDeadLettersKeepTheOrderOfRejectionsInTwoGroups(t *testing.T) {
 	even := receive(0)
 	q := b.Metadata().Queue("/", "q")
 	cluster.Eventually("the queue to move", func() bool {
-		_, _ = b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses; Eventually retries.
+		_, _ = b.Metadata().Relocator.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses; Eventually retries.
 		return b.Metadata().Queue("/", "q").Group != q.Group
 	})
 	for i, odd := range receive(1) {

@@ -28,7 +28,7 @@ func TestALateLeaderConfirmsNoMessageForAReplacedQueue(t *testing.T) {
 			bt.Request(t, at, bt.Guest, "DELETE", "queues/%2F/q", "", 204)
 		}},
 		"in memory": {`{"durable":false}`, func(t *testing.T, at *broker.Broker, late string) {
-			bt.Must(t, at.Metadata().DeleteMemoryQueues(t.Context(), late, 0)) // as for a broker that is unreachable
+			bt.Must(t, at.Metadata().MemoryQueues.DeleteMemoryQueues(t.Context(), late, 0)) // as for a broker that is unreachable
 		}},
 		"deleted vhost": {`{"durable":true}`, func(t *testing.T, at *broker.Broker, _ string) {
 			bt.Request(t, at, bt.Guest, "DELETE", "vhosts/%2F", "", 204)
@@ -87,14 +87,14 @@ func TestAVhostIsDeletedWhileClientsKeepDeclaringQueues(t *testing.T) {
 		declaring.Go(func() {
 			for err := error(nil); err == nil; {
 				name := fmt.Sprint(declared.Add(1))
-				_, _, err = store.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true, Type: "classic"})
+				_, _, err = store.Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true, Type: "classic"})
 			}
 		})
 	}
 	c.Eventually("the clients to declare queues", func() bool { return declared.Load() > 50 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	existed, err := c.Brokers["b2"].Metadata().DeleteVhost(ctx, "/")
+	existed, err := c.Brokers["b2"].Metadata().Deleter.DeleteVhost(ctx, "/")
 	if !existed || err != nil {
 		t.Fatalf("the deletion returned %t and the error %v, want true and none", existed, err)
 	}

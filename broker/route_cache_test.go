@@ -29,7 +29,7 @@ func (m *countedViews) View(f func(*topology.State)) {
 // watchedPublisher returns the only client of a server whose views are counted. Its queue "q" keeps
 // the last message, and is bound to amq.direct with the key "k".
 func watchedPublisher(t testing.TB, b *broker.Broker) (*bt.Raw, *atomic.Int64) {
-	m := &countedViews{Metadata: b.Metadata()}
+	m := &countedViews{Metadata: b.Metadata().ForClients()}
 	_, address := serveMetadata(t, m, testFrontConfig(b))
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("q", bt.DurableQueue, func(m *amqp.QueueDeclare) { m.Arguments = amqp.Table{"x-max-length": int32(1)} })
@@ -41,15 +41,15 @@ func watchedPublisher(t testing.TB, b *broker.Broker) (*bt.Raw, *atomic.Int64) {
 // comeAndGo does to the topology what a short-lived subscriber does.
 func comeAndGo(t testing.TB, b *broker.Broker, n int) {
 	name := fmt.Sprint("subscriber-", n)
-	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Exclusive: true, Owner: name})
+	q, _, err := b.Metadata().Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Exclusive: true, Owner: name})
 	if err == nil {
 		ops, _ := topology.AppendBind(raftgroup.TakeOps(), &topology.Binding{Vhost: "/", Source: "amq.topic", Destination: name, RoutingKey: name})
 		_, err = b.Metadata().Change(t.Context(), ops)
 	}
 	if err == nil && n%2 == 0 {
-		_, err = b.Metadata().DeleteQueue(t.Context(), q, false, false)
+		_, err = b.Metadata().Deleter.DeleteQueue(t.Context(), q, false, false)
 	} else if err == nil {
-		err = b.Metadata().DeleteOwned(t.Context(), name)
+		err = b.Metadata().Removals.DeleteOwned(t.Context(), name)
 	}
 	if err != nil {
 		t.Error(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/seed"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -64,19 +65,19 @@ func (c Config) validateSeed() error {
 func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 	c := b.config
 	if c.Seed == (Seed{}) {
-		made, err := b.metadata.MakeFirstUser(ctx, c.AdminUser, c.AdminPassword)
+		made, err := b.seeder().MakeFirstUser(ctx, c.AdminUser, c.AdminPassword)
 		if !made {
 			return "", err
 		}
 		return c.AdminUser, err
 	}
 	u, permission := c.firstUser()
-	s := metadata.SeedConfig{Permission: permission, KeepGuest: keepGuest, KeepRoot: c.LoadDefinitions != ""}
+	s := seed.Config{Permission: permission, KeepGuest: keepGuest, KeepRoot: c.LoadDefinitions != ""}
 	if c.AdminUser != "" || !c.Seed.NoGuest {
 		u.PasswordHash = metadata.HashPassword(cmp.Or(c.AdminPassword, c.Seed.GuestPassword, "guest"))
 		s.User = &u
 	}
-	made, err := b.metadata.Seed(ctx, s)
+	made, err := b.seeder().Seed(ctx, s)
 	if made {
 		return u.Name, nil
 	}
@@ -140,11 +141,15 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 // settleGuest removes a locked guest, or admits a remote one. It must follow the definitions, because they may
 // replace guest's default password, or define the administrator that takes over from guest.
 func (b *Broker) settleGuest(ctx context.Context) error {
-	if err := b.metadata.DropLockedGuest(ctx); err != nil {
+	if err := b.seeder().DropLockedGuest(ctx); err != nil {
 		return err
 	}
 	if b.config.RemoteGuest {
 		b.logins.AdmitRemoteGuest()
 	}
 	return nil
+}
+
+func (b *Broker) seeder() *seed.Seeder {
+	return &seed.Seeder{Topology: b.metadata, Logger: b.metadata.Logger}
 }

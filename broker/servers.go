@@ -54,7 +54,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
 		return httpserver.Jobs{
 			Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life,
-			Journal: source.Metadata.Journal, Traces: source.Traces,
+			Journal: source.Metadata.Journal.Record, Traces: source.Traces,
 		}
 	}
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.

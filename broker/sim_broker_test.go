@@ -197,8 +197,7 @@ func (p *simProcess) openGroups() error {
 	if err != nil {
 		return err
 	}
-	b.makeTopology(p.loopConfig(entry.Topology), state)
-	b.metadata.Observer = simObserver{events{b}, p}
+	b.makeTopology(p.loopConfig(entry.Topology), state, simObserver{events{b}, p})
 	b.member = b.newMember(b.metadata, simReplicas{p, log}, p.keepMembers)
 	p.drive(b.metadata.Loop())
 	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, log, from)

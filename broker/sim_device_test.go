@@ -49,7 +49,7 @@ func (v *simDevices) watch() {
 func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 	b := p.broker
 	b.config.MaxMessageSize = 1 << 20
-	b.messaging = messaging.New(b.metadata, b.messagingConfig(sockets.Shares{}, 0))
+	b.messaging = messaging.New(b.metadata.ForClients(), b.messagingConfig(sockets.Shares{}, 0))
 	b.server = transport.New(b.messaging, nil, b.logger)
 	settings, _ := protocolconf.Parse(map[string]string{"mqtt.prefetch": fmt.Sprint(1 + v.s.random.IntN(10))})
 	server := mqttserver.New(mqttserver.Config{

@@ -126,7 +126,7 @@ func (c *simRecentHistory) declare(p *simProcess) {
 			_, err = p.broker.metadata.Add(ctx, ops)
 		}
 		if err == nil {
-			history, _, err = p.broker.metadata.DeclareQueue(ctx, *x.HistoryQueue())
+			history, _, err = p.broker.metadata.Declarer.DeclareQueue(ctx, *x.HistoryQueue())
 		}
 		return err
 	}, func(err error) {
@@ -210,7 +210,7 @@ func (c *simRecentHistory) subscribe(p *simProcess) {
 	wanted := topology.Queue{Vhost: "/", Name: fmt.Sprint("late", c.queues), Durable: true, Type: "classic"}
 	var q *topology.Queue
 	c.call(p, "declare "+wanted.Name, func(ctx context.Context) (err error) {
-		q, _, err = p.broker.metadata.DeclareQueue(ctx, wanted)
+		q, _, err = p.broker.metadata.Declarer.DeclareQueue(ctx, wanted)
 		return err
 	}, func(err error) {
 		if err == nil && !p.dead {
@@ -263,7 +263,7 @@ func (c *simRecentHistory) delete(q *topology.Queue) {
 		return
 	}
 	c.call(p, "delete "+q.Name, func(ctx context.Context) error {
-		_, err := p.broker.metadata.DeleteQueue(ctx, q, false, false)
+		_, err := p.broker.metadata.Deleter.DeleteQueue(ctx, q, false, false)
 		return err
 	}, func(error) {})
 }

@@ -78,7 +78,7 @@ func (r *simPower) begin() {
 	go func() {
 		for i, arguments := range []amqp.Table{{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q1"}, {}} {
 			wanted := topology.Queue{Vhost: "/", Name: fmt.Sprint("q", i), Durable: true, Type: "classic", Arguments: arguments}
-			if q, _, err := b.process.broker.metadata.DeclareQueue(context.Background(), wanted); err == nil {
+			if q, _, err := b.process.broker.metadata.Declarer.DeclareQueue(context.Background(), wanted); err == nil {
 				r.queues = append(r.queues, q)
 			}
 		}

@@ -22,7 +22,7 @@ func (s *simulation) relocate(by *simProcess, q entry.QueueID) {
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 3*time.Second)
 		defer cancel()
-		moved, err := by.broker.metadata.RelocateQueues(ctx, []entry.QueueID{q}, to)
+		moved, err := by.broker.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q}, to)
 		s.posted.post("rehomed "+by.of.name, func() {
 			s.counts.rehomed += len(moved)
 			s.tell("relocation of queue %d to group %d: done %v, error %v", q, to, len(moved) > 0, err)

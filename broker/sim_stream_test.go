@@ -114,7 +114,7 @@ func (r *simStreams) begin() {
 		for i, arguments := range []amqp.Table{{}, {"x-max-length-bytes": int64(60_000)}, {"x-max-age": "2s"}} {
 			arguments["x-queue-type"], arguments["x-stream-max-segment-size-bytes"] = "stream", int64(40_000)
 			wanted := topology.Queue{Vhost: "/", Name: fmt.Sprint("s", i), Durable: true, Type: "stream", Arguments: arguments}
-			if q, _, err := s.brokers[0].process.broker.metadata.DeclareQueue(context.Background(), wanted); err == nil {
+			if q, _, err := s.brokers[0].process.broker.metadata.Declarer.DeclareQueue(context.Background(), wanted); err == nil {
 				r.streams = append(r.streams, &simStream{id: q.ID, stored: make(map[string]bool)})
 			}
 		}

@@ -385,7 +385,7 @@ func (s *simulation) declare() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
-		q, _, err := p.broker.metadata.DeclareQueue(ctx, s.wanted(len(s.queues)))
+		q, _, err := p.broker.metadata.Declarer.DeclareQueue(ctx, s.wanted(len(s.queues)))
 		cancel()
 		if err != nil {
 			i++

@@ -109,7 +109,7 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 	other := 3 - q.Group
 
 	resume := stallLoop(t, c.Brokers[c.Others(leader)[0]].Metadata().Loop())
-	moved, err := mover.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, other)
+	moved, err := mover.Relocator.RelocateQueues(t.Context(), []entry.QueueID{q.ID}, other)
 	if len(moved) > 0 || err == nil {
 		t.Fatalf(bt.BrokenPromise+"the queue has switched groups before all brokers have flushed (error: %v)", err)
 	}

@@ -163,7 +163,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.Resume(); err != nil {
 		return err
 	}
-	service := messaging.New(b.metadata, b.messagingConfig(limits, machine.Memory()))
+	service := messaging.New(b.metadata.ForClients(), b.messagingConfig(limits, machine.Memory()))
 	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of replicas.
 	b.metadata.View(func(s *topology.State) {
 		b.messaging = service
@@ -174,8 +174,8 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
 	b.life.Run(b.watchPartition)
-	b.life.Spawn(b.metadata.Sweep)
-	b.life.Spawn(b.metadata.Spread)
+	b.life.Spawn(b.metadata.Reconciler.Sweep)
+	b.life.Spawn(b.metadata.Spreader.Spread)
 	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })
 	b.life.SetReady()
 	events{b}.catchUp()

@@ -127,7 +127,7 @@ func (d diskReplicas) openTopology() error {
 		return err
 	}
 	b := d.broker
-	b.makeTopology(b.loopConfig(entry.Topology, "topology"), state)
+	b.makeTopology(b.loopConfig(entry.Topology, "topology"), state, events{b})
 	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, d.stores, from)
 	if err != nil {
 		return err

@@ -148,7 +148,7 @@ func TestDeletingUserDuringHandshakeRefusesConnection(t *testing.T) {
 	ops := topology.AppendPutUser(raftgroup.TakeOps(), topology.User{Name: "u", PasswordHash: topology.HashPassword([]byte("salt"), "u")})
 	_, err := b.Metadata().Change(t.Context(), topology.AppendPutPermission(ops, topology.Permission{User: "u", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
 	bt.Must(t, err)
-	f, address := serveMetadata(t, &deletingCore{Metadata: b.Metadata(), then: func() {
+	f, address := serveMetadata(t, &deletingCore{Metadata: b.Metadata().ForClients(), then: func() {
 		if _, err := b.Metadata().Change(context.Background(), topology.AppendDeleteUser(raftgroup.TakeOps(), "u")); err != nil {
 			t.Error(err)
 		}

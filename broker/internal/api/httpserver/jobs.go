@@ -22,7 +22,7 @@ type Jobs struct {
 	Backups      Backups
 	MQTTSessions MQTTSessions
 	Life         Life
-	// Journal is metadata.Store.Journal. It may be nil.
+	// Journal is metadata.Journal.Record. It may be nil.
 	Journal func(context.Context, journal.Entry)
 }
 

@@ -86,7 +86,7 @@ func (s *Source) Stop() error {
 func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
 	q, err := s.readable(ctx, nil, vhost, name)
 	if err == nil {
-		_, err = s.Metadata.PurgeQueue(ctx, q)
+		_, err = s.Metadata.Contents.PurgeQueue(ctx, q)
 	}
 	return err
 }
@@ -94,7 +94,7 @@ func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
 func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error {
 	q, err := s.readable(ctx, nil, vhost, name)
 	if err == nil {
-		_, err = s.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
+		_, err = s.Metadata.Deleter.DeleteQueue(ctx, q, ifUnused, ifEmpty)
 	}
 	var refusal *amqp.Error
 	if errors.As(err, &refusal) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -84,9 +85,9 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	case !q.Home().IsSettled():
 		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", name, q.Former, q.Group)
 	}
-	moved, err := s.Metadata.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
+	moved, err := s.Metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
-	case errors.Is(err, metadata.ErrNotNow):
+	case errors.Is(err, grouping.ErrNotNow):
 		return apitypes.Refused("%w", err)
 	case err == nil && len(moved) == 0:
 		return apitypes.Refused("queue %q was not moved: another request is moving or deleting it", name)

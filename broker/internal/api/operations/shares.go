@@ -22,7 +22,7 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 	then, steps := placement.PredictBalanced(members, reaches)
 	v.RebalancesLeft = steps
 	v.GroupsBy = string(members.GroupsBy)
-	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.QueuesToSpread(members)
+	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.Spreader.QueuesToSpread(members)
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
 		b := &members.Brokers[i]

@@ -35,7 +35,7 @@ func (s *Source) Add(ctx context.Context, ops []byte) ([]topology.OpResult, erro
 }
 
 func (s *Source) DeleteVhost(ctx context.Context, name string) error {
-	existed, err := propose(ctx, s, s.Metadata.DeleteVhost, name)
+	existed, err := propose(ctx, s, s.Metadata.Deleter.DeleteVhost, name)
 	if err == nil && !existed {
 		return apitypes.ErrNotFound
 	}

@@ -23,7 +23,7 @@ import (
 
 // Backend is a messaging.Metadata with a fixed topology.
 type Backend struct {
-	*metadata.Store
+	*metadata.ForClients
 	Topology *topology.State
 }
 

@@ -90,7 +90,7 @@ func fingerprintOf(c *entry.Content) (f fingerprint) {
 
 // attempt makes one attempt to copy the history.
 func (j *replayJob) attempt(ctx context.Context) (err error) {
-	if j.history, err = j.Metadata.AwaitHistory(ctx, j.history); err != nil {
+	if j.history, err = j.Metadata.Histories.AwaitHistory(ctx, j.history); err != nil {
 		return err
 	}
 	group := j.history.Group
@@ -230,7 +230,7 @@ func (j *replayJob) add(p *republish.Publisher, c *entry.Content) bool {
 // A destination may change its group after the routing. The former group then passes the messages on,
 // because it keeps the queue for longer than a bind may take: see relocation.Config.Keep.
 func (j *replayJob) submit(ctx context.Context, p *republish.Publisher, batch []fingerprint) error {
-	if moved, err := j.Metadata.HasRelocated(ctx, j.history); err != nil {
+	if moved, err := j.Metadata.Contents.HasRelocated(ctx, j.history); err != nil {
 		return err
 	} else if moved {
 		return errMoved

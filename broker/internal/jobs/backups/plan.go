@@ -232,7 +232,7 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)
 		defer cancel()
-		n, err := s.Metadata.MessageCount(ctx, q)
+		n, err := s.Metadata.Contents.MessageCount(ctx, q)
 		if err != nil {
 			return fmt.Errorf("queue %q in vhost %q: %w", q.Name, q.Vhost, err)
 		}

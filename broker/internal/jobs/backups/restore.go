@@ -147,7 +147,7 @@ func (j *restoration) declare(ctx context.Context) error {
 	return eachConcurrently(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := j.CallContext(ctx)
 		defer cancel()
-		made, created, err := j.Metadata.DeclareQueueWithin(ctx, j.plan.limits, topology.Queue{
+		made, created, err := j.Metadata.Declarer.DeclareQueueWithin(ctx, j.plan.limits, topology.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Mirroring: topology.Mirrored,
 			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
 		})
@@ -217,7 +217,7 @@ func (j *restoration) undo(ctx context.Context) string {
 	stored := j.countStored(ctx)
 	var left atomic.Int64
 	_ = eachConcurrently(ctx, j.made, func(ctx context.Context, q *topology.Queue) error {
-		if err := j.Metadata.DeleteOwnQueue(ctx, q, stored[q.ID]); err != nil {
+		if err := j.Metadata.Deleter.DeleteOwnQueue(ctx, q, stored[q.ID]); err != nil {
 			left.Add(1)
 		}
 		return nil

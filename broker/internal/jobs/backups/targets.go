@@ -87,12 +87,12 @@ func (e *enqueuer) updateTargets() (err error) {
 	ctx, cancel := e.CallContext(e.context)
 	defer cancel()
 	for _, q := range late {
-		if !e.Metadata.FormerGroupHas(ctx, q) {
+		if !e.Metadata.Contents.FormerGroupHas(ctx, q) {
 			return missedMessages(q)
 		}
 	}
 	for _, q := range moved {
-		_, _ = e.Metadata.AwaitCarried(ctx, q)
+		_, _ = e.Metadata.Contents.AwaitCarried(ctx, q)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 		return p.result(), nil
 	}
 	if !p.isEmpty() {
-		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
+		results, err := s.Metadata.Declarer.Import(ctx, p.queues, p.size(), p.ops)
 		if err != nil {
 			return done, err
 		}

@@ -149,7 +149,7 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if !d.Running || d.User != user || d.TraceRequest != r {
 		return apitypes.Refused("another trace has the name '%s': delete it, or choose another name", name)
 	}
-	if _, _, err := s.Metadata.DeclareQueue(ctx, d.queue()); err != nil {
+	if _, _, err := s.Metadata.Declarer.DeclareQueue(ctx, d.queue()); err != nil {
 		return fmt.Errorf("the trace has no stream yet, and may start later: %w", err)
 	}
 	// If the topology's leader has declared the stream first, our declare has not waited for the other brokers.

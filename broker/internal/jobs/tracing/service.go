@@ -167,13 +167,13 @@ func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 	}
 	for _, q := range streams {
 		if !slices.ContainsFunc(all, func(d definition) bool { return d.owns(q) }) {
-			_, err := s.Metadata.DeleteQueue(ctx, q, false, false)
+			_, err := s.Metadata.Deleter.DeleteQueue(ctx, q, false, false)
 			errs = append(errs, err)
 		}
 	}
 	for _, d := range all {
 		if d.Running && !slices.ContainsFunc(streams, d.owns) { // Its start was interrupted.
-			_, _, err := s.Metadata.DeclareQueue(ctx, d.queue())
+			_, _, err := s.Metadata.Declarer.DeclareQueue(ctx, d.queue())
 			errs = append(errs, err)
 		}
 	}

@@ -43,11 +43,11 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 		}
 		switch gone := removed || m.isGone(name, &waited); {
 		case !gone:
-		case m.Metadata.GiveUpIfEmpty(group):
+		case m.Metadata.MemoryQueues.GiveUpIfEmpty(group):
 			return
 		case term != 0:
 			ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
-			_ = m.Metadata.DeleteLostQueues(ctx, group, term) // The loop retries.
+			_ = m.Metadata.MemoryQueues.DeleteLostQueues(ctx, group, term) // The loop retries.
 			cancel()
 		}
 		if base.Sleep(m.Life.Context(), raftgroup.TickInterval) != nil {

@@ -5,73 +5,63 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// This file has the topology's part of the protocol in package freshness.
-
-// admission is this process's latest request to be admitted.
-type admission struct {
-	token   atomic.Uint64
+// admissions owns this broker's admission, and ends the admissions of brokers that lag behind.
+//
+// A lagging broker could confirm a publish whose route lacks a binding that a client has already been told of.
+// So a change is answered only after each admitted broker has applied it, or has been skipped. A skip is an entry
+// in the topology's log that ends a broker's admission. Package freshness explains how that broker finds out.
+type admissions struct {
+	base.Runtime
+	state   *lockedState
+	cluster *cluster.Cluster
+	layout  *placement.Layout
+	commit  func(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
+	// token identifies this process's latest request for an admission. It starts at the random Config.Boot, so it
+	// differs from the tokens of the broker's earlier processes.
+	token atomic.Uint64
+	// seeking is true while such a request is in flight.
 	seeking atomic.Bool
 }
 
-func (m *Store) newProver() *freshness.Prover {
-	m.admission.token.Store(m.Boot)
-	return freshness.New(freshness.Config{
-		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster.Voters, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },
-		BeginRefresh: m.BeginRefresh, Admission: m.ownAdmission, SeekAdmission: m.seekAdmission,
-	})
-}
-
-// BeginProof is like BeginRefresh, but covers only the changes that were answered, and is faster.
-func (m *Store) BeginProof() *freshness.Proof { return m.prover.Begin() }
-
-// Vouched takes a voter's answer for a proof.
-func (m *Store) Vouched(answer peermsg.Vouch) { m.prover.Vouched(answer) }
-
-// ownAdmission returns this process's admission, or 0.
-func (m *Store) ownAdmission() (token uint64) {
-	m.View(func(s *topology.State) { token = s.Admission(m.Layout.Self()) })
-	if token != m.admission.token.Load() {
+// own returns the token of this process's admission, or 0 if this process is not admitted.
+func (a *admissions) own() (token uint64) {
+	a.state.view(func(s *topology.State) { token = s.Admission(a.layout.Self()) })
+	if token != a.token.Load() {
 		return 0
 	}
 	return token
 }
 
-// seekAdmission doesn't retry. The next proof asks again.
-func (m *Store) seekAdmission() {
-	a := &m.admission
+// seek asks the topology for an admission, in the background. It doesn't retry, because the next proof calls it again.
+func (a *admissions) seek() {
 	if !a.seeking.CompareAndSwap(false, true) {
 		return
 	}
-	m.Spawn(func() {
+	a.Spawn(func() {
 		defer a.seeking.Store(false)
-		if m.ownAdmission() == 0 {
-			_, _ = m.commit(m.Context, topology.AppendAdmit(raftgroup.TakeOps(), m.Layout.Self(), a.token.Add(1)))
+		if a.own() == 0 {
+			_, _ = a.commit(a.Context, topology.AppendAdmit(raftgroup.TakeOps(), a.layout.Self(), a.token.Add(1)))
 		}
 	})
 }
 
-// shareView tells the prover of the applied entries.
-func (r *replica) shareView() {
-	if r.node == nil {
-		return
-	}
-	r.store.prover.SetView(freshness.View{Applied: r.mu.state.Applied(), Voters: r.node.Members().Voters, Admission: r.store.ownAdmission()})
-}
-
 // enforce returns once no broker can confirm a publish whose route lacks the entry with the given index. It skips
 // the admitted brokers that don't apply the entry in time. REQUIRES: the entry is applied here.
-func (m *Store) enforce(ctx context.Context, index uint64) error {
-	if m.Cluster.Alone() || m.Layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
+func (a *admissions) enforce(ctx context.Context, index uint64) error {
+	if a.cluster.Alone() || a.layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
 		return nil
 	}
-	m.Cluster.Applied.AwaitApplied(ctx, index)
-	late := m.admittedBelow(index)
+	a.cluster.Applied.AwaitApplied(ctx, index)
+	late := a.admittedBelow(index)
 	if len(late) == 0 {
 		return nil
 	}
@@ -79,23 +69,33 @@ func (m *Store) enforce(ctx context.Context, index uint64) error {
 	for _, broker := range late {
 		ops = topology.AppendSkip(ops, broker)
 	}
-	_, err := m.commit(ctx, ops)
+	_, err := a.commit(ctx, ops)
 	return err
 }
 
-// admittedBelow returns the other admitted brokers that may lack an entry.
-func (m *Store) admittedBelow(index uint64) (brokers []string) {
-	m.View(func(s *topology.State) { brokers = s.Admitted() })
-	return slices.DeleteFunc(brokers, func(name string) bool { return name == m.Layout.Self() || m.Cluster.Applied.HasApplied(name, index) })
+// admittedBelow returns the other admitted brokers that are not known to have applied the entry at index.
+func (a *admissions) admittedBelow(index uint64) (brokers []string) {
+	a.state.view(func(s *topology.State) { brokers = s.Admitted() })
+	return slices.DeleteFunc(brokers, func(name string) bool { return name == a.layout.Self() || a.cluster.Applied.HasApplied(name, index) })
 }
 
-// EnforceRoutes must precede an answer that promises a binding which the caller has only found in the local topology.
-// The request that made the binding may still wait for a late broker, or may have failed. It usually returns at once.
+// EnforceRoutes returns once no broker can confirm a publish by older routes than this broker's. It usually
+// returns at once.
+//
+// Call it before you tell a client that a binding exists, if you have only found that binding in the local topology.
+// Other brokers may still lack it: the request that made it may still be waiting for them, or may have failed.
 func (m *Store) EnforceRoutes(ctx context.Context) error {
 	var index uint64
 	m.View(func(*topology.State) { index = m.replica.mu.routesChangedAt })
-	if len(m.admittedBelow(index)) == 0 {
+	if len(m.admissions.admittedBelow(index)) == 0 {
 		return nil
 	}
-	return m.enforce(ctx, index)
+	return m.admissions.enforce(ctx, index)
 }
+
+// BeginProof begins to prove that the local topology has every change that any broker has answered to a client.
+// That is faster than BeginRefresh, which covers all committed changes.
+func (m *Store) BeginProof() *freshness.Proof { return m.prover.Begin() }
+
+// Vouched takes a voter's answer for a proof.
+func (m *Store) Vouched(answer peermsg.Vouch) { m.prover.Vouched(answer) }

@@ -92,14 +92,14 @@ func TestEachAdmissionHasATokenOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLonelyStore(t)
 		s.admitAll()
-		if token := s.ownAdmission(); token != 0 {
+		if token := s.admissions.own(); token != 0 {
 			t.Fatalf("BROKEN PROMISE: this process uses the admission %d of an earlier one", token)
 		}
 		seen := []uint64{0}
 		for range 2 {
-			s.seekAdmission()
+			s.admissions.seek()
 			synctest.Wait()
-			token := s.ownAdmission()
+			token := s.admissions.own()
 			if slices.Contains(seen, token) {
 				t.Fatalf("BROKEN PROMISE: the admission is %d after %v, want a new one", token, seen)
 			}

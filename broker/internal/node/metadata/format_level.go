@@ -3,7 +3,6 @@ package metadata
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,36 +31,4 @@ func (m *Store) ReachLowestLevel(ctx context.Context) error {
 		}
 	}
 	return m.Await(ctx, func(s *topology.State) bool { return !s.IsBelowLowestLevel() && s.Members() != nil })
-}
-
-// raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
-// this broker leads the topology.
-func (r *replica) raiseFormatLevel() {
-	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
-		return
-	}
-	level := r.store.Cluster.Peers.FormatLevel()
-	if level <= r.mu.state.FormatLevel() || level < topology.LowestLevel {
-		return
-	}
-	r.propose(topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level), func() {
-		r.store.Logger.Debug("all brokers read newer formats, which are written from now on", "level", level)
-	})
-}
-
-// propose submits ops on behalf of the topology's leader, and runs the callback once they are applied.
-// Only one such submission is in flight at a time.
-func (r *replica) propose(ops []byte, done func()) {
-	r.proposing.Store(true)
-	// Submit through the gateway. The loop's own submissions have no session, so the topology would drop
-	// such a submission as a duplicate if an earlier leader had used the same sequence number.
-	r.store.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
-		Ops: ops,
-		Done: func(o raftgroup.Outcome) {
-			r.proposing.Store(false)
-			if o.Err == nil {
-				done()
-			}
-		},
-	})
 }

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -15,6 +13,14 @@ import (
 // second.
 const alarmTimeout = 3 * time.Second
 
+// Limits owns the decision whether the topology may grow. It is safe for concurrent use.
+type Limits struct {
+	state *lockedState
+	// The limits are in bytes. If maxTopology is 0, neither applies.
+	maxTopology, maxSessionQueues int64
+	alarm                         memoryAlarm
+}
+
 // memoryAlarm blocks changes that would grow the topology.
 type memoryAlarm struct {
 	mu   sync.Mutex
@@ -22,8 +28,8 @@ type memoryAlarm struct {
 }
 
 // SetMemoryAlarm records whether any broker of the cluster is low on memory.
-func (m *Store) SetMemoryAlarm(on bool) {
-	a := &m.alarm
+func (l *Limits) SetMemoryAlarm(on bool) {
+	a := &l.alarm
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if on && a.over == nil {
@@ -35,45 +41,30 @@ func (m *Store) SetMemoryAlarm(on bool) {
 	}
 }
 
-// Add is like Change, for ops that create objects. It fails if the topology has reached
-// MaxTopology, or if a memory alarm doesn't end in time.
-func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	return m.AddWithin(ctx, m.MQTTLimits(), ops)
-}
-
-// AddWithin is like Add, with other limits on MQTT's state than this broker's.
-func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
-	if err := m.awaitRoom(ctx, topology.Growth{}); err != nil {
-		raftgroup.GiveOps(ops)
-		return nil, err
-	}
-	return m.Change(ctx, withLimits(ops, limits))
-}
-
 // checkRoom returns an error unless the topology may grow.
-func (m *Store) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
-	if s.Size()+more.Topology > m.MaxTopology {
-		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)
+func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
+	if s.Size()+more.Topology > l.maxTopology {
+		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", l.maxTopology)
 	}
 	if more.SessionQueues == 0 {
 		return nil
 	}
-	return s.CheckSessionQueuesLimit(more.SessionQueues, m.MQTTLimits().Queues).Refusal("")
+	return s.CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
 }
 
 // awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.
 // Growth is limited because every broker keeps the whole topology in memory.
-func (m *Store) awaitRoom(ctx context.Context, more topology.Growth) error {
+func (l *Limits) awaitRoom(ctx context.Context, more topology.Growth) error {
 	var refusal *amqp.Error
-	if m.MaxTopology > 0 {
-		m.View(func(s *topology.State) { refusal = m.checkRoom(s, more) })
+	if l.maxTopology > 0 {
+		l.state.view(func(s *topology.State) { refusal = l.checkRoom(s, more) })
 	}
 	if refusal != nil {
 		return refusal
 	}
-	m.alarm.mu.Lock()
-	over := m.alarm.over
-	m.alarm.mu.Unlock()
+	l.alarm.mu.Lock()
+	over := l.alarm.over
+	l.alarm.mu.Unlock()
 	if over == nil {
 		return nil
 	}

@@ -10,12 +10,12 @@ import (
 )
 
 func TestNothingIsAddedToAFullTopology(t *testing.T) {
-	m := New(Config{}, topology.New())
+	m := &Limits{state: &lockedState{state: topology.New()}}
 	for _, c := range []struct {
 		limit int64
 		full  bool
 	}{{0, false}, {1 << 20, false}, {100, true}} {
-		m.MaxTopology = c.limit
+		m.maxTopology = c.limit
 		if err := m.awaitRoom(t.Context(), topology.Growth{}); (err != nil) != c.full {
 			t.Errorf("limit %d: awaitRoom returned %v, want an error: %v", c.limit, err, c.full)
 		} else if c.full && !strings.HasPrefix(err.Error(), "406 PRECONDITION_FAILED - topology limit in cluster (100 bytes) is reached") {
@@ -27,7 +27,7 @@ func TestNothingIsAddedToAFullTopology(t *testing.T) {
 // Most memory alarms are short, so a declare waits for the alarm to end instead of failing.
 func TestTopologyGrowthWaitsForAMemoryAlarmToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := New(Config{}, topology.New())
+		m := &Limits{state: &lockedState{state: topology.New()}}
 		m.SetMemoryAlarm(true)
 		m.SetMemoryAlarm(true)
 		began := time.Now()

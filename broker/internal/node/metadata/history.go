@@ -4,33 +4,39 @@ import (
 	"context"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A publish that was routed just before a bind does not go to the new destination. If the exchange has a
-// history, the publish must reach the history before the history is copied. So such a bind starts a flush
-// on every broker, as a relocation does.
+// historyFlushTime bounds the flush for a bind, so that one blocked publisher can't block all binds.
+const historyFlushTime = time.Second
 
-const (
-	// historyFlushTime bounds that flush, so that one blocked publisher can't block all binds.
-	historyFlushTime = time.Second
-	// historyPoll is the polling interval of a bind that waits for a history's relocation.
-	historyPoll = 10 * time.Millisecond
-)
+// Histories owns the waits that make an exchange's history complete before a bind copies it. A history is a queue
+// with the exchange's recent messages, which each newly bound destination gets.
+//
+// A publish that was routed just before a bind does not go to the new destination. It must therefore reach the
+// history before the history is copied. So such a bind starts a flush on every broker: see Flushes.
+type Histories struct {
+	base.Runtime
+	state    *lockedState
+	cluster  *cluster.Cluster
+	observer Observer
+	flushes  *Flushes
+	contents *registry.Contents
+}
 
-// historiesBound is called when the entry at index has added bindings to the exchanges of these histories.
-func (r *replica) historiesBound(index uint64, histories []*topology.Queue) {
-	if len(histories) == 0 || !r.isCurrent() { // A broker that is catching up has no clients yet.
-		return
-	}
-	m := r.store
-	r.startFlush(index, func(count uint64) {
-		ctx, cancel := context.WithTimeout(m.Context, historyFlushTime)
+// bound is called when the entry at index has added bindings to the exchanges of these histories.
+func (h *Histories) bound(index uint64, histories []*topology.Queue) {
+	h.flushes.start(index, func(count uint64) {
+		ctx, cancel := context.WithTimeout(h.Context, historyFlushTime)
 		defer cancel()
-		m.Observer.OnRelocated(ctx, count, nil)
+		h.observer.OnRelocated(ctx, count, nil)
 		for _, q := range histories {
-			_, _ = m.counted(ctx, q) // The answer follows all earlier submissions of this broker.
+			// Only the wait matters: the group answers after all earlier submissions of this broker.
+			_, _, _ = h.contents.QueueCounts(ctx, q, gateway.Strict)
 		}
 	})
 }
@@ -38,46 +44,21 @@ func (r *replica) historiesBound(index uint64, histories []*topology.Queue) {
 // AwaitHistory waits until one group has a whole history, and returns the history's record with that group.
 // During a relocation, the messages must first arrive from the former group. Reading them there could fail,
 // because that group releases each message that it has passed on. Another relocation may begin at any
-// time, so the caller must call HasRelocated after it has read the messages.
-func (m *Store) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
-	m.awaitHistoryFlush(ctx)
-	return m.AwaitCarried(ctx, q)
-}
-
-// AwaitCarried waits until a queue's former group has no ready or unacked messages of the queue, and
-// returns the queue's current record.
-func (m *Store) AwaitCarried(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
-	for {
-		q = m.current(q)
-		left, err := m.formerCounts(ctx, q)
-		if err != nil || left.Ready+left.Unacked == 0 {
-			return q, err
-		}
-		if err := base.Sleep(ctx, historyPoll); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// HasRelocated reports whether a queue has changed its group since q was its record, even if it has come back.
-// It costs one entry in the topology's log, because the old group may learn of the change before this
-// broker does.
-func (m *Store) HasRelocated(ctx context.Context, q *topology.Queue) (bool, error) {
-	if err := m.CatchUp(ctx); err != nil {
-		return false, err
-	}
-	return m.current(q).Arrival != q.Arrival, nil
+// time, so the caller must call Contents.HasRelocated after it has read the messages.
+func (h *Histories) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
+	h.awaitHistoryFlush(ctx)
+	return h.contents.AwaitCarried(ctx, q)
 }
 
 // awaitHistoryFlush waits until the living brokers have flushed for all binds so far.
-func (m *Store) awaitHistoryFlush(ctx context.Context) {
+func (h *Histories) awaitHistoryFlush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, historyFlushTime)
 	defer cancel()
 	var index uint64
-	m.View(func(s *topology.State) { index = s.Applied() })
-	if m.Cluster.Alone() {
-		m.replica.awaitFlushed(ctx, index)
+	h.state.view(func(s *topology.State) { index = s.Applied() })
+	if h.cluster.Alone() {
+		h.flushes.awaitHere(ctx, index)
 	} else {
-		m.Cluster.Applied.AwaitLivingFlushed(ctx, index)
+		h.cluster.Applied.AwaitLivingFlushed(ctx, index)
 	}
 }

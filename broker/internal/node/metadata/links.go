@@ -8,17 +8,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// The methods in this file are used only by the links package.
+// The methods in this file serve the jobs that the topology's leader assigns or runs, such as links.
 
 // LinksChanged returns a channel that receives a signal when the definitions or the assignments of
 // links have changed. Only one goroutine may receive from it.
 func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
 
-// noteLinks sends the signal of LinksChanged, and reports the firehoses, if that is due. REQUIRES: mu held.
+// noteLinks checks whether the links or their assignments have changed. If so, it signals LinksChanged, and tells
+// the observer which vhosts have their firehose on. REQUIRES: mu held.
 func (r *replica) noteLinks() {
 	if version := r.mu.state.LinksVersion() + r.mu.state.AssignmentsVersion(); version != r.linksVersion {
 		r.linksVersion = version
-		r.store.Observer.OnTracing(r.mu.state.TracingVhosts())
+		r.observer.OnTracing(r.mu.state.TracingVhosts())
 		select {
 		case r.linksChanged <- struct{}{}:
 		default:

@@ -2,24 +2,17 @@ package metadata
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // rebalancedTimeout is the timeout for recording in the topology that a group is rebalanced.
 const rebalancedTimeout = time.Second
-
-// alignInterval is how often the topology's leader checks whether the recorded member list is up to
-// date.
-const alignInterval = time.Second
 
 // Members returns the cluster's member list, or nil in the first moments of a new cluster.
 func (m *Store) Members() (members *topology.Members) {
@@ -77,8 +70,9 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	})
 }
 
-// AnticipateMembers takes a committed member list from another broker, ahead of the topology's log. A starting
-// broker does the same with its stored list. The voters of each group still follow only that group's log.
+// AnticipateMembers makes this broker use a committed member list that another broker has sent, before the
+// topology's log delivers that list. This is as safe as starting with the list in the data directory: the voters
+// of each group still change only through that group's log.
 func (m *Store) AnticipateMembers(members *topology.Members) {
 	r := &m.replica
 	r.loop.Call(func() {
@@ -95,62 +89,8 @@ func (m *Store) AnticipateMembers(members *topology.Members) {
 // noteMembers calls OnMembers if the members have changed. REQUIRES: mu held.
 func (r *replica) noteMembers() {
 	if m := r.mu.state.Members(); m != r.members {
-		r.members, r.aligned = m, time.Time{} // Let alignMembers run at once: another rebalancing step may follow.
-		r.store.Observer.OnMembers(m)
+		r.members = m
+		r.jobs.upkeep.alignSoon() // Another rebalancing step may follow.
+		r.observer.OnMembers(m)
 	}
-}
-
-// alignMembers proposes the next update of the member list, or the next rebalancing step, if this
-// broker leads the topology.
-func (r *replica) alignMembers() {
-	if r.loop.Term() == 0 || r.proposing.Load() {
-		return
-	}
-	now := r.loop.Now()
-	if now.Sub(r.aligned) < alignInterval {
-		return
-	}
-	r.aligned = now
-	var raft replicate.Members
-	if r.node != nil {
-		raft = r.node.Members()
-	}
-	var told placement.Announced
-	if c := r.store.Cluster; !c.Alone() {
-		told = c.Announced()
-	}
-	known := r.mu.state.Members()
-	next := r.store.Layout.Align(known, raft, told)
-	if next != nil {
-		next.GroupsBy = r.store.Layout.GroupsChooser(known, next)
-	}
-	if next == nil && !r.store.Cluster.Alone() && !placement.HasRemovedMember(known, raft) {
-		next = placement.Rebalance(known, r.store.Cluster.Peers.Reaches, r.store.Cluster.Peers.Lost)
-	}
-	if next != nil {
-		r.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), r.mu.state, next), next), func() {
-			r.store.Logger.Debug("the members have changed in the topology", "version", next.Version)
-		})
-	}
-}
-
-// appendKeptName stores the cluster's name if a renamed broker would change it, and the cluster federates. Its
-// queues at the upstreams are named after it, and their messages would stay behind.
-func appendKeptName(ops []byte, s *topology.State, next *topology.Members) []byte {
-	known := s.Members()
-	if known == nil || known.Brokers[0].Name == next.Brokers[0].Name || !Federates(s) {
-		return ops
-	}
-	return AppendClusterName(ops, s.ClusterName())
-}
-
-// Federates reports whether the cluster has a federation upstream.
-func Federates(s *topology.State) bool {
-	return slices.ContainsFunc(s.Parameters(), func(p topology.Parameter) bool { return p.Component == topology.UpstreamComponent })
-}
-
-// AppendClusterName appends the op that names the cluster.
-func AppendClusterName(ops []byte, name string) []byte {
-	value, _ := json.Marshal(name) // Every string can be encoded.
-	return topology.AppendPutParameter(ops, topology.Parameter{Name: topology.ClusterNameParameter, Value: string(value)})
 }

@@ -10,8 +10,8 @@ import (
 
 // The methods in this file serve the state of package mqttstate.
 
-// MQTTLimits returns this broker's limits on MQTT's state. One client with ever new ids can fill all of them.
-// Together the defaults then just fit below the memory watermark, so they must not grow.
+// MQTTLimits returns this broker's limits on MQTT's state. Don't raise the defaults. A single client that keeps
+// changing its id can reach all three limits, and their sum only just fits below the memory watermark.
 func (m *Store) MQTTLimits() mqttstate.Limits {
 	half := m.MaxTopology / 2
 	return mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
@@ -31,17 +31,11 @@ func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops [
 	if len(ops) == 0 || limits == (mqttstate.Limits{}) {
 		return nil, m.Record(ctx, ops)
 	}
-	o, err := m.commit(ctx, topology.AppendMQTTLimits(ops, limits))
+	o, err := m.Commit(ctx, topology.AppendMQTTLimits(ops, limits))
 	if err == nil && len(o.Topology) == 0 {
 		return nil, errResultsLost
 	}
 	return o.Topology, err
-}
-
-// Record is like Change, but does not wait for the other brokers. Without ops, it is like CatchUp.
-func (m *Store) Record(ctx context.Context, ops []byte) error {
-	_, err := m.commit(ctx, ops)
-	return err
 }
 
 // MQTTWatcher learns of changes to sessions and retained messages. It gets the holders that have lost
@@ -49,10 +43,10 @@ func (m *Store) Record(ctx context.Context, ops []byte) error {
 type MQTTWatcher = func(formerHolders []uint64, unknown bool)
 
 // WatchMQTT sets the only watcher.
-func (m *Store) WatchMQTT(f MQTTWatcher) { m.mqttWatcher.Store(&f) }
+func (m *Store) WatchMQTT(f MQTTWatcher) { m.replica.mqttWatcher.Store(&f) }
 
-func (m *Store) mqttChanged(formerHolders []uint64, unknown bool) {
-	if f := m.mqttWatcher.Load(); f != nil {
+func (r *replica) mqttChanged(formerHolders []uint64, unknown bool) {
+	if f := r.mqttWatcher.Load(); f != nil {
 		(*f)(formerHolders, unknown)
 	}
 }

@@ -20,7 +20,7 @@ func smallStore(t *testing.T) *Store {
 
 func TestMQTTHasLimitsOfItsOwn(t *testing.T) {
 	m := smallStore(t)
-	if err := m.awaitRoom(t.Context(), topology.Growth{}); err != nil {
+	if err := m.Limits.awaitRoom(t.Context(), topology.Growth{}); err != nil {
 		t.Errorf("awaitRoom returned %v, want a session's queue not to count towards the topology's limit", err)
 	}
 	if got := m.MQTTLimits().Retained; got != 9000 {

@@ -6,17 +6,24 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// refreshes owns the requests that bring the local topology up to date.
+//
 // A change waits only a second for the other brokers. So a broker that is slow, paused or partitioned may lack a
 // binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
 // stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
 // It costs a round trip to the leader, one from there to a majority, and no write. Most publishes need only a
-// proof, which is cheaper: see admission.go.
-
-// refreshes runs one refresh at a time. All who ask meanwhile share the next one.
+// proof, which is cheaper: see package freshness.
+//
+// One refresh runs at a time. All callers that ask meanwhile share the next one.
 type refreshes struct {
+	base.Runtime
+	gateways     *base.Table[entry.GroupID, *gateway.Client]
+	awaitApplied func(ctx context.Context, index uint64) error
+
 	mu        sync.Mutex
 	isRunning bool
 	next      chan struct{} // nil if nobody has asked since the latest refresh began
@@ -27,18 +34,7 @@ func (m *Store) MayLag() bool { return !m.Cluster.Alone() }
 
 // BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
 // before the call. It stays open if the broker stops first. REQUIRES: MayLag has returned true.
-func (m *Store) BeginRefresh() <-chan struct{} {
-	r := &m.refreshes
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.next == nil {
-		r.next = make(chan struct{})
-	}
-	if !r.isRunning {
-		r.isRunning = m.Spawn(m.runRefreshes)
-	}
-	return r.next
-}
+func (m *Store) BeginRefresh() <-chan struct{} { return m.refreshes.begin() }
 
 // Refresh is like CatchUp, but shares the work with other callers.
 func (m *Store) Refresh(ctx context.Context) error {
@@ -55,11 +51,25 @@ func (m *Store) Refresh(ctx context.Context) error {
 	}
 }
 
-func (m *Store) runRefreshes() {
-	for done := m.refreshes.take(); done != nil; done = m.refreshes.take() {
-		index, err := m.Gateways.Get(entry.Topology).Requests.ReadIndex(m.Context)
+// begin asks for a refresh, and returns the channel that is closed when it is complete.
+func (r *refreshes) begin() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.next == nil {
+		r.next = make(chan struct{})
+	}
+	if !r.isRunning {
+		r.isRunning = r.Spawn(r.run)
+	}
+	return r.next
+}
+
+// run performs refreshes until nobody waits for another one.
+func (r *refreshes) run() {
+	for done := r.take(); done != nil; done = r.take() {
+		index, err := r.gateways.Get(entry.Topology).Requests.ReadIndex(r.Context)
 		if err == nil {
-			err = m.replica.await(m.Context, index)
+			err = r.awaitApplied(r.Context, index)
 		}
 		if err != nil {
 			return // The broker is stopping.
@@ -80,11 +90,11 @@ func (r *refreshes) take() chan struct{} {
 // readIndexes is the gateway.Handler of the topology's leader. It runs on the topology's loop.
 type readIndexes struct {
 	gateway.NoHandler
-	replica *replica
+	local *lockedState
 }
 
 func (h readIndexes) Serve(s *gateway.Session, m *gateway.Message) {
 	if m.Kind == gateway.MsgReadIndex {
-		s.AfterReadIndex(func() { s.Reply(m, gateway.NewReadIndexReply(h.replica.mu.state.Applied())) })
+		s.AfterReadIndex(func() { s.Reply(m, gateway.NewReadIndexReply(h.local.state.Applied())) })
 	}
 }

@@ -52,10 +52,8 @@ func TestALeaderAnswersARefreshOnlyAfterItsMirrorsHaveConfirmedIt(t *testing.T) 
 		log := &doubtedLog{MemoryLog: raftgroup.NewMemoryLog()}
 		loop := raftgroup.New(raftgroup.Config{Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) }})
 		loop.SetConsensus(log)
-		r := new(replica)
-		r.mu.state = topology.New()
 		server := gateway.NewServer(loop, entry.Topology, func() []string { return []string{"b1"} })
-		server.Handle(readIndexes{replica: r})
+		server.Handle(readIndexes{local: &lockedState{state: topology.New()}})
 		servers := &base.Table[entry.GroupID, *gateway.Server]{}
 		servers.Put(entry.Topology, server)
 		client := gateway.NewClient(gateway.Config{Group: entry.Topology, Session: 1, Voters: 3, Self: "b1", Local: servers})

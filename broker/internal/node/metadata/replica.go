@@ -1,14 +1,16 @@
 package metadata
 
 import (
-	"cmp"
-	"context"
-	"fmt"
-	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -29,7 +31,12 @@ type Entries interface {
 // replica is the topology's raft group on this broker. Every connection reads its state. The
 // group's loop calls the replica's methods.
 type replica struct {
-	store  *Store
+	cluster  *cluster.Cluster
+	layout   *placement.Layout
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	observer Observer
+	jobs     loopJobs
+
 	loop   *raftgroup.Loop
 	server *gateway.Server
 	// The raft node and the log entries are nil in tests without a log.
@@ -44,125 +51,67 @@ type replica struct {
 	onEvents    func([]topology.Event) // see WatchEvents
 	results     ownResults
 	quorums     smallestQuorums
-	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the list last passed to OnMembers. The field aligned holds the time at which
-	// alignMembers last checked the member list.
+	// members is the list last passed to OnMembers.
 	members *topology.Members
-	aligned time.Time
-	// proposing is true while a submission made by propose is in flight.
-	proposing atomic.Bool
-	version   atomic.Uint64
+	version atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
 	// linksChanged is described at Store.LinksChanged. linksVersion is the version of the links and
 	// their assignments at the time of the last signal on that channel.
-	linksChanged chan struct{}
-	linksVersion uint64
+	linksChanged  chan struct{}
+	linksVersion  uint64
+	mqttWatcher   atomic.Pointer[MQTTWatcher]
+	tracesWatcher atomic.Pointer[func()]
 
-	mu struct {
-		sync.RWMutex
-		state           *topology.State
-		routesChangedAt uint64 // no later entry has changed a route
-	}
+	mu lockedState
 	// applied is notified after every applied entry.
 	applied base.Signal
 }
 
+// lockedState holds the applied topology and its lock. Only the topology's loop changes it, so that loop may read
+// it without the lock. A received checkpoint replaces the state, so no job may keep that pointer.
+type lockedState struct {
+	sync.RWMutex
+	state           *topology.State
+	routesChangedAt uint64 // no later entry has changed a route
+}
+
+// view runs f under the read lock.
+func (l *lockedState) view(f func(*topology.State)) {
+	l.RLock()
+	defer l.RUnlock()
+	f(l.state)
+}
+
+// loopJobs holds the jobs that the replica calls after an entry or a round.
+type loopJobs struct {
+	policies     *registry.Policies
+	memoryQueues *registry.MemoryQueues
+	discarder    *registry.Discarder
+	overdueHolds *grouping.OverdueHolds
+	flushes      *Flushes
+	histories    *Histories
+	journal      *Journal
+	admissions   *admissions
+	prover       *freshness.Prover
+	upkeep       *upkeep
+}
+
 // open initializes the replica. Its loop does not run yet.
-func (m *Store) open(state *topology.State) {
-	r := &m.replica
-	r.store, r.linksChanged = m, make(chan struct{}, 1)
-	r.loop = raftgroup.New(m.LoopConfig)
-	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Peers.Living)
-	r.server.Handle(readIndexes{replica: r})
+func (r *replica) open(c Config, state *topology.State) {
+	r.cluster, r.layout, r.gateways, r.observer = c.Cluster, c.Layout, c.Gateways, c.Observer
+	r.linksChanged = make(chan struct{}, 1)
+	r.loop = raftgroup.New(c.LoopConfig)
+	r.server = gateway.NewServer(r.loop, entry.Topology, c.Cluster.Peers.Living)
+	r.server.Handle(readIndexes{local: &r.mu})
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())
 	r.mu.routesChangedAt = state.Applied()
 	r.loop.SetMachine(r)
-}
-
-// Join attaches the replica's raft node, checkpointer and log.
-func (m *Store) Join(node *replicate.Node, checkpoints *raftgroup.Checkpointer, entries Entries) {
-	r := &m.replica
-	r.node, r.checkpoints, r.entries = node, checkpoints, entries
-	checkpoints.SetState(r)
-}
-
-// Loop returns the loop that owns the replica. The method Server returns the server that handles all
-// brokers' gateways while this broker leads.
-func (m *Store) Loop() *raftgroup.Loop                { return m.replica.loop }
-func (m *Store) Server() *gateway.Server              { return m.replica.server }
-func (m *Store) Node() *replicate.Node                { return m.replica.node }
-func (m *Store) Checkpoints() *raftgroup.Checkpointer { return m.replica.checkpoints }
-
-// View runs f on the local topology under a read lock. f must not block. It may retain only the
-// records of queues and exchanges, which are immutable.
-func (m *Store) View(f func(*topology.State)) {
-	r := &m.replica
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	f(r.mu.state)
-}
-
-// Version returns a number that changes with every change of the topology.
-func (m *Store) Version() uint64 { return m.replica.version.Load() }
-
-// Change proposes ops to the topology's leader and waits until they are applied locally. It then
-// waits up to a second for all living brokers to apply them, and skips the others. It returns their results, even if the leader
-// changes. After an error the ops may have been applied, or may still be, but are not resent to a later leader.
-func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	hasOps := len(ops) > 0
-	o, err := m.commit(ctx, ops)
-	if err != nil {
-		return nil, err
-	}
-	if hasOps && o.Topology == nil {
-		return nil, errResultsLost
-	}
-	if err := m.enforce(ctx, o.Index); err != nil {
-		return nil, err
-	}
-	return o.Topology, nil
-}
-
-// CatchUp waits until every topology change committed so far is applied locally.
-func (m *Store) CatchUp(ctx context.Context) error {
-	_, err := m.commit(ctx, raftgroup.TakeOps())
-	return err
-}
-
-// commit is like Change, but does not wait for other brokers to apply the ops, and their results may be lost.
-func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
-	if len(ops) > 0 && m.FormatLevel() < topology.LowestLevel { // For example, a queue expires while this broker starts.
-		if err := m.AwaitFormatLevel(ctx, topology.LowestLevel); err != nil {
-			return raftgroup.Outcome{}, err
-		}
-	}
-	g, r := m.Gateways.Get(entry.Topology), &m.replica
-	done := r.results.expect(g.Session)
-	defer done()
-	submission := &gateway.Submission{Ops: m.withAuthor(ctx, ops)}
-	o, err := g.Await(ctx, submission)
-	if err == nil {
-		err = r.await(ctx, o.Index)
-	}
-	if own, found := r.results.take(submission.Sequence()); found {
-		o = own
-		tellJournaled(ctx, o.Topology)
-	}
-	return o, err
-}
-
-// await waits until the entry at index is applied here.
-func (r *replica) await(ctx context.Context, index uint64) error {
-	if err := r.store.Await(ctx, func(s *topology.State) bool { return s.Applied() >= index }); err != nil {
-		return cmp.Or(ctx.Err(), err)
-	}
-	return nil
 }
 
 // AppendBatch implements raftgroup.StateMachine, and so do the methods below.
@@ -188,8 +137,8 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()
-	r.store.revive(fx.QueuesAdded)
-	r.store.discard(fx.QueuesDeleted, fx.VhostsDeleted)
+	r.jobs.memoryQueues.Revive(fx.QueuesAdded)
+	r.jobs.discarder.Discard(fx.QueuesDeleted, fx.VhostsDeleted)
 	r.applied.Notify()
 	r.mu.Unlock()
 	if err != nil {
@@ -197,33 +146,35 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	}
 	r.toRelease = append(r.toRelease, index)
 	r.relocated(index, fx.QueuesRelocated)
-	r.historiesBound(index, fx.HistoriesBound)
+	if len(fx.HistoriesBound) > 0 && r.isCurrent() { // A broker that is catching up has no clients yet.
+		r.jobs.histories.bound(index, fx.HistoriesBound)
+	}
 	if fx.Changed {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1)
 	}
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
-		r.store.applyPolicies(fx.QueuesConfigured)
+		r.jobs.policies.Apply(fx.QueuesConfigured)
 	}
 	if fx.MQTTChanged {
-		r.store.mqttChanged(fx.FormerHolders, false)
+		r.mqttChanged(fx.FormerHolders, false)
 	}
 	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
-		r.store.tracesChanged()
+		r.tracesChanged()
 	}
-	r.store.audit(fx.Journaled)
+	r.jobs.journal.audit(fx.Journaled)
 	if len(fx.Events) > 0 {
 		r.onEvents(fx.Events)
 		fx.Events = nil
 	}
 	if fx.LimitsChanged {
-		r.store.Cluster.Statuses.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
+		r.cluster.Statuses.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
 	if len(fx.QueuesDeleted) > 0 {
-		r.store.Observer.OnQueuesDeleted(fx.QueuesDeleted)
+		r.observer.OnQueuesDeleted(fx.QueuesDeleted)
 	}
 	if len(fx.UsersDeleted)+len(fx.VhostsDeleted) > 0 {
-		r.store.Observer.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
+		r.observer.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
 	}
 	for i := range fx.Results {
 		o := &fx.Results[i]
@@ -232,11 +183,29 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// outdateRoutes must run before a refresh sees the entry as applied, so that no connection keeps a cached route
-// from before it. The version must rise again after the relocations are counted. REQUIRES: mu held.
+// outdateRoutes raises the version, so that connections check their cached routes again. It must do so before
+// the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
+// older route.
+//
+// The caller raises the version once more after Store.Relocations has changed, because connections expect that order.
+// REQUIRES: mu held.
 func (r *replica) outdateRoutes() {
 	r.mu.routesChangedAt = r.mu.state.Applied()
 	r.version.Add(1)
+}
+
+// relocated is called when the entry at index has changed the groups of queues.
+func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
+	if len(queues) == 0 {
+		return
+	}
+	var before, now []*topology.Queue
+	for _, q := range queues {
+		before, now = append(before, q.Before), append(now, q.Now)
+	}
+	r.quorums.change(now, before)
+	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
+	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })
 }
 
 func (r *replica) AfterRound() {
@@ -248,15 +217,15 @@ func (r *replica) AfterRound() {
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
 			queues := r.mu.state.AllQueues()
-			r.store.applyPolicies(queues)
-			r.store.warnOfDrops(queues...)
-			r.warnOfFormerRules()
+			r.jobs.policies.Apply(queues)
+			r.jobs.policies.WarnOfDrops(queues...)
+			r.jobs.policies.WarnOfFormerRules(r.mu.state)
 		}
 	}
-	r.raiseFormatLevel()
+	r.jobs.upkeep.raiseFormatLevel(r.mu.state)
 	if !r.mu.state.IsBelowLowestLevel() {
-		r.alignMembers()
-		r.releaseHeld()
+		r.jobs.upkeep.alignMembers(r.mu.state, r.node)
+		r.jobs.overdueHolds.Release(r.mu.state.Relocating())
 	}
 	r.server.AfterRound()
 	r.release()
@@ -290,12 +259,20 @@ func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 func (r *replica) announce() {
 	r.shareView()
 	r.announced = r.mu.state.Applied()
-	r.store.Cluster.Applied.Announce(r.announced, r.flushed(), r.phase())
+	r.cluster.Applied.Announce(r.announced, r.jobs.flushes.flushedUpTo(r.announced), r.phase())
+}
+
+// shareView tells the prover of the applied entries.
+func (r *replica) shareView() {
+	if r.node == nil {
+		return
+	}
+	r.jobs.prover.SetView(freshness.View{Applied: r.mu.state.Applied(), Voters: r.node.Members().Voters, Admission: r.jobs.admissions.own()})
 }
 
 func (r *replica) Lead(term uint64) {
 	r.server.Lead()
-	r.store.Gateways.Get(entry.Topology).SetLeader(r.store.Layout.Self(), term)
+	r.gateways.Get(entry.Topology).SetLeader(r.layout.Self(), term)
 }
 
 func (r *replica) Follow() { r.server.Follow() }
@@ -303,89 +280,10 @@ func (r *replica) Follow() { r.server.Follow() }
 // NextDue sets no deadline. The leader's work on the member list and the format level is not urgent,
 // so that work can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
-	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.proposing.Load() && len(r.mu.state.Relocating()) == 0))
+	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.jobs.upkeep.proposing.Load() && len(r.mu.state.Relocating()) == 0))
 }
 
 func (r *replica) LoopEnded(error) {
 	r.applied.Notify()
-	r.relocations.flushed.Notify()
-}
-
-// Snapshot needs no lock, because only the loop's goroutine changes the state.
-func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
-
-// Weight counts only the queues, at about 100 bytes each.
-func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.QueueCount()) }
-
-// Restore reads a state that another broker has sent.
-func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {
-	state, err := topology.Restore(in)
-	if err != nil {
-		return nil, fmt.Errorf("checkpoint of the topology at %v: %w", at, err)
-	}
-	if state.Applied() != at.Index {
-		return nil, fmt.Errorf("checkpoint of the topology at %v: its state has a different applied index, %d", at, state.Applied())
-	}
-	return func() { r.adopt(state) }, nil
-}
-
-// Installed is called once the adopted checkpoint is written to the log.
-func (r *replica) Installed() {
-	if r.entries != nil {
-		r.trim()
-	}
-}
-
-// adopt switches to a received state. It also performs the side effects that the skipped entries
-// would have had on queues, users and vhosts.
-func (r *replica) adopt(state *topology.State) {
-	r.mu.Lock()
-	old := r.mu.state
-	state.Replace(old)
-	r.mu.state = state
-	r.outdateRoutes()
-	r.formatLevel.Store(state.FormatLevel())
-	r.noteMembers()
-	r.noteLinks()
-	added, deleted := missing(state, old), missing(old, state)
-	r.store.revive(added)
-	r.store.discard(deleted, emptiedVhosts(old, state))
-	r.applied.Notify()
-	r.mu.Unlock()
-	r.quorums.change(added, deleted)
-	r.version.Add(1)
-	r.relocated(state.Applied(), differences(old, state))
-	if r.isCurrent() {
-		r.store.applyPolicies(state.AllQueues())
-	}
-	r.store.Observer.OnDeleted(nil, nil)
-	r.store.Observer.OnQueuesDeleted(deleted)
-	r.store.mqttChanged(nil, true)
-	r.store.tracesChanged()
-	r.store.Cluster.Statuses.AnnounceSoon() // The limits may have changed.
-}
-
-// emptiedVhosts returns the vhosts of the old state that have kept none of their queues. A checkpoint
-// doesn't tell such a vhost from one that was deleted and created again.
-func emptiedVhosts(old, state *topology.State) (names []string) {
-	kept := make(map[string]bool)
-	for _, q := range old.AllQueues() {
-		kept[q.Vhost] = kept[q.Vhost] || state.QueueByID(q.ID) != nil
-	}
-	for _, vhost := range old.Vhosts() {
-		if !kept[vhost.Name] {
-			names = append(names, vhost.Name)
-		}
-	}
-	return names
-}
-
-// missing returns the queues of the first state that the second lacks.
-func missing(from, in *topology.State) (queues []*topology.Queue) {
-	for _, q := range from.AllQueues() {
-		if in.QueueByID(q.ID) == nil {
-			queues = append(queues, q)
-		}
-	}
-	return queues
+	r.jobs.flushes.flushed.Notify()
 }

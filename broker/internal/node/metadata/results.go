@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// errResultsLost needs a repeated submission and a checkpoint from another broker, both within one request.
+// errResultsLost is returned if a change was applied, but its results are unknown. That is rare: a new leader
+// has answered without results (see ownResults), and this replica has skipped the entry by adopting a checkpoint.
 // Callers treat it like a timeout, which leaves the outcome open too.
 var errResultsLost = fmt.Errorf("%w: the leader's answer was lost", raftgroup.ErrPublishTimeout)
 
@@ -52,7 +53,8 @@ func (o *ownResults) keep(index uint64, results []topology.Result) {
 	}
 }
 
-// take finds nothing if this replica has skipped the submission's entry, with a checkpoint.
+// take removes and returns a submission's results. It finds none if this replica has adopted a checkpoint
+// instead of applying the submission's entry.
 func (o *ownResults) take(sequence uint64) (outcome raftgroup.Outcome, found bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

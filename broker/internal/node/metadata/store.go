@@ -3,10 +3,11 @@ package metadata
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -16,6 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
@@ -42,7 +45,7 @@ type Config struct {
 	Cluster  *cluster.Cluster
 	Counters *queuegroup.Counters
 	Observer Observer
-	// OnUnrecorded counts the entries that Journal has dropped.
+	// OnUnrecorded counts the entries that Journal.Record has dropped.
 	OnUnrecorded func(n uint64)
 
 	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
@@ -75,30 +78,77 @@ type Observer interface {
 	OnMembers(*topology.Members)
 }
 
-// Store is this broker's replica of the topology and the operations on it.
+// Store owns this broker's replica of the topology. Its methods read the replica, change the topology, and wait
+// for changes. Its exported fields hold the jobs that build on the replica.
 type Store struct {
 	Config
-	replica     replica
-	assignments assignments
-	alarm       memoryAlarm
-	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
-	// client waits for them any more.
-	abandoned atomic.Int64
-	recording atomic.Int64 // see maxRecording
-	removals  removals
-	refreshes refreshes
-	admission admission
-	prover    *freshness.Prover
-	// relocating is a semaphore that allows one call of RelocateQueues at a time.
-	relocating    chan struct{}
-	mqttWatcher   atomic.Pointer[MQTTWatcher]
-	tracesWatcher atomic.Pointer[func()]
+	registry.Jobs
+	Relocator *grouping.Relocator
+	Spreader  *grouping.Spreader
+	Flushes   *Flushes
+	Histories *Histories
+	Limits    *Limits
+	Journal   *Journal
+
+	replica    replica
+	refreshes  *refreshes
+	admissions *admissions
+	prover     *freshness.Prover
 }
 
-// New returns a store with the given initial state. The caller must run the store's loop.
-func New(config Config, state *topology.State) *Store {
-	m := &Store{Config: config, relocating: make(chan struct{}, 1)}
-	m.prover = m.newProver()
-	m.open(state)
-	return m
+// Join attaches the replica's raft node, checkpointer and log.
+func (m *Store) Join(node *replicate.Node, checkpoints *raftgroup.Checkpointer, entries Entries) {
+	r := &m.replica
+	r.node, r.checkpoints, r.entries = node, checkpoints, entries
+	checkpoints.SetState(r)
+}
+
+// Loop returns the loop that owns the replica. The method Server returns the server that handles all
+// brokers' gateways while this broker leads.
+func (m *Store) Loop() *raftgroup.Loop                { return m.replica.loop }
+func (m *Store) Server() *gateway.Server              { return m.replica.server }
+func (m *Store) Node() *replicate.Node                { return m.replica.node }
+func (m *Store) Checkpoints() *raftgroup.Checkpointer { return m.replica.checkpoints }
+
+// View runs f on the local topology under a read lock. f must not block. It may retain only the
+// records of queues and exchanges, which are immutable.
+func (m *Store) View(f func(*topology.State)) { m.replica.mu.view(f) }
+
+// Version returns a number that changes with every change of the topology.
+func (m *Store) Version() uint64 { return m.replica.version.Load() }
+
+// Queue returns the record of the queue with the given name, or nil.
+func (m *Store) Queue(vhost, name string) (q *topology.Queue) {
+	m.View(func(s *topology.State) { q = s.RegisteredQueue(vhost, name) })
+	return q
+}
+
+// QueueByID returns the record of the queue with the given id, or nil.
+func (m *Store) QueueByID(id entry.QueueID) (q *topology.Queue) {
+	m.View(func(s *topology.State) { q = s.QueueByID(id) })
+	return q
+}
+
+// Holds reports whether a fence holds in the local topology.
+func (m *Store) Holds(f topology.Fence) (holds bool) {
+	m.View(func(s *topology.State) { holds = s.Holds(f) })
+	return holds
+}
+
+// Settings returns the settings that a queue should have in its group.
+func (m *Store) Settings(q *topology.Queue) queue.Settings {
+	return m.Defaults.Settings(q)
+}
+
+// MemoryGroup is the group of this broker's in-memory queues.
+func (m *Store) MemoryGroup() entry.GroupID { return m.Layout.VolatileGroup(m.Layout.Self()) }
+
+// Leads reports whether this broker leads q's group or holds q in memory. If so, this broker counts q
+// in its metrics.
+func (m *Store) Leads(q *topology.Queue) bool {
+	if q.Broker != "" {
+		return q.Broker == m.Layout.Self()
+	}
+	w := m.Gateways.Get(q.Group)
+	return w != nil && w.IsLocal()
 }

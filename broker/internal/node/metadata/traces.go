@@ -2,10 +2,10 @@ package metadata
 
 // WatchTraces sets the only function that learns of changes to traces and their streams. It runs on the
 // topology's loop, and must not block.
-func (m *Store) WatchTraces(f func()) { m.tracesWatcher.Store(&f) }
+func (m *Store) WatchTraces(f func()) { m.replica.tracesWatcher.Store(&f) }
 
-func (m *Store) tracesChanged() {
-	if f := m.tracesWatcher.Load(); f != nil {
+func (r *replica) tracesChanged() {
+	if f := r.tracesWatcher.Load(); f != nil {
 		(*f)()
 	}
 }

@@ -6,14 +6,10 @@ import (
 	"errors"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
-
-// AwaitNext waits until this broker's topology.State.Applied is greater than the given index.
-func (m *Store) AwaitNext(ctx context.Context, applied uint64) error {
-	return m.replica.await(ctx, applied+1)
-}
 
 // Await waits until a condition holds in this broker's topology. It checks the condition after each change, under
 // the read lock. It fails if ctx or the topology's loop ends first.
@@ -29,9 +25,30 @@ func (m *Store) Await(ctx context.Context, holds func(*topology.State) bool) err
 	return cmp.Or(err, ended)
 }
 
+// awaitApplied waits until the entry at index is applied here.
+func (m *Store) awaitApplied(ctx context.Context, index uint64) error {
+	if err := m.Await(ctx, func(s *topology.State) bool { return s.Applied() >= index }); err != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	return nil
+}
+
+// AwaitNext waits until this broker's topology.State.Applied is greater than the given index.
+func (m *Store) AwaitNext(ctx context.Context, applied uint64) error {
+	return m.awaitApplied(ctx, applied+1)
+}
+
 // AwaitFormatLevel waits until this broker's topology has at least the given format level.
 func (m *Store) AwaitFormatLevel(ctx context.Context, level uint64) error {
 	return m.Await(ctx, func(s *topology.State) bool { return s.FormatLevel() >= level })
+}
+
+// AwaitUnheld waits until a queue's publishers no longer wait for it to change groups.
+func (m *Store) AwaitUnheld(ctx context.Context, id entry.QueueID) error {
+	return m.Await(ctx, func(s *topology.State) bool {
+		q := s.QueueByID(id)
+		return q == nil || q.Next == 0
+	})
 }
 
 // AwaitDemand is like gateway.Requests.AwaitDemand, but follows the queue to another group. If the queue

@@ -79,7 +79,7 @@ type Cluster interface {
 	ReceivesCheckpoint(entry.GroupID) bool
 }
 
-// Metadata keeps the topology consistent with the group's queues. metadata.Store implements it.
+// Metadata keeps the topology consistent with the group's queues. metadata.Store.ForGroups returns it.
 type Metadata interface {
 	// View runs f with the topology.
 	View(f func(*topology.State))

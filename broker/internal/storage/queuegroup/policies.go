@@ -10,7 +10,7 @@ import (
 )
 
 // This file carries policy changes from the topology's log to a group's log. Before this step,
-// metadata/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
+// metadata/registry/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
 // applies the new settings on every replica. docs/contributing/architecture.md lists all steps.
 
 // maxConfigured limits how many queues are checked in each function that the group's loop runs for

@@ -110,7 +110,7 @@ func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) error
 // has left the old broker, and may be on its way here.
 func (c *Copier) desert(ctx context.Context, queues []*topology.Queue) error {
 	for _, q := range queues {
-		if err := c.config.Metadata.NoteConsumer(ctx, q.Vhost, q.Name); err != nil {
+		if err := c.config.Metadata.Expiries.NoteConsumer(ctx, q.Vhost, q.Name); err != nil {
 			return fmt.Errorf("queue '%s' in vhost '%s' has ended at the old broker, and may stay in this cluster: %w", q.Name, q.Vhost, err)
 		}
 	}

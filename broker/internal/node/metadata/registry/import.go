@@ -1,4 +1,4 @@
-package metadata
+package registry
 
 import (
 	"context"
@@ -23,71 +23,69 @@ const maxMade = 1000
 //
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
 // error although the ops took effect.
-func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size topology.Growth, ops func() ([]byte, error)) ([]topology.OpResult, error) {
-	if err := m.awaitRoom(ctx, size); err != nil {
+func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size topology.Growth, ops func() ([]byte, error)) ([]topology.OpResult, error) {
+	if err := d.awaitRoom(ctx, size); err != nil {
 		return nil, err
 	}
-	m.assignAll(queues)
+	d.assignAll(queues)
 	encoded, err := ops()
 	if err != nil {
 		return nil, err
 	}
 	var fence topology.Fence
 	if len(queues) > 0 {
-		fence = m.repairFence()
+		fence = repairFence(d.topology)
 	}
 	all := append(fencedOps(fence), encoded...)
 	raftgroup.GiveOps(encoded)
-	if err := m.makeAll(ctx, queues); err != nil {
+	if err := d.makeAll(ctx, queues); err != nil {
 		raftgroup.GiveOps(all)
-		m.dropMade(queues)
+		d.dropMade(queues)
 		return nil, err
 	}
-	results, err := m.Change(ctx, all)
+	results, err := d.topology.Change(ctx, all)
 	if err != nil {
 		return nil, err // The outcome is unknown. Reconcile later removes any queues that were not registered.
 	}
 	var unregistered []*topology.Queue
-	m.View(func(s *topology.State) {
+	d.topology.View(func(s *topology.State) {
 		for _, q := range queues {
 			if s.QueueByID(q.ID) == nil { // Another client declared the queue first, or the vhost is gone.
 				unregistered = append(unregistered, q)
 			}
 		}
 	})
-	m.Counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
-	m.dropMade(unregistered)
+	d.counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
+	d.dropMade(unregistered)
 	fenced := len(results) > 0 && results[0].Code == topology.Fenced
-	if fenced && !m.Holds(fence) { // Otherwise the caller's own fence has failed.
-		return m.Import(ctx, queues, size, ops)
+	if fenced && !d.topology.Holds(fence) { // Otherwise the caller's own fence has failed.
+		return d.Import(ctx, queues, size, ops)
 	}
 	return results, nil
 }
 
 // assignAll gives queues their ids and groups.
-func (m *Store) assignAll(queues []*topology.Queue) {
+func (d *Declarer) assignAll(queues []*topology.Queue) {
 	var logged []*topology.Queue
 	for _, q := range queues {
 		q.ID = entry.QueueID(base.RandomID())
 		if !q.WantsStorage() {
-			q.Group, q.Broker, q.Boot = m.MemoryGroup(), m.Layout.Self(), m.Boot
+			q.Group, q.Broker, q.Boot = d.layout.VolatileGroup(d.layout.Self()), d.layout.Self(), d.boot
 		} else {
 			logged = append(logged, q)
 		}
 	}
-	m.assignments.mu.Lock()
-	defer m.assignments.mu.Unlock()
-	m.eachAssigned(logged, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
+	d.assigner.AssignAll(logged)
 }
 
 // makeAll creates the queues in their groups.
-func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
-	return m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
+func (d *Declarer) makeAll(ctx context.Context, queues []*topology.Queue) error {
+	return d.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
 		for _, q := range part {
-			ops = queue.AppendCreate(ops, q.ID, m.Settings(q))
+			ops = queue.AppendCreate(ops, q.ID, d.defaults.Settings(q))
 		}
-		if _, err := m.Gateways.Get(group).SubmitAndWait(ctx, ops); err != nil {
+		if _, err := d.gateways.Get(group).SubmitAndWait(ctx, ops); err != nil {
 			return fmt.Errorf("queue group %d: %w", group, err)
 		}
 		return nil
@@ -95,19 +93,19 @@ func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
 }
 
 // dropMade deletes queues from their groups. The queues were created there, but never registered.
-func (m *Store) dropMade(queues []*topology.Queue) {
-	_ = m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
+func (d *Declarer) dropMade(queues []*topology.Queue) {
+	_ = d.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
 		for _, q := range part {
 			ops = queue.AppendDelete(ops, q.ID, false)
 		}
-		m.Gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
+		d.gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
 		return nil
 	})
 }
 
 // eachPart splits the queues by group and calls fn with at most maxMade queues at a time.
-func (m *Store) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
+func (d *Declarer) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		byGroup[q.Group] = append(byGroup[q.Group], q)

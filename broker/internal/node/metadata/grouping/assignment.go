@@ -1,21 +1,28 @@
-package metadata
+package grouping
 
 import (
 	"math"
 	"slices"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// assignments records which group was chosen for each queue that this broker is declaring. Such a
-// queue may not be registered in the topology yet. Without this record, queues declared concurrently
-// would all go to the same group.
-type assignments struct {
-	mu     sync.Mutex
-	queues map[entry.QueueID]assigned
+// Assigner owns the choice of a group for each new queue. It is safe for concurrent use.
+type Assigner struct {
+	topology Topology
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	layout   *placement.Layout
+
+	mu sync.Mutex
+	// declaring holds the choice for each queue that this broker is declaring. Such a queue may not be registered
+	// yet. Without this record, queues that are declared concurrently would all go to the same group.
+	declaring map[entry.QueueID]assigned
 }
 
 type assigned struct {
@@ -23,7 +30,12 @@ type assigned struct {
 	isStream bool
 }
 
-// assign chooses the group of a new queue. The caller must call the returned function once the queue is
+// NewAssigner returns an Assigner that chooses among the layout's queue groups.
+func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client], layout *placement.Layout) *Assigner {
+	return &Assigner{topology: t, gateways: gateways, layout: layout, declaring: make(map[entry.QueueID]assigned)}
+}
+
+// Assign chooses the group of a new queue. The caller must call the returned function once the queue is
 // registered or the declare has failed. A queue that is not stored goes to this broker's
 // in-memory group. For other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
@@ -39,74 +51,77 @@ type assigned struct {
 //
 // Two brokers that declare at the same time may choose the same group. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
-func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
+func (a *Assigner) Assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if !q.WantsStorage() {
-		return m.MemoryGroup(), func() {}
+		return a.layout.VolatileGroup(a.layout.Self()), func() {}
 	}
-	p := &m.assignments
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	m.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
-	if p.queues == nil {
-		p.queues = make(map[entry.QueueID]assigned)
-	}
-	p.queues[q.ID] = assigned{chosen, q.IsStream()}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
+	a.declaring[q.ID] = assigned{chosen, q.IsStream()}
 	return chosen, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.queues, q.ID)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.declaring, q.ID)
 	}
 }
 
+// AssignAll sets the field Group of each queue, by the rules of Assign. REQUIRES: all the queues are stored.
+func (a *Assigner) AssignAll(queues []*topology.Queue) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.eachAssigned(queues, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
+}
+
 // eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
-// choice takes the earlier choices into account. REQUIRES: m.assignments is locked.
-func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
+// choice takes the earlier choices into account. REQUIRES: mu held.
+func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
-	for id := range m.Layout.QueueGroups() {
-		_, term := m.Gateways.Get(id).Known()
+	for id := range a.layout.QueueGroups() {
+		_, term := a.gateways.Get(id).Known()
 		led[id] = term > 0
 	}
 	streams := make(map[entry.GroupID]int)
-	count := func(a assigned) {
-		has[a.group]++
-		if a.isStream {
-			streams[a.group]++
+	count := func(choice assigned) {
+		has[choice.group]++
+		if choice.isStream {
+			streams[choice.group]++
 		}
 	}
-	m.View(func(s *topology.State) {
+	a.topology.View(func(s *topology.State) {
 		for id := range led {
 			has[id], streams[id] = s.QueuesIn(id), s.StreamsIn(id)
 		}
-		for other, a := range m.assignments.queues {
+		for other, choice := range a.declaring {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
-				count(a)
+				count(choice)
 			}
 		}
 	})
 	for _, q := range queues {
 		locator, suits := queueargs.LeaderLocator(q), led
 		if q.IsStream() && locator != "client-local" {
-			if m.hasDrainedBroker() { // Its groups will return to it, so today's leaders would mislead.
+			if a.hasDrainedBroker() { // Its groups will return to it, so today's leaders would mislead.
 				suits = emptiestOf(led, func(id entry.GroupID) int { return streams[id] })
 			}
-			suits = m.withFewestStreams(suits, streams)
+			suits = a.withFewestStreams(suits, streams)
 		}
-		chosen := m.Layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return has[id] })
+		chosen := a.layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return has[id] })
 		count(assigned{chosen, q.IsStream()})
 		fn(q, chosen)
 	}
 }
 
-func (m *Store) hasDrainedBroker() bool {
-	members := m.Layout.Members()
+func (a *Assigner) hasDrainedBroker() bool {
+	members := a.layout.Members()
 	return members != nil && slices.ContainsFunc(members.Brokers, func(b topology.Member) bool { return b.State == topology.Draining })
 }
 
 // withFewestStreams returns those of the candidates whose preferred leader has the fewest streams.
-func (m *Store) withFewestStreams(candidates map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
+func (a *Assigner) withFewestStreams(candidates map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
 	leaders, ofBroker := make(map[entry.GroupID]string), make(map[string]int)
 	for id, n := range streams {
-		if brokers := m.Layout.BrokersOf(id); len(brokers) > 0 {
+		if brokers := a.layout.BrokersOf(id); len(brokers) > 0 {
 			leaders[id] = brokers[0]
 			ofBroker[brokers[0]] += n
 		}
@@ -128,6 +143,3 @@ func emptiestOf(candidates map[entry.GroupID]bool, count func(entry.GroupID) int
 	}
 	return suits
 }
-
-// MemoryGroup is the group of this broker's in-memory queues.
-func (m *Store) MemoryGroup() entry.GroupID { return m.Layout.VolatileGroup(m.Layout.Self()) }

@@ -1,4 +1,4 @@
-package metadata
+package grouping
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -22,64 +24,73 @@ const (
 	maxSpread = 32
 )
 
+// Spreader owns the choice of the queues that change groups to make the groups even. Set all its fields.
+type Spreader struct {
+	base.Runtime
+	Topology  Topology
+	Gateways  *base.Table[entry.GroupID, *gateway.Client]
+	Layout    *placement.Layout
+	Relocator *Relocator
+}
+
 // Spread evens out the groups' queue counts after an operator has added groups or asked for it, while this broker
 // leads the topology. At other times it moves nothing, however uneven the groups become.
-func (m *Store) Spread() {
+func (sp *Spreader) Spread() {
 	pause := spreadInterval
 	isSpreading := func(s *topology.State) bool { return s.Members() != nil && s.Members().Spreading }
-	for m.Await(m.Context, isSpreading) == nil && base.Sleep(m.Context, pause) == nil {
+	for sp.Topology.Await(sp.Context, isSpreading) == nil && base.Sleep(sp.Context, pause) == nil {
 		pause = spreadInterval
-		leader, _ := m.Gateways.Get(entry.Topology).Known()
-		if leader == m.Layout.Self() && !m.SpreadSome() {
+		leader, _ := sp.Gateways.Get(entry.Topology).Known()
+		if leader == sp.Layout.Self() && !sp.SpreadSome() {
 			pause = spreadPause
 		}
 	}
 }
 
 // SpreadSome relocates one batch of queues if necessary. It returns false if that failed.
-func (m *Store) SpreadSome() bool {
-	members := m.Members()
+func (sp *Spreader) SpreadSome() bool {
+	members := sp.Topology.Members()
 	if members == nil || !members.Spreading {
 		return true
 	}
 	var queues []entry.QueueID
 	var to entry.GroupID
-	m.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
-	ctx, cancel := context.WithTimeout(m.Context, 2*holdTime)
+	sp.Topology.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
+	ctx, cancel := context.WithTimeout(sp.Context, 2*holdTime)
 	defer cancel()
 	if to == 0 {
-		return m.endSpreading(ctx, members) == nil
+		return sp.endSpreading(ctx, members) == nil
 	}
 	if len(queues) == 0 {
 		return true
 	}
-	relocated, err := m.RelocateQueues(ctx, queues, to)
-	if errors.Is(err, errAway) { // The command "status" shows this cause, but no other.
+	relocated, err := sp.Relocator.RelocateQueues(ctx, queues, to)
+	if errors.Is(err, errAway) { // This needs no log line, because the command "status" shows it.
 		return false
 	}
 	if err != nil {
-		m.Logger.Info("can't move queues to another group yet", "group", to, "err", err)
+		sp.Logger.Info("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
-	m.Logger.Info("moving queues to even out the groups", "queues", len(relocated), "to", to)
+	sp.Logger.Info("moving queues to even out the groups", "queues", len(relocated), "to", to)
 	return true
 }
 
 // endSpreading records that the queues are spread, unless the members have changed meanwhile.
-func (m *Store) endSpreading(ctx context.Context, known *topology.Members) error {
+func (sp *Spreader) endSpreading(ctx context.Context, known *topology.Members) error {
 	next := known.NextVersion()
 	next.Spreading = false
-	_, err := m.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
+	_, err := sp.Topology.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
 	return err
 }
 
 // QueuesToSpread returns how many queues must change groups to make the groups even. Unless they are being
 // spread, it returns 0 if that would gain little. It takes O(queues) time for uneven groups.
-func (m *Store) QueuesToSpread(members *topology.Members) (n int) {
-	m.View(func(s *topology.State) {
+func (sp *Spreader) QueuesToSpread(members *topology.Members) (n int) {
+	sp.Topology.View(func(s *topology.State) {
 		counts := queueCounts(s, len(members.Groups)-1)
 		emptiest := slices.Min(counts)
-		matters := func(count int) bool { return members.Spreading || m.Layout.IsUneven(emptiest, count) }
+		matters := func(count int) bool { return members.Spreading || sp.Layout.IsUneven(emptiest, count) }
 		if !matters(slices.Max(counts)) {
 			return
 		}

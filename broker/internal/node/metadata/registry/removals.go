@@ -1,4 +1,4 @@
-package metadata
+package registry
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -28,14 +29,21 @@ const (
 	maxOwners = 1 << 16
 )
 
-// removals holds the queues that wait to be unregistered until the topology has a majority again.
+// maxUnregistered is the maximum number of queues that one submission removes from the topology.
+const maxUnregistered = 1000
+
+// Removals owns the queues that wait to be unregistered until the topology has a majority again.
 // There are two kinds: queues that may have been deleted in their group, and the exclusive queues
 // of closed connections.
 //
 // The ops that unregister these queues must not wait in a gateway for a new leader. By the time a
-// leader is elected, a queue may have been recreated (see Store.Reconcile) and may have messages.
+// leader is elected, a queue may have been recreated (see Reconciler) and may have messages.
 // So each attempt asks the group again whether it has the queue. A fence stops an attempt that arrives late.
-type removals struct {
+type Removals struct {
+	base.Runtime
+	topology Topology
+	contents *Contents
+
 	mu sync.Mutex
 	// The queues map cannot outgrow the queue registry. Each queue in the map was still registered
 	// when it was added, or during the last attempt that reached the topology's leader.
@@ -48,30 +56,30 @@ type removals struct {
 // unregister removes a queue from the registry after its group has deleted it. On failure it
 // retries in the background. A queue that was recreated meanwhile stays registered.
 // REQUIRES: the caller took the fence from repairFence before the deletion.
-func (m *Store) unregister(ctx context.Context, q *topology.Queue, fence topology.Fence) error {
-	err := m.tryUnregister(ctx, fence, q)
+func (r *Removals) unregister(ctx context.Context, q *topology.Queue, fence topology.Fence) error {
+	err := r.tryUnregister(ctx, fence, q)
 	if mayRepeat(err) {
-		err = m.unregisterMissing(ctx, q)
+		err = r.unregisterMissing(ctx, q)
 	}
 	if err != nil {
-		m.unregisterLater(q)
+		r.unregisterLater(q)
 	}
 	return err
 }
 
 // UnregisterMissing removes a queue from the registry if its group no longer has it. The caller has only found
 // the queue missing, so the journal doesn't name it as the author.
-func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
-	return m.unregisterMissing(because(ctx, journal.ViaBroker), q)
+func (r *Removals) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
+	return r.unregisterMissing(because(ctx, journal.ViaBroker), q)
 }
 
-func (m *Store) unregisterMissing(ctx context.Context, q *topology.Queue) error {
+func (r *Removals) unregisterMissing(ctx context.Context, q *topology.Queue) error {
 	for {
-		fence := m.repairFence()
-		if _, err := m.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
+		fence := repairFence(r.topology)
+		if _, err := r.contents.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
-		err := m.tryUnregister(ctx, fence, q)
+		err := r.tryUnregister(ctx, fence, q)
 		if !mayRepeat(err) {
 			return err
 		}
@@ -83,7 +91,7 @@ func (m *Store) unregisterMissing(ctx context.Context, q *topology.Queue) error 
 
 // tryUnregister makes one attempt to remove queues from the registry. It returns topology.ErrFenced if
 // a repair has come between, so that the groups must be asked again.
-func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues ...*topology.Queue) error {
+func (r *Removals) tryUnregister(ctx context.Context, fence topology.Fence, queues ...*topology.Queue) error {
 	if journal.RequesterOf(ctx) == nil {
 		ctx = because(ctx, journal.ViaBroker)
 	}
@@ -91,10 +99,10 @@ func (m *Store) tryUnregister(ctx context.Context, fence topology.Fence, queues 
 	for _, q := range queues {
 		ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 	}
-	if err := m.tryChange(ctx, ops); err != nil {
+	if err := r.tryChange(ctx, ops); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return m.queueByID(q.ID) != nil }) {
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return r.topology.QueueByID(q.ID) != nil }) {
 		return topology.ErrFenced
 	}
 	return nil
@@ -106,18 +114,18 @@ func mayRepeat(err error) bool {
 }
 
 // unregisterLater is like UnregisterMissing but works in the background, with retries.
-func (m *Store) unregisterLater(q *topology.Queue) {
-	m.removeLater(func(r *removals) { r.queues[q.ID] = q })
+func (r *Removals) unregisterLater(q *topology.Queue) {
+	r.removeLater(func() { r.queues[q.ID] = q })
 }
 
 // DeleteOwned deletes the exclusive queues of a closed connection. On failure it retries in the
 // background.
-func (m *Store) DeleteOwned(ctx context.Context, owner string) error {
-	_, err := m.Change(ctx, topology.AppendDeleteOwned(raftgroup.TakeOps(), owner))
+func (r *Removals) DeleteOwned(ctx context.Context, owner string) error {
+	_, err := r.topology.Change(ctx, topology.AppendDeleteOwned(raftgroup.TakeOps(), owner))
 	if err != nil {
 		var has bool
-		m.View(func(s *topology.State) { has = len(s.QueuesOwnedBy(owner)) > 0 })
-		m.removeLater(func(r *removals) {
+		r.topology.View(func(s *topology.State) { has = len(s.QueuesOwnedBy(owner)) > 0 })
+		r.removeLater(func() {
 			if has || len(r.owners) < maxOwners {
 				r.owners[owner] = struct{}{}
 			}
@@ -126,43 +134,42 @@ func (m *Store) DeleteOwned(ctx context.Context, owner string) error {
 	return err
 }
 
-func (m *Store) removeLater(add func(*removals)) {
-	r := &m.removals
+// removeLater calls add with mu held, and starts the retries unless they are running.
+func (r *Removals) removeLater(add func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.queues == nil {
 		r.queues, r.owners = make(map[entry.QueueID]*topology.Queue), make(map[string]struct{})
 	}
-	add(r)
+	add()
 	if !r.running {
-		r.running = m.Spawn(m.finishRemovals)
+		r.running = r.Spawn(r.finishRemovals)
 	}
 }
 
 // finishRemovals retries until no removal is pending.
-func (m *Store) finishRemovals() {
+func (r *Removals) finishRemovals() {
 	ticker := time.NewTicker(removalInterval)
 	defer ticker.Stop()
-	for m.tryRemovals() {
+	for r.tryRemovals() {
 		select {
 		case <-ticker.C:
-		case <-m.Context.Done():
+		case <-r.Context.Done():
 			return
 		}
 	}
 }
 
 // tryRemovals makes one attempt and reports whether removals remain, including newly added ones.
-func (m *Store) tryRemovals() bool {
-	if m.tryChange(m.Context, raftgroup.TakeOps()) != nil {
+func (r *Removals) tryRemovals() bool {
+	if r.tryChange(r.Context, raftgroup.TakeOps()) != nil {
 		return true // The topology is unavailable; answers from the groups would go stale.
 	}
-	r := &m.removals
 	r.mu.Lock()
 	queues, owners := r.queues, r.owners
 	r.queues, r.owners = make(map[entry.QueueID]*topology.Queue), make(map[string]struct{})
 	r.mu.Unlock()
-	m.View(func(s *topology.State) {
+	r.topology.View(func(s *topology.State) {
 		maps.DeleteFunc(queues, func(id entry.QueueID, _ *topology.Queue) bool { return s.QueueByID(id) == nil })
 	})
 	inGroup := make(map[entry.GroupID][]*topology.Queue)
@@ -171,7 +178,7 @@ func (m *Store) tryRemovals() bool {
 	}
 	for _, of := range inGroup {
 		for len(of) > 0 {
-			n, err := m.removeMissing(of)
+			n, err := r.removeMissing(of)
 			if err != nil {
 				break // This group may have no leader. Try the other groups.
 			}
@@ -186,7 +193,7 @@ func (m *Store) tryRemovals() bool {
 		for _, owner := range part {
 			ops = topology.AppendDeleteOwned(ops, owner)
 		}
-		if m.tryChange(m.Context, ops) != nil {
+		if r.tryChange(r.Context, ops) != nil {
 			break
 		}
 		for _, owner := range part {
@@ -203,14 +210,14 @@ func (m *Store) tryRemovals() bool {
 
 // removeMissing checks the first few of the given queues, which all belong to one group, and
 // unregisters those that the group lacks. It returns the number of queues that it checked.
-func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
-	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
+func (r *Removals) removeMissing(queues []*topology.Queue) (n int, err error) {
+	ctx, cancel := context.WithTimeout(r.Context, removalTimeout)
 	defer cancel()
-	fence := m.repairFence()
+	fence := repairFence(r.topology)
 	var missing []*topology.Queue
 	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < maxQueryTime); n++ {
 		q := queues[n]
-		_, err := m.counted(ctx, q)
+		_, err := r.contents.counted(ctx, q)
 		switch {
 		case errors.Is(err, queue.ErrNoQueue):
 			missing = append(missing, q)
@@ -221,13 +228,13 @@ func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	if len(missing) == 0 {
 		return n, nil
 	}
-	return n, m.tryUnregister(m.Context, fence, missing...)
+	return n, r.tryUnregister(r.Context, fence, missing...)
 }
 
 // tryChange is Change with a timeout of removalTimeout, for callers that retry.
-func (m *Store) tryChange(ctx context.Context, ops []byte) error {
+func (r *Removals) tryChange(ctx context.Context, ops []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
-	_, err := m.Change(ctx, ops)
+	_, err := r.topology.Change(ctx, ops)
 	return err
 }

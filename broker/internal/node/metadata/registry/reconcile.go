@@ -1,4 +1,4 @@
-package metadata
+package registry
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -16,6 +17,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
+
+// Reconciler owns the repairs of the groups that this broker leads. It finishes or undoes the declares, deletions
+// and policy updates that a failed broker has left half done.
+type Reconciler struct {
+	base.Runtime
+	topology Topology
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	defaults queueargs.Defaults
+	expiries *Expiries
+}
 
 // Reconcile makes a group's queues and the registry agree after a crash:
 //   - A queue that only the group has comes from an unfinished declare. The queue is removed if the
@@ -28,9 +40,9 @@ import (
 //
 // If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
 // the caller can pass it to the next attempt.
-func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
+func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	var now time.Time
-	list, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []queue.Info {
+	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info {
 		now = g.Loop().Now()
 		return g.State().Infos()
 	})
@@ -45,11 +57,11 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
-	if err := m.CatchUp(ctx); err != nil {
+	if err := r.topology.CatchUp(ctx); err != nil {
 		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
 	}
 	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]*topology.Queue)
-	m.View(func(s *topology.State) {
+	r.topology.View(func(s *topology.State) {
 		for _, q := range s.UnsortedQueues() {
 			switch g.ID() {
 			case q.Group:
@@ -65,7 +77,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	})
 	var outdated []*topology.Queue
 	for _, id := range there {
-		if q, has := registered[id], infos[id]; q != nil && !reflect.DeepEqual(has.Settings.Configured(m.Settings(q)), has.Settings) {
+		if q, has := registered[id], infos[id]; q != nil && !reflect.DeepEqual(has.Settings.Configured(r.defaults.Settings(q)), has.Settings) {
 			outdated = append(outdated, q)
 		}
 	}
@@ -80,82 +92,48 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 			delete(registered, id)
 		case !settled: // The queue is being relocated into or out of this group.
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
-			ops = m.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
+			ops = r.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:
 			unregistered = append(unregistered, id)
 		default:
 			left[id] = true
 		}
 	}
-	if err := m.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered)), now); err != nil {
+	if err := r.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered)), now); err != nil {
 		return left, err
 	}
 	if len(ops) == 0 {
 		return left, nil
 	}
-	_, err = m.Gateways.Get(g.ID()).SubmitAndWait(ctx, ops)
+	_, err = r.gateways.Get(g.ID()).SubmitAndWait(ctx, ops)
 	return left, err
 }
 
 // appendRecreate appends the op that recreates a registered queue in its group.
-func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
-	ops = queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
+func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
+	ops = queue.AppendRecreate(ops, q.ID, r.defaults.Settings(q), now)
 	if q.Epoch != 0 {
-		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This keeps the steps of earlier holds from the new queue.
+		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // The new queue then refuses late steps of earlier relocations.
 	}
 	return ops
 }
 
 // appendRemoveRemnant appends the op that removes a group's replica of a queue that lives in another group.
-func (m *Store) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
+func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
 	if n := remnant.Messages + remnant.Delayed; n > 0 {
-		m.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
+		r.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
 		return ops
 	}
-	m.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
+	r.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
 	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
 }
 
-// appendUnsealIfReleased ends a seal whose hold the topology doesn't have. That happens only if one of the two
-// logs has lost its end, as in a recovery from one broker. REQUIRES: q was read after the group's state.
+// appendUnsealIfReleased unseals a queue that its group has sealed for a relocation, if the topology knows of no
+// such relocation. That happens only if one of the two logs has lost its end, as in a recovery from one broker.
+// REQUIRES: q was read after the group's state.
 func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []byte {
 	if !info.Sealed || !q.Home().IsSettled() {
 		return ops
 	}
 	return queue.AppendUnseal(ops, q.ID, info.Epoch+1)
-}
-
-// sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
-// group but not in the registry is therefore an orphan.
-const sweepInterval = 2 * gateway.CallTimeout
-
-// sweptState identifies the topology and the group that a sweep has compared. If neither changes, no other is needed.
-type sweptState struct{ version, applied uint64 }
-
-// Sweep periodically reconciles the groups that this broker leads, until the broker stops.
-func (m *Store) Sweep() {
-	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
-	clean := make(map[entry.GroupID]sweptState)
-	for base.Sleep(m.Context, sweepInterval) == nil {
-		for id, g := range m.Groups.All() {
-			if led, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
-				delete(unregistered, id)
-				continue
-			}
-			now := sweptState{m.Version(), g.Applied()}
-			if clean[id] == now {
-				continue
-			}
-			if unregistered[id] == nil {
-				unregistered[id] = make(map[entry.QueueID]bool)
-			}
-			left, err := m.Reconcile(m.Context, g, unregistered[id])
-			if err != nil {
-				m.Logger.Debug("can't reconcile a group's queues with the registry", "group", id, "err", err)
-			} else if len(left) == 0 {
-				clean[id] = now
-			}
-			unregistered[id] = left
-		}
-	}
 }

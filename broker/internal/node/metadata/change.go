@@ -1,0 +1,81 @@
+package metadata
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Change proposes ops to the topology's leader, and returns their results, even if the leader changes.
+//
+// It waits until this broker has applied the ops. It then waits up to a second for the other living brokers.
+// A broker that takes longer is skipped: it must catch up before it confirms another publish (see admission.go).
+//
+// After an error the ops may have been applied, or may still be, but are not resent to a later leader.
+func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	hasOps := len(ops) > 0
+	o, err := m.Commit(ctx, ops)
+	if err != nil {
+		return nil, err
+	}
+	if hasOps && o.Topology == nil {
+		return nil, errResultsLost
+	}
+	if err := m.admissions.enforce(ctx, o.Index); err != nil {
+		return nil, err
+	}
+	return o.Topology, nil
+}
+
+// Add is like Change, for ops that create objects. It fails if the topology has reached
+// MaxTopology, or if a memory alarm doesn't end in time.
+func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	return m.AddWithin(ctx, m.MQTTLimits(), ops)
+}
+
+// AddWithin is like Add, with other limits on MQTT's state than this broker's.
+func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
+	if err := m.Limits.awaitRoom(ctx, topology.Growth{}); err != nil {
+		raftgroup.GiveOps(ops)
+		return nil, err
+	}
+	return m.Change(ctx, withLimits(ops, limits))
+}
+
+// Commit is like Change, but does not wait for other brokers to apply the ops, and their results may be lost.
+func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
+	if len(ops) > 0 && m.FormatLevel() < topology.LowestLevel { // For example, a queue expires while this broker starts.
+		if err := m.AwaitFormatLevel(ctx, topology.LowestLevel); err != nil {
+			return raftgroup.Outcome{}, err
+		}
+	}
+	g, r := m.Gateways.Get(entry.Topology), &m.replica
+	done := r.results.expect(g.Session)
+	defer done()
+	submission := &gateway.Submission{Ops: m.Journal.withAuthor(ctx, ops)}
+	o, err := g.Await(ctx, submission)
+	if err == nil {
+		err = m.awaitApplied(ctx, o.Index)
+	}
+	if own, found := r.results.take(submission.Sequence()); found {
+		o = own
+		tellJournaled(ctx, o.Topology)
+	}
+	return o, err
+}
+
+// Record is like Change, but does not wait for the other brokers. Without ops, it is like CatchUp.
+func (m *Store) Record(ctx context.Context, ops []byte) error {
+	_, err := m.Commit(ctx, ops)
+	return err
+}
+
+// CatchUp waits until every topology change committed so far is applied locally.
+func (m *Store) CatchUp(ctx context.Context) error {
+	_, err := m.Commit(ctx, raftgroup.TakeOps())
+	return err
+}

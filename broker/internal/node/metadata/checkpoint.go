@@ -1,0 +1,105 @@
+package metadata
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// The methods in this file write the replica's checkpoints, and adopt a checkpoint from another broker.
+
+// Snapshot needs no lock, because only the loop's goroutine changes the state.
+func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
+
+// Weight counts only the queues, at about 100 bytes each.
+func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.QueueCount()) }
+
+// Restore reads a state that another broker has sent.
+func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {
+	state, err := topology.Restore(in)
+	if err != nil {
+		return nil, fmt.Errorf("checkpoint of the topology at %v: %w", at, err)
+	}
+	if state.Applied() != at.Index {
+		return nil, fmt.Errorf("checkpoint of the topology at %v: its state has a different applied index, %d", at, state.Applied())
+	}
+	return func() { r.adopt(state) }, nil
+}
+
+// Installed is called once the adopted checkpoint is written to the log.
+func (r *replica) Installed() {
+	if r.entries != nil {
+		r.trim()
+	}
+}
+
+// adopt switches to a received state. It also performs the side effects that the skipped entries
+// would have had on queues, users and vhosts.
+func (r *replica) adopt(state *topology.State) {
+	r.mu.Lock()
+	old := r.mu.state
+	state.Replace(old)
+	r.mu.state = state
+	r.outdateRoutes()
+	r.formatLevel.Store(state.FormatLevel())
+	r.noteMembers()
+	r.noteLinks()
+	added, deleted := missing(state, old), missing(old, state)
+	r.jobs.memoryQueues.Revive(added)
+	r.jobs.discarder.Discard(deleted, emptiedVhosts(old, state))
+	r.applied.Notify()
+	r.mu.Unlock()
+	r.quorums.change(added, deleted)
+	r.version.Add(1)
+	r.relocated(state.Applied(), differences(old, state))
+	if r.isCurrent() {
+		r.jobs.policies.Apply(state.AllQueues())
+	}
+	r.observer.OnDeleted(nil, nil)
+	r.observer.OnQueuesDeleted(deleted)
+	r.mqttChanged(nil, true)
+	r.tracesChanged()
+	r.cluster.Statuses.AnnounceSoon() // The limits may have changed.
+}
+
+// emptiedVhosts returns the vhosts of the old state that have kept none of their queues. A checkpoint
+// doesn't tell such a vhost from one that was deleted and created again.
+func emptiedVhosts(old, state *topology.State) (names []string) {
+	kept := make(map[string]bool)
+	for _, q := range old.AllQueues() {
+		kept[q.Vhost] = kept[q.Vhost] || state.QueueByID(q.ID) != nil
+	}
+	for _, vhost := range old.Vhosts() {
+		if !kept[vhost.Name] {
+			names = append(names, vhost.Name)
+		}
+	}
+	return names
+}
+
+// missing returns the queues of the first state that the second lacks.
+func missing(from, in *topology.State) (queues []*topology.Queue) {
+	for _, q := range from.AllQueues() {
+		if in.QueueByID(q.ID) == nil {
+			queues = append(queues, q)
+		}
+	}
+	return queues
+}
+
+// differences returns the queues whose Home or epoch differs between two states.
+func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
+	for _, q := range now.Relocating() {
+		if old := before.QueueByID(q.ID); old != nil && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
+			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
+		}
+	}
+	for _, old := range before.UnsortedQueues() {
+		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
+			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
+		}
+	}
+	return relocated
+}

@@ -1,0 +1,133 @@
+package metadata
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Flushes owns this broker's waits for publishes that were routed before a change of the topology.
+//
+// When a relocation begins, publishes may still be in flight to the queue's old group. That group must not seal the
+// queue before they arrive. So each broker waits for its own publishes, and then tells the others. That is a flush.
+// It is step 2 of a relocation: see package grouping.
+type Flushes struct {
+	base.Runtime
+	loop     *raftgroup.Loop
+	cluster  *cluster.Cluster
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	observer Observer
+	// announce tells the other brokers how far this one has flushed. It must run on the topology's loop.
+	announce func()
+
+	// count is the number of flushes that have started.
+	count   atomic.Uint64
+	counted base.Signal // count has changed
+	// unflushed lists the indexes of the entries whose flushes are running. The topology's loop owns it.
+	unflushed []uint64
+	flushed   base.Signal // an index has left that list
+}
+
+// Relocations returns a counter that changes with every step of a queue's relocation to another group.
+// It also changes when an exchange with a history gets a binding.
+func (m *Store) Relocations() uint64 { return m.Flushes.count.Load() }
+
+// NextRelocation returns a channel that is closed when that counter changes.
+func (m *Store) NextRelocation() <-chan struct{} { return m.Flushes.counted.Next() }
+
+// start runs a flush for the entry at index in a goroutine, and then tells the other brokers. The
+// callback gets the new value of Store.Relocations.
+func (f *Flushes) start(index uint64, flush func(count uint64)) {
+	count := f.count.Add(1)
+	f.counted.Notify()
+	f.unflushed = append(f.unflushed, index)
+	f.Spawn(func() {
+		flush(count)
+		f.loop.Call(func() {
+			i := slices.Index(f.unflushed, index) // One entry may start two flushes.
+			f.unflushed = slices.Delete(f.unflushed, i, i+1)
+			f.flushed.Notify()
+			f.announce()
+		})
+	})
+}
+
+// flushedUpTo returns an index up to the applied one. If a queue was relocated at or before that index,
+// no publish from this broker is still in flight to the queue's old group.
+func (f *Flushes) flushedUpTo(applied uint64) uint64 {
+	if len(f.unflushed) > 0 {
+		return f.unflushed[0] - 1
+	}
+	return applied
+}
+
+// flush waits until local clients' publishes to the relocated queues have reached the old groups.
+func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
+	f.observer.OnRelocated(f.Context, count, queues)
+	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from
+	// group A to B, and now returns to A. The first relocation may still have messages in flight to B, and
+	// settles them in A only after they have arrived.
+	var groups []entry.GroupID
+	for _, q := range queues {
+		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
+			groups = append(groups, q.Before.Group)
+		}
+	}
+	for _, q := range queues {
+		if q.Now.Next != 0 {
+			groups = append(groups, q.Now.Next)
+		}
+	}
+	for _, g := range slices.Compact(groups) {
+		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
+		// Every replica must have those publishes. The reason: if one of them is resent after the relocation,
+		// the duplicate is confirmed like the original, whatever quorum it asks for. A replica may be down for
+		// a long time, so the wait times out and starts again. Without the timeout, the wait would keep all
+		// later submissions in memory.
+		for f.Context.Err() == nil {
+			ctx, cancel := context.WithTimeout(f.Context, grouping.ReleaseAfter)
+			err := f.gateways.Get(g).AwaitAll(ctx)
+			cancel()
+			if err == nil || base.Sleep(f.Context, raftgroup.TickInterval) != nil {
+				break
+			}
+		}
+	}
+}
+
+// awaitEverywhere waits until all brokers have flushed (step 2) for the entry at the given index.
+func (f *Flushes) awaitEverywhere(ctx context.Context, index uint64) bool {
+	if f.cluster.Alone() {
+		return f.awaitHere(ctx, index)
+	}
+	return f.cluster.Applied.AwaitFlushed(ctx, index)
+}
+
+// awaitHere waits until the local publishes that were routed before the entry at the given index
+// have reached their groups.
+func (f *Flushes) awaitHere(ctx context.Context, index uint64) (flushed bool) {
+	isFlushed := func() bool { return len(f.unflushed) == 0 || f.unflushed[0] > index }
+	_ = base.Await(ctx, f.flushed.Next, func() bool {
+		var err error
+		flushed, err = raftgroup.Ask(ctx, f.loop, isFlushed)
+		return flushed || err != nil
+	})
+	return flushed
+}
+
+// IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index
+// are no longer in flight.
+func (f *Flushes) IsFlushed(index uint64) bool {
+	if f.cluster.Alone() {
+		return f.awaitHere(f.Context, index)
+	}
+	return f.cluster.Applied.FlushedEverywhere(index)
+}

@@ -1,0 +1,148 @@
+package grouping
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+var (
+	errTakenOver = fmt.Errorf("%w: another move of the queue has begun, or the other group still has messages from an earlier one", ErrNotNow)
+	errKept      = fmt.Errorf("%w: the queue is being deleted, or it deduplicates without a window and is not empty", ErrNotNow)
+)
+
+// hold is a set of queues whose publishers wait for a relocation. doc.go lists the steps.
+type hold struct {
+	queues   []entry.QueueID
+	from, to entry.GroupID
+	epoch    uint64 // the index of the topology's entry that holds the queues
+}
+
+func (h hold) home() topology.Home { return topology.Home{Group: h.from, Next: h.to} }
+
+// ops returns a submission with one step of this hold for each of its queues.
+func (h hold) ops(appendStep func([]byte, entry.QueueID, uint64) []byte) []byte {
+	return opsFor(h.queues, func(ops []byte, id entry.QueueID) []byte { return appendStep(ops, id, h.epoch) })
+}
+
+// relocate takes steps 1 to 4, and returns the queues that have switched groups.
+func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (relocated []entry.QueueID, err error) {
+	h, err := r.hold(ctx, ids, from, to)
+	if err == nil && len(h.queues) > 0 {
+		relocated, err = r.handOver(ctx, h)
+	}
+	h.queues = without(h.queues, relocated)
+	_ = r.cancelHold(h) // After an error, the topology's leader cancels the hold.
+	// A switch may have been applied although its result was lost.
+	for _, id := range h.queues {
+		if q := r.Topology.QueueByID(id); q != nil && q.Group == to {
+			relocated = append(relocated, id)
+		}
+	}
+	if len(relocated) > 0 {
+		return relocated, nil
+	}
+	return nil, err
+}
+
+// hold takes step 1. The result has the queues that this call is known to hold.
+func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (h hold, err error) {
+	h = hold{from: from, to: to}
+	h.queues, h.epoch, err = r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
+		var last uint64
+		if q := r.Topology.QueueByID(id); q != nil {
+			last = q.Epoch
+		}
+		return topology.AppendRelocationStep(ops, id, last, topology.Home{Group: from}, h.home())
+	})
+	return h, err
+}
+
+// handOver takes steps 2 to 4, and returns the queues that are known to have switched groups.
+func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, error) {
+	if !r.AwaitFlushed(ctx, h.epoch) {
+		return nil, errBehind
+	}
+	former := r.Gateways.Get(h.from)
+	if _, err := former.SubmitAndWait(ctx, h.ops(queue.AppendSeal)); err != nil {
+		return nil, err
+	}
+	ops, missing, err := former.Requests.TakeOver(ctx, h.queues, h.epoch)
+	adopted := without(h.queues, missing)
+	if err != nil || len(adopted) == 0 {
+		return nil, cmp.Or(err, errKept)
+	}
+	o, err := r.Gateways.Get(h.to).SubmitAndWait(ctx, append(raftgroup.TakeOps(), ops...))
+	if err != nil || len(o.Ops) > 0 {
+		return nil, cmp.Or(err, errTakenOver)
+	}
+	relocated, _, err := r.step(ctx, adopted, h.epoch, h.home(), topology.Home{Group: h.to, Former: h.from})
+	return relocated, err
+}
+
+// cancelHold lets the publishers of a hold's queues continue in the present group. It skips the queues
+// that have switched groups, or that a later hold has.
+//
+// A slow broker may still be relocating the queues. It must not switch their group after they are unsealed. So:
+//
+//  1. The topology replaces the hold by one with a new epoch, and from then on refuses the slow broker's switch.
+//  2. The present group unseals the queues, and the destination drops the queues that it has adopted.
+//  3. The topology ends the new hold, and the publishers continue.
+func (r *Relocator) cancelHold(h hold) (err error) {
+	ctx, cancel := context.WithTimeout(r.Context, holdTime)
+	defer cancel()
+	h.queues, h.epoch, err = r.step(ctx, h.queues, h.epoch, h.home(), h.home())
+	if err != nil || len(h.queues) == 0 {
+		return err
+	}
+	if _, err := r.Gateways.Get(h.from).SubmitAndWait(ctx, h.ops(queue.AppendUnseal)); err != nil {
+		return err
+	}
+	r.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, the destination's next sweeps repeat it.
+	_, _, err = r.step(ctx, h.queues, h.epoch, h.home(), topology.Home{Group: h.from})
+	return err
+}
+
+// step changes the Home of the queues that still have the given epoch. It returns the changed queues and
+// the entry's index.
+func (r *Relocator) step(ctx context.Context, ids []entry.QueueID, epoch uint64, from, to topology.Home) ([]entry.QueueID, uint64, error) {
+	return r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
+		return topology.AppendRelocationStep(ops, id, epoch, from, to)
+	})
+}
+
+// submitSteps submits one op for each of the given queues to the topology. It returns the changed queues
+// and the entry's index.
+func (r *Relocator) submitSteps(ctx context.Context, ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) (changed []entry.QueueID, index uint64, err error) {
+	if len(ids) == 0 {
+		return nil, 0, nil
+	}
+	o, err := r.Topology.Commit(ctx, opsFor(ids, appendOp))
+	for i, result := range o.Topology { // If the results are lost, the topology's leader undoes step 1.
+		if result.Code == topology.OK {
+			changed = append(changed, ids[i])
+		}
+	}
+	return changed, o.Index, err
+}
+
+// opsFor returns a submission with one op for each queue.
+func opsFor(ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) []byte {
+	ops := raftgroup.TakeOps()
+	for _, id := range ids {
+		ops = appendOp(ops, id)
+	}
+	return ops
+}
+
+// without returns the ids that are not in the second list.
+func without(ids, excluded []entry.QueueID) []entry.QueueID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(excluded, id) })
+}

@@ -1,0 +1,97 @@
+package grouping
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ReleaseAfter is how long a queue may be held before the topology's leader lets its publishers continue.
+const ReleaseAfter = 5 * time.Second
+
+// Loop is the topology's loop. raftgroup.Loop implements it.
+type Loop interface {
+	// Term returns 0 unless this broker leads the topology.
+	Term() uint64
+	Now() time.Time
+}
+
+// OverdueHolds owns the deadlines of held queues, while this broker leads the topology. If a broker fails in the
+// middle of a relocation, the queue's publishers would otherwise wait for ever.
+type OverdueHolds struct {
+	base.Runtime
+	loop      Loop
+	relocator *Relocator
+	// held records when this leader first saw each hold. The topology's loop owns it.
+	held map[heldQueue]time.Time
+	// cancelling is set while a goroutine cancels holds.
+	cancelling atomic.Bool
+}
+
+type heldQueue struct {
+	id    entry.QueueID
+	epoch uint64
+}
+
+// NewOverdueHolds returns an OverdueHolds that cancels holds through the given Relocator.
+func NewOverdueHolds(runtime base.Runtime, loop Loop, relocator *Relocator) *OverdueHolds {
+	return &OverdueHolds{Runtime: runtime, loop: loop, relocator: relocator}
+}
+
+// Release cancels the holds that have lasted for ReleaseAfter, in the background. The topology's loop calls it
+// after each round, with all queues that are being relocated.
+func (o *OverdueHolds) Release(relocating []*topology.Queue) {
+	if o.loop.Term() == 0 || len(relocating) == 0 {
+		o.held = nil
+		return
+	}
+	now, held := o.loop.Now(), make(map[heldQueue]time.Time)
+	var overdue []*topology.Queue
+	for _, q := range relocating {
+		if q.Next == 0 {
+			continue
+		}
+		key := heldQueue{q.ID, q.Epoch}
+		held[key] = cmp.Or(o.held[key], now)
+		// Either of two times makes a hold overdue. q.Stepped is in the topology, so a new leader doesn't restart the
+		// wait. But it may come from a clock that is ahead, so this leader also measures the wait itself.
+		if now.Sub(held[key]) >= ReleaseAfter || (q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= ReleaseAfter) {
+			overdue = append(overdue, q)
+		}
+	}
+	o.held = held
+	if len(overdue) == 0 || o.cancelling.Swap(true) {
+		return
+	}
+	o.Spawn(func() {
+		defer o.cancelling.Store(false)
+		o.cancelOverdue(overdue)
+	})
+}
+
+// cancelOverdue cancels the holds of the given queues. The next round of the topology's leader retries.
+func (o *OverdueHolds) cancelOverdue(queues []*topology.Queue) {
+	for len(queues) > 0 {
+		h := hold{from: queues[0].Group, to: queues[0].Next, epoch: queues[0].Epoch}
+		var others []*topology.Queue
+		for _, q := range queues {
+			if q.Home() == h.home() && q.Epoch == h.epoch {
+				h.queues = append(h.queues, q.ID)
+			} else {
+				others = append(others, q)
+			}
+		}
+		queues = others
+		if err := o.relocator.cancelHold(h); err != nil {
+			o.Logger.Debug("can't cancel an unfinished move of queues yet", "from", h.from, "to", h.to, "err", err)
+			_ = base.Sleep(o.Context, raftgroup.TickInterval)
+			continue
+		}
+		o.Logger.Warn("queues stay where they are, since their move was not finished")
+	}
+}

@@ -1,0 +1,101 @@
+package grouping
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// holdTime is the timeout for steps 1 to 4 of a relocation, during which publishers wait. doc.go lists the steps.
+const holdTime = 2 * time.Second
+
+// ErrNotNow is returned when a queue can't be relocated at the moment.
+var ErrNotNow = errors.New("not now")
+
+// errAway refuses a relocation while a broker is unreachable, because that broker may have clients
+// that publish to the queue.
+var (
+	errAway   = fmt.Errorf("%w: queues move only while all brokers are reachable", ErrNotNow)
+	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
+)
+
+// RelocatorConfig holds a Relocator's dependencies.
+type RelocatorConfig struct {
+	// Context ends when the broker stops.
+	Context  context.Context
+	Topology Topology
+	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	// Room says whether the destination has room for a queue. It may be nil.
+	Room *room.Gate
+	// MissesBroker reports whether any broker of the cluster is unreachable.
+	MissesBroker func() bool
+	// AwaitFlushed waits until all brokers have flushed (step 2) for the topology's entry at index. It returns
+	// false if they have not done so in time.
+	AwaitFlushed func(ctx context.Context, index uint64) bool
+}
+
+// Relocator owns the relocations that this broker begins. It is safe for concurrent use.
+type Relocator struct {
+	RelocatorConfig
+	// relocating is a semaphore that allows one call of RelocateQueues at a time.
+	relocating chan struct{}
+}
+
+// NewRelocator returns a Relocator. It starts no goroutine.
+func NewRelocator(config RelocatorConfig) *Relocator {
+	return &Relocator{RelocatorConfig: config, relocating: make(chan struct{}, 1)}
+}
+
+// RelocateQueues relocates queues to the given group, and returns the ids of the relocated queues. Their
+// messages follow later. One call relocates queues from only one source group. It skips streams, and queues that
+// are in memory, already being relocated, or already at the destination.
+func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
+	select {
+	case r.relocating <- struct{}{}:
+		defer func() { <-r.relocating }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if err := r.Topology.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	if r.MissesBroker() {
+		return nil, errAway
+	}
+	from := entry.GroupID(0)
+	var some []entry.QueueID
+	r.Topology.View(func(s *topology.State) {
+		for _, id := range ids {
+			q := s.QueueByID(id)
+			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || (from != 0 && q.Group != from) {
+				continue
+			}
+			from, some = q.Group, append(some, id)
+		}
+	})
+	if len(some) == 0 {
+		return nil, nil
+	}
+	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
+	if lacks := r.Room.Obstacle(&copied); lacks != figures.LacksNothing {
+		return nil, fmt.Errorf("%w: a broker of group %d is low on %s", ErrNotNow, to, lacks)
+	}
+	ctx, cancel := context.WithTimeout(ctx, holdTime)
+	defer cancel()
+	return r.relocate(ctx, some, from, to)
+}
+
+// FinishRelocation records that a queue's former group holds none of the queue's messages, and will
+// get no more of them.
+func (r *Relocator) FinishRelocation(ctx context.Context, q *topology.Queue) error {
+	_, _, err := r.step(ctx, []entry.QueueID{q.ID}, q.Epoch, q.Home(), topology.Home{Group: q.Group})
+	return err
+}

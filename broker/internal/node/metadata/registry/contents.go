@@ -1,0 +1,135 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Contents owns the requests that count or purge a queue's messages. During a relocation the messages are in two
+// groups, so Contents asks the queue's former group too.
+type Contents struct {
+	topology Topology
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	journal  Journal
+}
+
+// PurgeQueue removes the ready messages of q and returns their number.
+func (c *Contents) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error) {
+	q = current(c.topology, q)
+	g := c.gateways.Get(q.Group)
+	if g == nil {
+		return 0, nil
+	}
+	left := uint64(0)
+	if q.Former != 0 {
+		var err error
+		if left, err = c.gateways.Get(q.Former).Requests.Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+			return 0, err
+		}
+	}
+	n, err := g.Requests.Purge(ctx, q.ID)
+	if err == nil {
+		c.journal.RecordPurge(ctx, q, left+n)
+	}
+	return left + n, err
+}
+
+// formerCounts returns q's message and consumer counts in its former group.
+func (c *Contents) formerCounts(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+	return c.formerCountsAs(ctx, q, gateway.Strict)
+}
+
+func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
+	if q.Former == 0 {
+		return gateway.QueueCounts{}, nil
+	}
+	left, err := c.gateways.Get(q.Former).Requests.CountAs(ctx, q.ID, r)
+	if errors.Is(err, queue.ErrNoQueue) {
+		err = nil
+	}
+	return left, err
+}
+
+// QueueCounts returns the numbers of q's ready messages and consumers. The error is queue.ErrNoQueue if q's
+// group does not have the queue.
+func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error) {
+	counts, err := c.countedAs(ctx, q, r)
+	return counts.Ready, counts.Consumers, err
+}
+
+// MessageCount returns the number of q's ready, unacked and delayed messages. During a relocation, a
+// message in transit may be counted twice. No message is missed, because the former group is asked first.
+func (c *Contents) MessageCount(ctx context.Context, q *topology.Queue) (uint64, error) {
+	q = current(c.topology, q)
+	former, err := c.formerCounts(ctx, q)
+	g := c.gateways.Get(q.Group)
+	if err != nil || g == nil {
+		return 0, err
+	}
+	counts, err := g.Requests.Count(ctx, q.ID)
+	return former.Ready + former.Unacked + former.Delayed + counts.Ready + counts.Unacked + counts.Delayed, err
+}
+
+func (c *Contents) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+	return c.countedAs(ctx, q, gateway.Strict)
+}
+
+func (c *Contents) countedAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
+	q = current(c.topology, q)
+	g := c.gateways.Get(q.Group)
+	if g == nil {
+		return gateway.QueueCounts{}, nil
+	}
+	counts, err := g.Requests.CountAs(ctx, q.ID, r)
+	if err == nil && q.Former != 0 {
+		var left gateway.QueueCounts
+		left, err = c.formerCounts(ctx, q)
+		counts.Ready += left.Ready
+	}
+	return counts, err
+}
+
+// carriedPoll is how often AwaitCarried asks the former group.
+const carriedPoll = 10 * time.Millisecond
+
+// AwaitCarried waits until a queue's former group has no ready or unacked messages of the queue, and
+// returns the queue's current record.
+func (c *Contents) AwaitCarried(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
+	for {
+		q = current(c.topology, q)
+		left, err := c.formerCounts(ctx, q)
+		if err != nil || left.Ready+left.Unacked == 0 {
+			return q, err
+		}
+		if err := base.Sleep(ctx, carriedPoll); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// HasRelocated reports whether a queue has changed its group since q was its record, even if it has come back.
+// It costs one entry in the topology's log, because the old group may learn of the change before this
+// broker does.
+func (c *Contents) HasRelocated(ctx context.Context, q *topology.Queue) (bool, error) {
+	if err := c.topology.CatchUp(ctx); err != nil {
+		return false, err
+	}
+	return current(c.topology, q).Arrival != q.Arrival, nil
+}
+
+// FormerGroupHas reports whether the group q.Former is known to have the queue still. If so, that group will pass on
+// all messages that it has got so far, because it never drops a queue with messages.
+func (c *Contents) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
+	if _, err := c.gateways.Get(q.Former).Requests.Count(ctx, q.ID); err != nil {
+		return false
+	}
+	moved, err := c.HasRelocated(ctx, q)
+	return err == nil && !moved
+}

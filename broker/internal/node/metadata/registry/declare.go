@@ -1,0 +1,111 @@
+package registry
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Declarer owns the creation of queues, by a declare or by an import. It creates each queue in its group, and
+// then registers it.
+type Declarer struct {
+	topology   Topology
+	gateways   *base.Table[entry.GroupID, *gateway.Client]
+	layout     *placement.Layout
+	boot       uint64
+	assigner   *grouping.Assigner
+	policies   *Policies
+	defaults   queueargs.Defaults
+	mqttLimits mqttstate.Limits
+	awaitRoom  func(context.Context, topology.Growth) error
+	counters   *queuegroup.Counters
+}
+
+// DeclareQueue registers a queue that does not exist yet.
+//
+// The queue is created in its group before it is registered; otherwise an early publish would be
+// dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
+// queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
+// of those runs have found it. A fence keeps a late registration from following that removal.
+func (d *Declarer) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
+	return d.DeclareQueueWithin(ctx, d.mqttLimits, wanted)
+}
+
+// DeclareQueueWithin is like DeclareQueue, with other limits on MQTT's state than this broker's.
+func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limits, wanted topology.Queue) (*topology.Queue, bool, error) {
+	if q := d.topology.Queue(wanted.Vhost, wanted.Name); q != nil {
+		return q, false, nil
+	}
+	if err := d.awaitRoom(ctx, topology.Growth{}); err != nil {
+		return nil, false, err
+	}
+	if full := d.checkLimit(&wanted).Refusal(wanted.Vhost); full != nil {
+		return nil, false, full
+	}
+	wanted.ID = entry.QueueID(base.RandomID())
+	d.topology.View(func(s *topology.State) { s.WithPolicies(&wanted) })
+	group, assigned := d.assigner.Assign(&wanted)
+	defer assigned()
+	wanted.Group = group
+	if wanted.Group >= entry.Volatile {
+		wanted.Broker, wanted.Boot = d.layout.Self(), d.boot
+	}
+	g, fence := d.gateways.Get(wanted.Group), repairFence(d.topology)
+	ops := queue.AppendCreate(raftgroup.TakeOps(), wanted.ID, d.defaults.Settings(&wanted))
+	if _, err := g.SubmitAndWait(ctx, ops); err != nil {
+		return nil, false, err
+	}
+	result, err := d.register(ctx, &wanted, fence, limits)
+	if err != nil {
+		return nil, false, err
+	}
+	if result.Code == topology.OK && result.Queue != nil {
+		d.counters.QueuesCreated.Add(1)
+		d.policies.WarnOfDrops(result.Queue)
+		return result.Queue, true, nil
+	}
+	// Another client declared the queue first, its vhost is gone, a limit is reached, or the fence has failed.
+	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
+	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
+		return nil, false, refusal
+	}
+	if result.Queue == nil { // The name is free.
+		return d.DeclareQueueWithin(ctx, limits, wanted)
+	}
+	return result.Queue, false, nil
+}
+
+// register enters a queue into the topology.
+func (d *Declarer) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits mqttstate.Limits) (topology.OpResult, error) {
+	ops, err := topology.AppendDeclareQueue(fencedOps(fence), wanted)
+	if err != nil {
+		return topology.OpResult{}, err
+	}
+	results, err := d.topology.Change(ctx, topology.AppendMQTTLimits(ops, limits))
+	if err != nil {
+		return topology.OpResult{}, err
+	}
+	result := results[0]
+	if result.Code == topology.Fenced { // The topology shows whether the name is still free.
+		result = topology.OpResult{Code: topology.Exists}
+	}
+	if result.Queue == nil {
+		result.Queue = d.topology.Queue(wanted.Vhost, wanted.Name)
+	}
+	return result, nil
+}
+
+func (d *Declarer) checkLimit(wanted *topology.Queue) (result topology.OpResult) {
+	d.topology.View(func(s *topology.State) { result = s.CheckQueueLimit(wanted) })
+	return result
+}

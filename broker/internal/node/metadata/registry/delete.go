@@ -1,0 +1,103 @@
+package registry
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Deleter owns the deletions of queues and vhosts that a client or an operator asks for. It deletes each queue
+// in its group, and then unregisters it.
+type Deleter struct {
+	topology Topology
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	journal  Journal
+	contents *Contents
+	removals *Removals
+}
+
+// DeleteQueue removes q from its group and then from the registry. A crash in between leaves the
+// queue registered but empty; in that case the deletion was never confirmed. As in RabbitMQ,
+// unacked messages don't count for the if-empty condition and for the returned number.
+//
+// If ctx ends first, the request is not resent to a later leader. The current leader may still have
+// deleted the queue. If so, a background check unregisters the queue, because a queue that is
+// registered but missing from its group would accept publishes and drop them.
+func (d *Deleter) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
+	ready, err := d.deleteQueue(ctx, q, ifUnused, ifEmpty)
+	if err != nil && ctx.Err() != nil {
+		d.journal.RecordUnfinishedDeletion(ctx, q)
+		d.removals.unregisterLater(q)
+	}
+	return ready, err
+}
+
+func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
+	for {
+		q = current(d.topology, q)
+		if d.gateways.Get(q.Group) == nil {
+			return 0, nil
+		}
+		if d.isHeld(q) { // Wait: the queue may be about to get messages in another group.
+			if err := d.topology.AwaitUnheld(ctx, q.ID); err != nil {
+				return 0, err
+			}
+			continue
+		}
+		fence := repairFence(d.topology)
+		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
+		ready += n
+		if _, isRefusal := errors.AsType[*amqp.Error](err); isRefusal && current(d.topology, q).Epoch != q.Epoch {
+			continue // A relocation has begun since, and a group refuses any condition for a queue that it has sealed.
+		}
+		if err != nil {
+			return 0, err
+		}
+		if current(d.topology, q).Group != q.Group || d.isHeld(q) {
+			continue
+		}
+		if err := d.removals.unregister(ctx, q, fence); err != nil || d.topology.QueueByID(q.ID) == nil {
+			return ready, err
+		}
+		// The group's leader took the deletion for unfinished, and has recreated the queue. Clients may have
+		// used the queue since, and the request did not cover their messages.
+		ifUnused, ifEmpty = true, true
+	}
+}
+
+// isHeld reports whether q's publishers are waiting for q to change groups.
+func (d *Deleter) isHeld(q *topology.Queue) bool {
+	now := d.topology.QueueByID(q.ID)
+	return now != nil && now.Next != 0
+}
+
+// deleteFrom deletes a queue from its group. The former group is asked first. A consumer or a message leaves
+// that group only after it has reached the new one, so neither is missed.
+func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
+	left, err := d.contents.formerCountsAs(ctx, q, gateway.OfClients)
+	switch {
+	case err != nil:
+		return 0, err
+	case ifUnused && left.Consumers > 0:
+		return 0, topology.QueueInUse(q.Vhost, q.Name)
+	case ifEmpty && left.Ready+left.Unacked+left.Delayed > 0: // Unacked messages may be in transit to the new group.
+		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	}
+	ready, err := d.gateways.Get(q.Group).Requests.Delete(ctx, q.ID, ifUnused, ifEmpty)
+	switch {
+	case errors.Is(err, gateway.ErrInUse):
+		return 0, topology.QueueInUse(q.Vhost, q.Name)
+	case errors.Is(err, gateway.ErrNotEmpty):
+		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	case errors.Is(err, gateway.ErrDeadLettering):
+		return 0, amqp.PreconditionFailed("queue '%s' in vhost '%s' has dead letters that wait for their targets", q.Name, q.Vhost)
+	case err != nil:
+		return 0, err
+	}
+	return ready + left.Ready + left.Delayed, nil
+}

@@ -1,0 +1,88 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// DeleteVhost deletes a vhost with all that it has, and reports whether the vhost existed.
+//
+// A broker that lags behind may still route to the vhost's queues, even after a client has created the vhost and
+// the queues again. That broker must not confirm a message in an old queue. So there are two steps, as in DeleteQueue:
+//
+//  1. Delete the vhost's queues on disk in their groups.
+//  2. Delete the vhost in the topology. If that fails, Removals unregisters the deleted queues in the background.
+func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, err error) {
+	// The refresh fails if this broker can't reach the topology's majority. Step 1 should not begin then.
+	if err := d.topology.Refresh(ctx); err != nil {
+		return false, err
+	}
+	existed, err = d.tryDeleteVhost(ctx, vhost)
+	for errors.Is(err, topology.ErrFenced) {
+		if err = d.forbidNewQueues(ctx, vhost); err == nil {
+			existed, err = d.tryDeleteVhost(ctx, vhost)
+		}
+	}
+	if err != nil {
+		queues, _ := d.queuesOnDisk(vhost)
+		for _, q := range queues {
+			d.removals.unregisterLater(q)
+		}
+	}
+	return existed, err
+}
+
+// tryDeleteVhost returns topology.ErrFenced if a queue was declared, moved or recreated between the two steps.
+func (d *Deleter) tryDeleteVhost(ctx context.Context, vhost string) (existed bool, err error) {
+	unrepaired := repairFence(d.topology)
+	queues, unchanged := d.queuesOnDisk(vhost)
+	if err := d.deleteInGroups(ctx, queues); err != nil {
+		return false, err
+	}
+	ops := topology.AppendFence(fencedOps(unrepaired), unchanged)
+	results, err := d.topology.Change(ctx, topology.AppendDeleteVhost(ops, vhost))
+	if err != nil {
+		return false, err
+	}
+	if results[0].Code == topology.Fenced {
+		return false, topology.ErrFenced
+	}
+	return results[0].Code == topology.OK, nil
+}
+
+// forbidNewQueues sets the vhost's limit of queues to 0. Otherwise clients that keep declaring queues could make
+// every attempt of tryDeleteVhost fail.
+func (d *Deleter) forbidNewQueues(ctx context.Context, vhost string) error {
+	_, err := d.topology.Change(ctx, topology.AppendPutLimit(raftgroup.TakeOps(), topology.LimitOf{Name: vhost}, topology.MaxQueues, 0))
+	return err
+}
+
+func (d *Deleter) queuesOnDisk(vhost string) (queues []*topology.Queue, unchanged topology.Fence) {
+	d.topology.View(func(s *topology.State) { queues, unchanged = s.QueuesOnDisk(vhost) })
+	return queues, unchanged
+}
+
+// deleteInGroups deletes queues without a condition, and doesn't wait for their dead letters.
+func (d *Deleter) deleteInGroups(ctx context.Context, queues []*topology.Queue) error {
+	inGroup := make(map[entry.GroupID][]entry.QueueID)
+	for _, q := range queues {
+		inGroup[q.Group] = append(inGroup[q.Group], q.ID)
+	}
+	for group, ids := range base.InKeyOrder(inGroup) {
+		ops := raftgroup.TakeOps()
+		for _, id := range ids {
+			ops = queue.AppendDelete(ops, id, false)
+		}
+		if _, err := d.gateways.Get(group).SubmitAndWait(ctx, ops); err != nil {
+			return fmt.Errorf("group %d: %w", group, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package registry
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// MemoryQueues owns the cleanup after a broker's process has ended or is lost. The in-memory queues of that
+// process are gone, but they are still registered, and requests may still wait for their group.
+type MemoryQueues struct {
+	topology Topology
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	layout   *placement.Layout
+	observer Observer
+}
+
+// DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
+// with the given boot id. Each of the other queues was lost when the process that held it ended.
+func (m *MemoryQueues) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
+	return m.deleteMemoryQueues(ctx, m.layout.VolatileGroup(broker), boot, topology.Fence{})
+}
+
+// DeleteLostQueues unregisters all in-memory queues of a broker that the topology's leader of the given
+// term can't reach. It has no effect in a later term, because the broker may have reached that term's leader.
+func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID, term uint64) error {
+	return m.deleteMemoryQueues(ctx, group, 0, topology.TermFence(term))
+}
+
+func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boot uint64, fence topology.Fence) error {
+	var gone []*topology.Queue
+	m.topology.View(func(s *topology.State) {
+		if s.QueuesIn(group) > 0 {
+			gone = slices.DeleteFunc(s.AllQueues(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
+		}
+	})
+	for part := range slices.Chunk(gone, maxUnregistered) {
+		ops := fencedOps(fence)
+		for _, q := range part {
+			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
+		}
+		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
+		if err := m.topology.Record(because(ctx, journal.ViaBroker), ops); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// GiveUpIfEmpty ends the requests that wait for a lost broker's in-memory group. It returns false, and lets them
+// wait, if a queue of that group is still registered.
+func (m *MemoryQueues) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
+	client := m.gateways.Get(group)
+	m.topology.View(func(s *topology.State) {
+		isEmpty = s.QueuesIn(group) == 0
+		if isEmpty {
+			client.MarkGone()
+		}
+	})
+	client.EndGone()
+	return isEmpty
+}
+
+// Revive undoes GiveUpIfEmpty for the groups of new queues. REQUIRES: the topology's write lock is held.
+func (m *MemoryQueues) Revive(added []*topology.Queue) {
+	for _, q := range added {
+		if client := m.gateways.Get(q.Group); client != nil && client.Revive() {
+			m.observer.OnRevived(q.Broker, q.Group)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package registry
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Policies owns the way from a changed policy to the groups, and the warnings about a queue's settings.
+//
+// Some settings of a queue come from policies, and the queue's group must know them. The group's leader
+// updates those settings when the topology changes. The Reconciler repeats that after an election, and at each sweep.
+type Policies struct {
+	groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	defaults queueargs.Defaults
+	boot     uint64
+	observer Observer
+	logger   *slog.Logger
+}
+
+// Apply applies the queues' current policy settings in the groups that this broker leads.
+func (p *Policies) Apply(queues []*topology.Queue) {
+	p.observer.OnPolicies(queues)
+	p.warnOfUnstored(queues)
+	byGroup := make(map[entry.GroupID][]*topology.Queue)
+	for _, q := range queues {
+		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
+			if id != entry.Topology {
+				byGroup[id] = append(byGroup[id], q)
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
+		if g := p.groups.Get(id); g != nil {
+			g.ApplyPolicies(byGroup[id])
+		}
+	}
+}
+
+// WarnOfDrops logs one warning if the default delivery limit makes some of the queues drop messages.
+func (p *Policies) WarnOfDrops(queues ...*topology.Queue) {
+	queues = slices.DeleteFunc(slices.Clone(queues), func(q *topology.Queue) bool { return !p.defaults.Drops(q) })
+	if len(queues) > 0 {
+		p.logger.Warn("quorum queues without a dead-letter exchange drop a message at --default-delivery-limit",
+			"limit", p.defaults.DeliveryLimit, "queues", len(queues), "first", queues[0].Name, "vhost", queues[0].Vhost)
+	}
+}
+
+// warnOfUnstored logs one warning if a policy asks to store queues that this broker already has in memory.
+// Such a policy affects only the queues that are declared after it.
+func (p *Policies) warnOfUnstored(queues []*topology.Queue) {
+	var unstored []*topology.Queue
+	for _, q := range queues {
+		if q.InMemory() && q.Boot == p.boot && q.WantsStorage() {
+			unstored = append(unstored, q)
+		}
+	}
+	if len(unstored) > 0 {
+		p.logger.Warn("queues that exist stay in memory, and are lost with this broker: only new ones are replicated",
+			"queues", len(unstored), "first", unstored[0].Name, "vhost", unstored[0].Vhost)
+	}
+}
+
+// WarnOfFormerRules logs a warning for each policy that still follows the rules of an earlier release.
+func (p *Policies) WarnOfFormerRules(s *topology.State) {
+	for _, stored := range s.Policies() {
+		if stored.HasFormerRules() {
+			p.logger.Warn("a policy keeps the rules of release 0.3.0 until you change it, for example its priority: "+
+				`see "Policies from earlier releases" under "Upgrading" in the manual`,
+				"policy", stored.Name, "vhost", stored.Vhost, "operator", stored.Operator)
+		}
+	}
+}

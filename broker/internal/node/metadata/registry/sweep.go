@@ -1,0 +1,71 @@
+package registry
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
+// group but not in the registry is therefore an orphan.
+const sweepInterval = 2 * gateway.CallTimeout
+
+// sweptState holds the topology's version and a group's applied index at a sweep. After a sweep that left
+// nothing to do, the group needs no further sweep until one of the two changes.
+type sweptState struct{ version, applied uint64 }
+
+// Sweep periodically reconciles the groups that this broker leads, until the broker stops.
+func (r *Reconciler) Sweep() {
+	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
+	clean := make(map[entry.GroupID]sweptState)
+	for base.Sleep(r.Context, sweepInterval) == nil {
+		for id, g := range r.groups.All() {
+			if led, _ := raftgroup.AskReadOnly(r.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
+				delete(unregistered, id)
+				continue
+			}
+			now := sweptState{r.topology.Version(), g.Applied()}
+			if clean[id] == now {
+				continue
+			}
+			if unregistered[id] == nil {
+				unregistered[id] = make(map[entry.QueueID]bool)
+			}
+			left, err := r.Reconcile(r.Context, g, unregistered[id])
+			if err != nil {
+				r.Logger.Debug("can't reconcile a group's queues with the registry", "group", id, "err", err)
+			} else if len(left) == 0 {
+				clean[id] = now
+			}
+			unregistered[id] = left
+		}
+	}
+}
+
+// TakeLead is called when this broker becomes a group's leader. It completes expiries and policy
+// updates that the previous leader may have left unfinished. The local topology may be stale, so
+// TakeLead lets it catch up before applying the policies.
+func (r *Reconciler) TakeLead(g *queuegroup.Group) {
+	r.Spawn(func() { // The loop must not wait for the topology, which a large import locks for long.
+		r.expiries.finishExpiries(g)
+		ctx, cancel := context.WithTimeout(r.Context, gateway.CallTimeout)
+		defer cancel()
+		if r.topology.CatchUp(ctx) != nil {
+			return // The next sweep completes the work.
+		}
+		var all []*topology.Queue
+		r.topology.View(func(s *topology.State) {
+			for _, q := range s.AllQueues() {
+				if q.Has(g.ID()) {
+					all = append(all, q)
+				}
+			}
+		})
+		g.ApplyPolicies(all)
+	})
+}

@@ -1,0 +1,103 @@
+package metadata
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// alignInterval is how often the topology's leader checks whether the recorded member list is up to
+// date.
+const alignInterval = time.Second
+
+// upkeep owns the changes that the topology's leader proposes by itself: the next member list, and the next format
+// level. The topology's loop calls its methods.
+type upkeep struct {
+	loop     *raftgroup.Loop
+	cluster  *cluster.Cluster
+	layout   *placement.Layout
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	logger   *slog.Logger
+	// aligned is the time at which alignMembers last checked the member list.
+	aligned time.Time
+	// proposing is true while a submission made by propose is in flight.
+	proposing atomic.Bool
+}
+
+// alignSoon lets the next call of alignMembers check the list, without waiting for alignInterval.
+func (u *upkeep) alignSoon() { u.aligned = time.Time{} }
+
+// alignMembers proposes the next update of the member list, or the next rebalancing step, if this
+// broker leads the topology.
+func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
+	if u.loop.Term() == 0 || u.proposing.Load() {
+		return
+	}
+	now := u.loop.Now()
+	if now.Sub(u.aligned) < alignInterval {
+		return
+	}
+	u.aligned = now
+	var raft replicate.Members
+	if node != nil {
+		raft = node.Members()
+	}
+	var told placement.Announced
+	if c := u.cluster; !c.Alone() {
+		told = c.Announced()
+	}
+	known := s.Members()
+	next := u.layout.Align(known, raft, told)
+	if next != nil {
+		next.GroupsBy = u.layout.GroupsChooser(known, next)
+	}
+	if next == nil && !u.cluster.Alone() && !placement.HasRemovedMember(known, raft) {
+		next = placement.Rebalance(known, u.cluster.Peers.Reaches, u.cluster.Peers.Lost)
+	}
+	if next != nil {
+		u.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), s, next), next), func() {
+			u.logger.Debug("the members have changed in the topology", "version", next.Version)
+		})
+	}
+}
+
+// raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
+// this broker leads the topology.
+func (u *upkeep) raiseFormatLevel(s *topology.State) {
+	if u.loop.Term() == 0 || s.FormatLevel() >= topology.FormatLevel || u.proposing.Load() {
+		return
+	}
+	level := u.cluster.Peers.FormatLevel()
+	if level <= s.FormatLevel() || level < topology.LowestLevel {
+		return
+	}
+	u.propose(topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level), func() {
+		u.logger.Debug("all brokers read newer formats, which are written from now on", "level", level)
+	})
+}
+
+// propose submits ops on behalf of the topology's leader, and runs the callback once they are applied.
+// Only one such submission is in flight at a time.
+func (u *upkeep) propose(ops []byte, done func()) {
+	u.proposing.Store(true)
+	// Submit through the gateway. The loop's own submissions have no session, so the topology would drop
+	// such a submission as a duplicate if an earlier leader had used the same sequence number.
+	u.gateways.Get(entry.Topology).Submit(&gateway.Submission{
+		Ops: ops,
+		Done: func(o raftgroup.Outcome) {
+			u.proposing.Store(false)
+			if o.Err == nil {
+				done()
+			}
+		},
+	})
+}

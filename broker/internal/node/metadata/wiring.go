@@ -1,0 +1,91 @@
+package metadata
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// New returns a store with the given initial state. The caller must run the store's loop.
+func New(config Config, state *topology.State) *Store {
+	m := &Store{Config: config}
+	runtime := base.Runtime{Context: config.Context, Spawn: config.Spawn, Logger: config.Logger}
+	m.replica.open(config, state)
+	m.Limits = &Limits{state: &m.replica.mu, maxTopology: m.MaxTopology, maxSessionQueues: m.MQTTLimits().Queues}
+	m.Journal = &Journal{Runtime: runtime, layout: m.Layout, gateways: m.Gateways, onUnrecorded: m.OnUnrecorded}
+	m.openFreshness(runtime)
+	m.openRegistry(runtime)
+	m.openRelocations(runtime)
+	m.connectReplica(runtime)
+	return m
+}
+
+// openFreshness creates the jobs that keep this broker's routes up to date.
+func (m *Store) openFreshness(runtime base.Runtime) {
+	m.refreshes = &refreshes{Runtime: runtime, gateways: m.Gateways, awaitApplied: m.awaitApplied}
+	m.admissions = &admissions{Runtime: runtime, state: &m.replica.mu, cluster: m.Cluster, layout: m.Layout, commit: m.Commit}
+	m.admissions.token.Store(m.Boot)
+	m.prover = freshness.New(freshness.Config{
+		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster.Voters, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },
+		BeginRefresh: m.refreshes.begin, Admission: m.admissions.own, SeekAdmission: m.admissions.seek,
+	})
+}
+
+// openRegistry creates the jobs that declare and delete queues.
+func (m *Store) openRegistry(runtime base.Runtime) {
+	m.Jobs = registry.New(registry.Config{
+		Runtime: runtime, Topology: m, Journal: m.Journal, Observer: m.Observer, Layout: m.Layout,
+		Assigner: grouping.NewAssigner(m, m.Gateways, m.Layout),
+		Gateways: m.Gateways, Groups: m.Groups, Counters: m.Counters, Boot: m.Boot, Defaults: m.Defaults,
+		MQTTLimits: m.MQTTLimits(), AwaitRoom: m.Limits.awaitRoom, Leads: m.Leads,
+	})
+}
+
+// openRelocations creates the jobs that take queues to other groups, or wait for that.
+func (m *Store) openRelocations(runtime base.Runtime) {
+	r := &m.replica
+	m.Flushes = &Flushes{Runtime: runtime, loop: r.loop, cluster: m.Cluster, gateways: m.Gateways, observer: m.Observer, announce: r.announce}
+	m.Histories = &Histories{Runtime: runtime, state: &r.mu, cluster: m.Cluster, observer: m.Observer, flushes: m.Flushes, contents: m.Contents}
+	m.Relocator = grouping.NewRelocator(grouping.RelocatorConfig{
+		Context: m.Context, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
+		MissesBroker: func() bool { return !m.Cluster.Alone() && len(m.Cluster.Peers.Living()) < len(m.Layout.Names()) },
+	})
+	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}
+}
+
+// connectReplica gives the replica the jobs that it calls from the topology's loop.
+func (m *Store) connectReplica(runtime base.Runtime) {
+	r := &m.replica
+	r.jobs = loopJobs{
+		policies: m.Policies, memoryQueues: m.MemoryQueues, discarder: m.Discarder, flushes: m.Flushes, histories: m.Histories,
+		journal: m.Journal, admissions: m.admissions, prover: m.prover,
+		overdueHolds: grouping.NewOverdueHolds(runtime, r.loop, m.Relocator),
+		upkeep:       &upkeep{loop: r.loop, cluster: m.Cluster, layout: m.Layout, gateways: m.Gateways, logger: m.Logger},
+	}
+}
+
+// ForClients implements messaging.Metadata. It joins the replica and the jobs that a client's requests need.
+type ForClients struct {
+	*Store
+	*registry.Declarer
+	*registry.Deleter
+	*registry.Contents
+	*registry.Removals
+}
+
+// ForClients returns the store as package messaging uses it.
+func (m *Store) ForClients() *ForClients {
+	return &ForClients{m, m.Declarer, m.Deleter, m.Contents, m.Removals}
+}
+
+// ForGroups joins the replica and the jobs that a queue group calls.
+func (m *Store) ForGroups() queuegroup.Metadata {
+	return &struct {
+		*Store
+		*registry.Expiries
+		*registry.Reconciler
+	}{m, m.Expiries, m.Reconciler}
+}

@@ -1,0 +1,128 @@
+package seed
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Topology is this broker's replica of the topology. metadata.Store documents the methods.
+type Topology interface {
+	View(func(*topology.State))
+	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+}
+
+// Seeder owns the changes to users and vhosts at a cluster's first start. Set all its fields.
+type Seeder struct {
+	Topology Topology
+	Logger   *slog.Logger
+}
+
+// Config describes the user and the vhost that replace guest and "/".
+type Config struct {
+	User       *topology.User // nil for none
+	Permission topology.Permission
+	// KeepGuest keeps the user guest, and KeepRoot keeps the vhost "/".
+	KeepGuest, KeepRoot bool
+}
+
+// Seed creates the configured user and vhost, and reports whether it did.
+//
+// A later start must not undo an operator's changes. So Seed acts only while the only user is the unchanged guest.
+// Afterwards guest no longer counts as unchanged: Seed has deleted it or given it a new password hash, or the
+// imported definitions have set it.
+//
+// Several brokers of a new cluster may call Seed at the same time, with the same Config.
+// REQUIRES: the local topology is up to date.
+func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
+	var untouched, hasVhost bool
+	vhost := s.Permission.Vhost
+	sd.Topology.View(func(t *topology.State) {
+		users := t.Users()
+		untouched = len(users) == 1 && users[0].SameHash(topology.New().User(topology.Guest))
+		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
+			untouched = false // The definitions have given guest the same password again.
+		}
+		_, hasVhost = t.Vhost(vhost)
+		s.KeepRoot = s.KeepRoot || vhost == "/" || rootIsUsed(t)
+	})
+	if !untouched {
+		return false, nil
+	}
+	ops := topology.AppendDeletePermission(raftgroup.TakeOps(), topology.Guest, "/")
+	if !hasVhost {
+		ops = topology.AppendPutVhost(ops, topology.Vhost{Name: vhost, Description: "Default virtual host"})
+	}
+	if s.User != nil {
+		ops = topology.AppendPutPermission(topology.AppendPutUser(ops, *s.User), s.Permission)
+	}
+	if !s.KeepGuest && (s.User == nil || s.User.Name != topology.Guest) {
+		ops = topology.AppendDeleteUser(topology.AppendPutUser(ops, topology.LockedGuest()), topology.Guest)
+	}
+	if !s.KeepRoot {
+		ops = topology.AppendDeleteVhost(ops, "/")
+	}
+	if _, err := sd.Topology.Change(ctx, ops); err != nil {
+		return false, fmt.Errorf("can't create the first user: %w", err)
+	}
+	if s.User != nil {
+		sd.Logger.Info("made the first user", "user", s.User.Name, "vhost", vhost)
+	}
+	return true, nil
+}
+
+// rootIsUsed reports whether the vhost "/" has queues, exchanges or policies that a user created.
+func rootIsUsed(t *topology.State) bool {
+	return len(t.Queues("/")) > 0 || len(t.Exchanges("/")) > len(topology.New().Exchanges("/")) ||
+		slices.ContainsFunc(t.Policies(), func(p topology.Policy) bool { return p.Vhost == "/" })
+}
+
+// DropLockedGuest deletes the user guest if Seed locked it but could not delete it, and there is
+// another administrator now.
+// It logs a warning if the locked guest is the only user.
+func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
+	var locked, alone bool
+	sd.Topology.View(func(t *topology.State) { locked, alone = t.GuestIsLocked(), len(t.Users()) == 1 })
+	if locked && alone {
+		sd.Logger.Warn("no user can log in: add users to the definitions, or run mirrormq rabbitmqctl add_user on this machine")
+	} else if locked {
+		_, err = sd.Topology.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest))
+	}
+	return err
+}
+
+// MakeFirstUser replaces the user "guest" with an administrator. It does nothing if another user
+// exists or if the given name is empty.
+// Several brokers of a cluster may call it at the same time.
+// REQUIRES: the local topology is up to date.
+func (sd *Seeder) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
+	users := 0
+	if name == "" {
+		return false, nil
+	}
+	sd.Topology.View(func(s *topology.State) {
+		users = len(s.Users())
+		if s.User(topology.Guest) != nil {
+			users--
+		}
+	})
+	if users > 0 {
+		return false, nil
+	}
+	results, err := sd.Topology.Change(ctx, topology.AppendPutFirstUser(raftgroup.TakeOps(), topology.User{
+		Name: name, PasswordHash: metadata.HashPassword(password), Tags: []string{topology.Administrator},
+	}))
+	if err != nil {
+		return false, fmt.Errorf("can't create the first administrator: %w", err)
+	}
+	made = results[0].Code == topology.OK
+	if made {
+		sd.Logger.Info("made the first administrator", "user", name)
+	}
+	return made, nil
+}
