@@ -37,6 +37,10 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 		first := len(fx.ops)
 		if m.accept(b.Session, b.Seq) {
 			for ordinal := 0; b.NextOp(&m.op); ordinal++ {
+				if m.op.Kind == SettleIfStored && hasFailure(fx.ops[first:]) {
+					m.refuse(ordinal, &m.op, Skipped, fx)
+					continue
+				}
 				if err := m.applyOp(ordinal, &m.op, fx); err != nil {
 					return err
 				}
@@ -141,18 +145,12 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 	switch op.Kind {
 	case SettleRelocated:
 		q.countAsArrived(op.Ranges)
-		fallthrough
+		m.settle(q, op.Ranges, fx)
+	case SettleIfStored:
+		fx.DependentAcks = append(fx.DependentAcks, Change{q.id, fx.keep(op.Ranges)})
+		m.settle(q, op.Ranges, fx)
 	case Settle:
-		fx.forgetOwnDeadLetters()
-		fx.Losses.settling(q, op.Ranges)
-		before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
-		for _, r := range op.Ranges {
-			m.remove(q, uint64(r.First), uint64(r.Last), fx)
-		}
-		q.subtractUnacked(before.messages-uint64(q.messages.live), before.bytes-q.bodyBytes)
-		fx.Settled = append(fx.Settled, Change{q.id, fx.keep(op.Ranges)})
-		fx.settledCounts = append(fx.settledCounts, length-q.length())
-		m.touch(q, fx)
+		m.settle(q, op.Ranges, fx)
 	case Requeue, Return:
 		m.applyReturn(q, op, fx)
 	case Delete, DeleteEmpty, DeleteOwn:
@@ -192,6 +190,20 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		fx.Unacked = append(fx.Unacked, UnackedChange{q.id, op.Messages, op.Bytes})
 	}
 	return nil
+}
+
+// settle removes messages for an op Settle, or for one of its variants.
+func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
+	fx.forgetOwnDeadLetters()
+	fx.Losses.settling(q, ranges)
+	before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
+	for _, r := range ranges {
+		m.remove(q, uint64(r.First), uint64(r.Last), fx)
+	}
+	q.subtractUnacked(before.messages-uint64(q.messages.live), before.bytes-q.bodyBytes)
+	fx.Settled = append(fx.Settled, Change{q.id, fx.keep(ranges)})
+	fx.settledCounts = append(fx.settledCounts, length-q.length())
+	m.touch(q, fx)
 }
 
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {

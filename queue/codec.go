@@ -133,6 +133,8 @@ const (
 	NoteConsumer Kind = 62
 	// ForEachQueue precedes a producer's op, and limits its record to the publish's queues. See producer_queues.go.
 	ForEachQueue Kind = 63
+	// SettleIfStored is a Settle that counts only if the publishes before it have succeeded. See dependent_acks.go.
+	SettleIfStored Kind = 64
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -143,7 +145,7 @@ func (k Kind) String() string {
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
-		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue"}
+		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

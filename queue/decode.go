@@ -294,7 +294,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	r := &b.ops
 	op.Queue = entry.QueueID(r.Uint64())
 	switch op.Kind {
-	case Settle, SettleRelocated, Requeue, Drop, DeleteEmpty:
+	case Settle, SettleRelocated, SettleIfStored, Requeue, Drop, DeleteEmpty:
 		op.Ranges = b.readRanges()
 	case Create, Configure:
 		op.settings = r.Take(r.AtMost(maxSettings))

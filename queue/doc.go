@@ -39,6 +39,7 @@
 //	basic.get                                       deliver.go: Dispatcher.Get
 //	an ack, a nack with requeue, a reject           settle.go: Dispatcher.Settle, Requeue, Reject
 //	an ack or a reject comes late                   late.go
+//	a transaction's ack depends on its publishes    dependent_acks.go
 //	a requeued message is ready again               settle.go: Dispatcher.Applied
 //	a channel is closed                             settle.go: Dispatcher.CloseChannels
 //	the high-water mark is raised                   high_water.go: Dispatcher.AppendReserves
@@ -200,6 +201,7 @@
 //	SettleRelocated      61 | queue(8) | ranges
 //	NoteConsumer         62 | queue(8)
 //	ForEachQueue         63 | an op 10 or 19
+//	SettleIfStored       64 | queue(8) | ranges
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -33,6 +33,8 @@ type Effects struct {
 	// Settled and Requeued hold the ranges exactly as the ops gave them, including the ids of messages
 	// that were already gone.
 	Settled, Requeued []Change
+	// DependentAcks lists those elements of Settled that come from an op SettleIfStored.
+	DependentAcks []Change
 	// settledCounts holds, for each element of Settled, how many of its messages were still in the queue.
 	settledCounts []uint64
 	// Removed counts the messages that were purged, deleted with their queue, or refused. Dispatcher.Applied
@@ -108,11 +110,12 @@ const (
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
 	Replaced        // TakeOver, InEpoch: the queue belongs to another hold
+	Skipped         // SettleIfStored: an earlier op of the submission has failed, so the messages stay
 )
 
 // String returns the code's name.
 func (c Code) String() string {
-	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full", "relocating", "replaced"}
+	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full", "relocating", "replaced", "skipped"}
 	if int(c) < len(names) {
 		return names[c]
 	}
@@ -185,6 +188,7 @@ func (fx *Effects) Reset() {
 	fx.Released, fx.Configured = fx.Released[:0], fx.Configured[:0]
 	fx.Settled, fx.Requeued, fx.Purged = fx.Settled[:0], fx.Requeued[:0], fx.Purged[:0]
 	fx.Duplicates, fx.TooOld, fx.Deduplicated = 0, fx.TooOld[:0], fx.Deduplicated[:0]
+	fx.DependentAcks = fx.DependentAcks[:0]
 	fx.Overflowed, fx.Unacked = fx.Overflowed[:0], fx.Unacked[:0]
 	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]

@@ -165,7 +165,7 @@ func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 	return true
 }
 
-// refuse records that an enqueue was refused.
+// refuse records that an op was refused, also for a repetition of its submission.
 func (m *Machine) refuse(ordinal int, op *Op, why Code, fx *Effects) {
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: why})
 	if s := m.sessions[m.batch.Session]; s != nil {

@@ -228,6 +228,9 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind == RestoreStream && (refused || !known) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
 		}
+		if m.op.Kind == SettleIfStored && (refused || !known) {
+			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Skipped})
+		}
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}

@@ -38,7 +38,7 @@ func (fx *Effects) noteRemoved(q entry.QueueID, why figures.Removal, n uint64) {
 }
 
 // settled forgets the messages of an applied Settle op, and counts those that the op has removed. A
-// message that was not settling counts as acked: its ack came after its consumer was given up.
+// message that was not settling counts as acked: its ack was dependent, or came after its consumer was given up.
 func (d *Dispatcher) settled(op Change, count uint64, fx *Effects) {
 	var reasons figures.Removed
 	dq := d.find(op.Queue)

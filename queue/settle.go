@@ -259,7 +259,7 @@ func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range, reasons *figures.R
 
 // releaseOwner updates the counts of a consumer whose message has left the queue. Usually the
 // message was in the state "settling" and has no consumer. The message still has a consumer if it
-// was removed by a purge, or by an op submitted to an earlier leader.
+// was removed by a purge, by a dependent ack, or by an op submitted to an earlier leader.
 func (d *Dispatcher) releaseOwner(owner uint32) {
 	if owner >= firstSlot {
 		d.removeUnacked(d.slots[owner-firstSlot])

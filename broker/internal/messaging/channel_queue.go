@@ -130,14 +130,19 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 	}
 }
 
-// add appends a message to the list for its outcome.
-func (s *channelQueue) add(message entry.MessageID, to Outcome) {
+// noteOutcome traces the end of a delivery, and counts it for Channel.freePrefetch.
+func (s *channelQueue) noteOutcome(message entry.MessageID, to Outcome) {
 	if s.channel.hasTracedDeliveries() {
 		s.traceOutcome(message, to)
 	}
 	if !s.get {
 		s.channel.freed++
 	}
+}
+
+// add appends a message to the list for its outcome.
+func (s *channelQueue) add(message entry.MessageID, to Outcome) {
+	s.noteOutcome(message, to)
 	if s.stream != nil {
 		if to == Acked {
 			s.stream.Bookmark.Ack(message)

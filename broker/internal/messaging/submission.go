@@ -20,8 +20,8 @@ type submission struct {
 	confirms  []confirmRange
 	unproved  unprovedRoutes
 	relocated []relocatedAcks
-	ackers    []*Channel  // see unstoredAcks
-	result    func(error) // receives a transaction's result, on the group's goroutine
+	ackers    []*Channel     // see unstoredAcks
+	result    func(txResult) // receives a transaction's result, on the group's goroutine
 	// needsQueue is txPart.needsQueue.
 	needsQueue bool
 	// followsRedeclare is set if the buffer's redeclarePace counts the submission.
@@ -54,9 +54,8 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 // The callback is called once for each submission, with an error if no leader accepts the
 // submission in time. A part with acks is kept even after that error, and is retried in full with
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
-// acks were dropped, those messages would be delivered again as new ones. The acks go into the last
-// submission, so that they are never applied without the publishes.
-func (p *txPart) submit(unproved unprovedRoutes, result func(error)) {
+// acks were dropped, those messages would be delivered again as new ones.
+func (p *txPart) submit(unproved unprovedRoutes, result func(txResult)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
@@ -138,7 +137,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	s.buffer.window.shared.WakeNext()
 	from.service.held.removeHuge(s.size)
 	if s.result != nil {
-		s.result(err)
+		s.result(txResult{err: err, skippedAcks: queue.HasSkippedAcks(o.Ops)})
 	}
 }
 

@@ -34,7 +34,7 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	numbered    bool   // true if some publish has an idempotent producer's sequence number
+	carriesAcks bool   // true if the only part has dependent acks: see tx_order.go
 	precedes    bool   // see Channel.PrecedeAcks
 	unproved    unprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
@@ -95,7 +95,6 @@ func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) e
 	}
 	tx.unproved.add(ch.incoming.unproved)
 	tx.fansOut = tx.fansOut || r.movable > 1
-	tx.numbered = tx.numbered || o.Sequence > 0
 	switch {
 	case !ch.incoming.unrefreshed:
 	case len(r.targets) == 0:
@@ -226,27 +225,33 @@ func (tx *transaction) entries() (n int) {
 	return n
 }
 
+// txResult is the result of some submissions of a transaction.
+type txResult struct {
+	err         error
+	skippedAcks bool // see queue.HasSkippedAcks
+}
+
 // commit submits every part and waits for all results. REQUIRES: submitter.beginCommit was called.
-func (tx *transaction) commit(ctx context.Context, c *Connection) error {
+func (tx *transaction) commit(ctx context.Context, c *Connection) (all txResult) {
 	entries := tx.entries()
-	results := make(chan error, entries)
+	results := make(chan txResult, entries)
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(tx.unproved, func(err error) { results <- err })
+			tx.parts[i].submit(tx.unproved, func(r txResult) { results <- r })
 		}
 		c.submitter.endCommit()
 	})
-	var failure error
 	for range entries {
 		select {
-		case err := <-results:
-			failure = cmp.Or(err, failure)
+		case r := <-results:
+			all.err = cmp.Or(r.err, all.err)
+			all.skippedAcks = all.skippedAcks || r.skippedAcks
 		case <-ctx.Done():
-			return ctx.Err()
+			return txResult{err: ctx.Err()}
 		}
 	}
-	return failure
+	return all
 }
 
 // Rollback drops the transaction's publishes. The deliveries that the transaction settled become

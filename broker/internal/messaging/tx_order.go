@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -24,8 +24,11 @@ import (
 // the messages, because their groups have not heard of the settlements. It doesn't count as a failed delivery: a full
 // target would otherwise use up the messages' delivery limit.
 //
-// One step is enough if the transaction only publishes, or removes no message. It is also enough if one group's log
-// orders all of it, and that group can't refuse a publish.
+// One step is enough if the transaction only publishes, or removes no message.
+//
+// If one entry can hold the whole transaction, the first step also carries the acks, as dependent ones. The group applies
+// them only if it has stored all publishes, and the second step then has nothing to submit. If the group skips them, the
+// commit goes on as if they had never been sent.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -34,10 +37,16 @@ const leavingGrace = time.Second
 // waits for a majority, whatever the ack quorum of its queues. REQUIRES: the channel has transactions.
 func (ch *Channel) PrecedeAcks() { ch.tx.precedes = true }
 
-// takeDependent moves the settlements to a transaction of their own, if they must wait for the publishes. Otherwise it
-// returns nil. REQUIRES: the parts hold only publishes.
+// takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
+// none must wait. REQUIRES: the parts hold only publishes.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
-	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) && !tx.isAtomic(s) {
+	switch {
+	case len(tx.parts) == 0 || !slices.ContainsFunc(tx.settled, txSettlement.removes):
+	case tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel:
+		later = &transaction{settled: tx.takeAcks()}
+		tx.parts[0].appendDependentAcks(later.settled)
+		tx.carriesAcks = true
+	default:
 		later = &transaction{settled: tx.settled}
 		tx.settled = nil
 	}
@@ -51,57 +60,72 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 
 func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected }
 
-// isAtomic reports whether one group can apply the settlements together with all publishes.
-func (tx *transaction) isAtomic(s *Service) bool {
-	only := &tx.parts[0]
-	isApart := func(settled txSettlement) bool {
+// fitsOneEntry reports whether the publishes form one submission, and its group can take each removal as a dependent ack.
+// A rejection needs more than that op: a dead letter, or a count of its own. So does the ack of a stream's message, and
+// an ack that must follow its queue.
+func (tx *transaction) fitsOneEntry() bool {
+	needsMore := func(settled txSettlement) bool {
 		from := settled.delivery.channelQueue
-		return from.buffer != only.buffer || (settled.to == Rejected && from.deadLetters()) // A dead letter has its own entries.
+		return from.buffer != tx.parts[0].buffer || settled.to == Rejected || from.stream != nil || from.hasRelocated()
 	}
-	return len(tx.parts) == 1 && !slices.ContainsFunc(tx.settled, isApart) && !tx.numbered && !only.mayBeRefused(s)
+	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsMore)
 }
 
-// mayBeRefused reports whether Service.mayRefuse holds for one of the part's queues. It costs O(publishes).
-func (p *txPart) mayBeRefused(s *Service) (refuses bool) {
-	var checked []entry.QueueID // The next publish usually has the same queues.
-	check := func(o *queue.PublishOp) {
-		if !refuses && !slices.Equal(o.Queues, checked) {
-			checked = o.Queues
-			refuses = slices.ContainsFunc(o.Queues, s.mayRefuse)
+// takeAcks removes the acks from the transaction, and returns them. The requeues stay.
+func (tx *transaction) takeAcks() (acks []txSettlement) {
+	for _, s := range tx.settled {
+		if s.removes() {
+			acks = append(acks, s)
 		}
 	}
-	for _, ops := range append(p.full, p.ops) {
-		if queue.EachPublish(ops, check) != nil {
-			return true
-		}
-	}
-	return refuses
+	tx.settled = slices.DeleteFunc(tx.settled, txSettlement.removes)
+	return acks
 }
 
-// mayRefuse reports whether a queue is deleted, or refuses publishes when it is full.
-func (s *Service) mayRefuse(id entry.QueueID) bool {
-	var q *topology.Queue
-	s.metadata.View(func(state *topology.State) { q = state.QueueByID(id) })
-	if q == nil {
-		return true
+// appendDependentAcks appends one op for each run of acks from the same queue. REQUIRES: the part has no settlements.
+func (p *txPart) appendDependentAcks(acks []txSettlement) {
+	var last *gateway.Settlement
+	for _, ack := range acks {
+		from := ack.delivery.channelQueue
+		if last == nil || last.Queue != from.queue.ID {
+			p.settlements = append(p.settlements, gateway.Settlement{Channel: from.channel.id, Queue: from.queue.ID, Dependent: true})
+			last = &p.settlements[len(p.settlements)-1]
+		}
+		last.Ranges = entry.AppendID(last.Ranges, ack.delivery.message)
 	}
-	settings := queueargs.Settings(q)
-	return settings.Refuses()
+	for _, s := range p.settlements {
+		p.ops = queue.AppendSettleIfStored(p.ops, s.Queue, s.Ranges)
+	}
 }
 
 // commitBefore commits the transaction, and then the result of takeDependent, which may be nil.
 // REQUIRES: the caller owns the channel, and submitter.beginCommit was called.
 func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *transaction) error {
 	c := ch.conn
-	err := ch.traceCommit(tx, tx.commit(ctx, c))
+	first := tx.commit(ctx, c)
+	err := ch.traceCommit(tx, first.err)
 	if err != nil || later == nil {
 		return err
 	}
-	c.submitter.beginCommit() // A relocation either is known to the acks, or waits for them.
 	var counted tally
+	if tx.carriesAcks && !first.skippedAcks {
+		later.noteAcked(ch, &counted)
+		c.outbox.count(&counted)
+		return nil
+	}
+	c.submitter.beginCommit() // A relocation either is known to the acks, or waits for them.
 	later.appendSettled(ch, new(slots.Slot), &counted)
 	c.outbox.count(&counted)
-	return later.commit(ctx, c)
+	return later.commit(ctx, c).err
+}
+
+// noteAcked is like appendSettled, for acks that their group has applied already.
+func (tx *transaction) noteAcked(ch *Channel, counted *tally) {
+	for _, s := range tx.settled {
+		s.delivery.channelQueue.noteOutcome(s.delivery.message, Acked)
+	}
+	counted.of(ch).Ack += uint64(len(tx.settled))
+	ch.freePrefetch()
 }
 
 // outlastClient is like context.WithTimeout, but the result ends only leavingGrace after the request's context. A client

@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"bytes"
 	"context"
 	"testing"
 	"testing/synctest"
@@ -121,32 +122,79 @@ func TestAFailedPublishLeavesTheDeliveriesOfItsTransactionUnsettled(t *testing.T
 	}
 }
 
-func TestOneGroupGetsATransactionAtOnceUnlessItMayRefuseAPublish(t *testing.T) {
+// The group skips the acks if the target is full or deleted when it applies the entry.
+func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 	for name, c := range map[string]struct {
-		arguments amqp.Table
-		sequence  uint64
-		isDeleted bool
-		atOnce    bool
+		publish              queue.Code
+		mandatory            bool
+		sequence             uint64
+		acksAgain, committed bool
 	}{
-		"plain":          {atOnce: true},
-		"drop-head":      {arguments: amqp.Table{"x-max-length": int64(1)}, atOnce: true},
-		"reject-publish": {arguments: amqp.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"}},
-		"numbered":       {sequence: 1},
-		"deleted":        {isDeleted: true},
+		"stored":             {committed: true},
+		"numbered":           {sequence: 1, committed: true},
+		"full":               {publish: queue.Full},
+		"too old":            {sequence: 1, publish: queue.TooOld},
+		"deleted, mandatory": {publish: queue.NoQueue, mandatory: true},
+		"deleted":            {publish: queue.NoQueue, acksAgain: true, committed: true}, // as any unroutable message
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorker(t)
-				ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 2, Group: 1, Vhost: "/", Name: "out", Durable: true, Arguments: c.arguments})
-				testsupport.Must(t, err)
-				if !c.isDeleted {
-					w.change(ops)
-				}
 				w.publish(1, 0, c.sequence)
+				w.ch.tx.parts[0].needsQueue = c.mandatory
 				w.commit(t.Context(), Acked)
-				if !c.atOnce {
-					w.store(w.take(1, false)...)
+				whole := w.take(1, true)[0]
+				ack := queue.AppendSettleIfStored(nil, 1, []entry.Range{{First: 1, Last: 1}})
+				if !bytes.HasSuffix(whole.Ops, ack) || !whole.Settlements[0].Dependent || whole.Quorum != replicate.QuorumMajority {
+					t.Errorf("BROKEN PROMISE: the group gets %+v, want a dependent ack at its end, and a majority", whole)
 				}
+				outcome := raftgroup.Outcome{Index: 1}
+				if c.publish != queue.OK {
+					outcome.Ops = []queue.OpResult{{Kind: queue.Enqueue, Code: c.publish}, {Op: 1, Kind: queue.SettleIfStored, Code: queue.Skipped}}
+				}
+				whole.Done(outcome)
+				synctest.Wait()
+				if c.acksAgain {
+					w.store(w.take(1, true)...)
+				}
+				w.expectEnd(c.committed)
+				if counts, _, _ := w.ch.conn.outbox.figuresOf(w.ch); (counts.Ack == 1) != c.committed {
+					t.Errorf("the channel counts %d acks, want 1 only after a commit", counts.Ack)
+				}
+			})
+		})
+	}
+}
+
+// atLevel is a topology with another format level.
+type atLevel struct {
+	Metadata
+	level uint64
+}
+
+func (m atLevel) FormatLevel() uint64 { return m.level }
+
+func TestOneGroupGetsTwoStepsIfADependentAckIsNotEnough(t *testing.T) {
+	for name, c := range map[string]struct {
+		level   uint64
+		to      Outcome
+		entries int
+	}{
+		"beside the last release": {topology.DependentAcksLevel - 1, Acked, 1},
+		"a rejection":             {topology.DependentAcksLevel, Rejected, 1},
+		"several entries":         {topology.DependentAcksLevel, Acked, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorker(t)
+				service := w.ch.conn.service
+				service.metadata = atLevel{service.metadata, c.level}
+				for range c.entries - 1 {
+					w.publish(1, txEntryBytes, 0)
+				}
+				w.publish(1, 0, 0)
+				w.commit(t.Context(), c.to)
+				w.store(w.take(c.entries, false)...)
 				w.store(w.take(1, true)...)
 				w.expectEnd(true)
 			})

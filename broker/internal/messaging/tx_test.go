@@ -28,7 +28,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
-		p.submit(unprovedRoutes{}, func(error) {})
+		p.submit(unprovedRoutes{}, func(txResult) {})
 	}
 	if len(g.taken) != 2 || g.taken[0].NoTimeout || !g.taken[1].NoTimeout || !g.taken[0].WantsConfirm || !g.taken[1].WantsConfirm {
 		t.Errorf("submitted %+v, want two with WantsConfirm and only the second with NoTimeout", g.taken)
@@ -66,7 +66,7 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		tx.parts[0].submit(unprovedRoutes{}, func(error) {})
+		tx.parts[0].submit(unprovedRoutes{}, func(txResult) {})
 		if g.taken[0].Delays != (delay > 0) {
 			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
 		}

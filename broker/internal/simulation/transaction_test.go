@@ -26,6 +26,7 @@ type commitCase struct {
 var commitCases = map[string]commitCase{
 	"only an ack":                  {acks: true, trips: [2]float64{1, 2}},
 	"within one group":             {to: []string{"near"}, acks: true, trips: [2]float64{1, 2}},
+	"within one group, limited":    {to: []string{"limited"}, acks: true, trips: [2]float64{1, 2}},
 	"two groups without acks":      {to: []string{"near", "far"}, trips: [2]float64{1, 1}},
 	"a weak quorum without acks":   {to: []string{"weak"}, trips: [2]float64{0, 1}},
 	"across groups":                {to: []string{"far"}, acks: true, trips: [2]float64{2, 3}},
@@ -60,6 +61,7 @@ func (r *run) declareForCommits() error {
 	return errors.Join(
 		r.declareIn(1, "source", stage.Object{"x-queue-type": "quorum", "x-delivery-limit": 1}),
 		r.declareIn(1, "near", stage.Object{}),
+		r.declareIn(1, "limited", stage.Object{"x-max-length": 100, "x-overflow": "reject-publish"}),
 		r.declareIn(1, "full", full),
 		r.declareIn(2, "far", stage.Object{}),
 		r.declareIn(2, "far-full", full),
@@ -177,5 +179,60 @@ func (r *run) commitInVain(to string) error {
 			return fmt.Errorf("the commit into %s returns %v, want 406", to, err)
 		}
 		return nil
+	})
+}
+
+// The target changes at its leader, while the commit of a distant worker is on its way there.
+func TestATargetThatChangesDuringACommitLosesNoMessage(t *testing.T) {
+	limit := stage.Object{"pattern": "^near$", "definition": stage.Object{"max-length": 0, "overflow": "reject-publish"}}
+	for name, c := range map[string]struct {
+		method, path string
+		body         any
+		trips        time.Duration // until the leader proposes the change to the target's group
+	}{
+		"deleted": {http.MethodDelete, "queues/%2F/near", nil, 0},
+		"limited": {http.MethodPut, "policies/%2F/limit", limit, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := plan{founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond, distance: 60 * time.Millisecond}
+			playScene(t, 1, p, func(r *run) {
+				r.World.EndStalls()
+				change := func() error { return r.APIAt(r.hosts[0].Broker, c.method, c.path, c.body, nil) }
+				commit := func() error { return r.commitDuring(change, c.trips*p.distance) }
+				r.playPhases(r.prepare, r.declareForCommits, r.gatherLeaders, commit, r.awaitSourceMessage)
+			})
+		})
+	}
+}
+
+// commitDuring begins a change, and commits a mandatory result for "near" a little later. The commit must fail.
+func (r *run) commitDuring(change func() error, after time.Duration) error {
+	return r.withWorker(r.hosts[1], func(channel *amqp091.Channel) error {
+		err := errors.Join(commitCase{acks: true}.beginWork(channel), channel.Publish("", "near", true, false, amqp091.Publishing{}))
+		r.wait(2 * r.plan.distance)
+		changed := make(chan error, 1)
+		go func() { changed <- change() }()
+		r.wait(after)
+		if channel.TxCommit() == nil {
+			err = errors.Join(err, errors.New("the commit has overtaken the change, want a refusal"))
+		}
+		return errors.Join(err, <-changed)
+	})
+}
+
+// awaitSourceMessage waits until "source" delivers a message.
+func (r *run) awaitSourceMessage() error {
+	return r.withSocket(r.Context(), r.hosts[0], stage.AMQP, func(socket *stage.Socket) error {
+		channel, err := openChannel(socket)
+		if err != nil {
+			return err
+		}
+		return r.await("the message to be back", func() error {
+			_, found, err := channel.Get("source", true)
+			if err == nil && !found {
+				return errors.New("BROKEN PROMISE: the message is in neither queue")
+			}
+			return err
+		})
 	})
 }

@@ -98,7 +98,8 @@ import (
 //	    the call gateway.MsgChanges
 //	    traces by any id, one entry of the journal for a deleted vhost, and why an MQTT client has left
 //	    standbys and takeovers in Members, peermsg.SiteQuestion, and entry.Content.IsInherited
-//	7   release 0.7.0
+//	7   release 0.7.0:
+//	    the op queue.SettleIfStored, and gateway.Settlement.Dependent
 const FormatLevel = 7
 
 // LowestLevel is the lowest format level that this release writes. It is the level of the last release.
@@ -112,6 +113,9 @@ const HoldEpochLevel = 5
 
 // ObservationLevel is the format level from which the journal has only one entry for a deleted vhost.
 const ObservationLevel = 6
+
+// DependentAcksLevel is the format level from which a transaction may use the op queue.SettleIfStored.
+const DependentAcksLevel = 7
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -56,7 +56,7 @@ func (t channelTable) delivered(d *queue.Delivery, got bool) {
 }
 
 // settled removes settled messages from their channel's unacked set. It runs before the
-// Client sends the submission that settles them.
+// Client sends the submission that settles them, unless the settlement is dependent.
 func (t channelTable) settled(n Settlement) {
 	if ch := t[n.Channel]; ch != nil {
 		for _, r := range n.Ranges {

@@ -59,6 +59,9 @@ type Settlement struct {
 	NotByAck bool
 	// Rejected tells these two cases apart. Release 0.3.0 neither sends nor reads the flag.
 	Rejected bool
+	// Dependent is set for the acks of an op queue.SettleIfStored, which the group may skip. So the channel
+	// keeps these messages, at the Client and at the leader, until the op has removed them.
+	Dependent bool
 }
 
 // Sequence returns the number that Submit has given the submission within its session.
@@ -91,7 +94,9 @@ func (c *Client) submitLocked(s *Submission) {
 	s.weak = (s.Quorum == replicate.QuorumLeader && c.Voters > 1) || (s.Quorum > 1 && int(s.Quorum) <= c.Voters/2)
 	held := c.hold(s)
 	for _, n := range s.Settlements {
-		c.mu.channels.settled(n)
+		if !n.Dependent {
+			c.mu.channels.settled(n)
+		}
 	}
 	c.enqueue(s.message(c.Now))
 	if !held {
@@ -162,10 +167,23 @@ func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	if s != nil {
 		c.mu.submissions.remove(seq)
 		c.mu.submissions.progress = c.Now()
+		c.mu.channels.settleDependent(s, o)
 	}
 	c.mu.Unlock()
 	if s != nil {
 		s.end(o)
+	}
+}
+
+// settleDependent takes the messages of dependent acks from their channel, if the group has removed them.
+func (t channelTable) settleDependent(s *Submission, o raftgroup.Outcome) {
+	if o.Err != nil || queue.HasSkippedAcks(o.Ops) {
+		return
+	}
+	for _, n := range s.Settlements {
+		if n.Dependent {
+			t.settled(n)
+		}
 	}
 }
 

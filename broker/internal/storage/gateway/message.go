@@ -168,7 +168,7 @@ func (m *Message) Append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(m.Settlements)))
 	for _, n := range m.Settlements {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(n.Channel)), uint64(n.Queue))
-		dst = binary.AppendUvarint(appendRanges(dst, n.Ranges), flagBits(n.Requeued, n.NotByAck, n.Rejected))
+		dst = binary.AppendUvarint(appendRanges(dst, n.Ranges), flagBits(n.Requeued, n.NotByAck, n.Rejected, n.Dependent))
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Results)))
 	for _, e := range m.Results {
@@ -248,7 +248,7 @@ func ParseMessage(b []byte) (*Message, error) {
 	for range r.Count(4) {
 		s := Settlement{Channel: queue.ChannelID(r.Uvarint()), Queue: entry.QueueID(r.Uvarint()), Ranges: readRanges(&r)}
 		bits := r.Uvarint()
-		s.Requeued, s.NotByAck, s.Rejected = bits&1 != 0, bits&2 != 0, bits&4 != 0
+		s.Requeued, s.NotByAck, s.Rejected, s.Dependent = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
 		m.Settlements = append(m.Settlements, s)
 	}
 	for range r.Count(4) {

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -19,6 +20,9 @@ func (g *Group) countRemoved(fx *queue.Effects) {
 			}
 		}
 		g.addRemoved(r)
+	}
+	for _, acked := range fx.DependentAcks { // Other acks are counted when they arrive.
+		g.trafficOf(acked.Queue).Acked += entry.Count(acked.Ranges)
 	}
 	for _, q := range fx.Deduplicated {
 		g.addRemoved(queue.Removed{Queue: q, Why: figures.Duplicate, N: 1})

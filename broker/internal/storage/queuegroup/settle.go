@@ -34,6 +34,9 @@ func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 		g.dispatcher.Resubmitted(m.SubmittedOps())
 	}
 	for i, s := range m.Settlements {
+		if s.Dependent {
+			continue // The dispatcher learns of it only when its op has removed the messages.
+		}
 		if from.Ready() { // Skip a repeated submission: another leader may already have counted it.
 			g.countAcked(&m.Settlements[i])
 		}
