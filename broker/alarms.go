@@ -15,7 +15,7 @@ func (b *Broker) newRoom() *room.Gate {
 		Measure: func(ctx context.Context) { b.alarms.CheckIfDue(ctx) },
 		OnWait: func(from room.Source) {
 			if g := b.groups.Get(from.Group); g != nil {
-				g.OnWait(from.Queue)
+				g.Deaths.OnWait(from.Queue)
 			}
 		},
 	})

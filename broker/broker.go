@@ -30,6 +30,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
@@ -74,7 +75,7 @@ type Broker struct {
 	life      *lifecycle.State
 	session   entry.SessionID // identifies this process to the groups' leaders
 	pause     *pause.Detector
-	counters  *queuegroup.Counters
+	counters  *counting.Counters
 	registry  *metrics.Registry // nil until Broker.start
 	earlyTick chan struct{}     // wakes tickGateways
 	tap       traces.Tap
@@ -129,7 +130,7 @@ type tuning struct {
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	return &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		raft: c.sharedRaft(), counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
+		raft: c.sharedRaft(), counters: new(counting.Counters), earlyTick: make(chan struct{}, 1),
 		tap: traces.Tap{Broker: c.Name, Now: c.Clock}, majorityInDoubt: make(chan struct{}, 1),
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -62,7 +62,7 @@ func expectAll(p *bt.Raw, n int, body func(int) string) {
 }
 
 // forgetful simulates a cache that holds only every third entry of a group.
-type forgetful struct{ queuegroup.Bodies }
+type forgetful struct{ replica.Bodies }
 
 func (f forgetful) Recent(index uint64) ([]byte, bool) {
 	if index%3 > 0 {
@@ -78,7 +78,7 @@ func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	leader := c.PreferredLeader(bt.FirstGroup)
 	for _, name := range c.Brokers[leader].Layout().BrokersOf(bt.FirstGroup) {
 		g := c.Brokers[name].Groups().Get(bt.FirstGroup)
-		g.Loop().Call(func() { g.Bodies = forgetful{g.Bodies} })
+		g.Loop().Call(func() { g.Replica.Bodies = forgetful{g.Replica.Bodies} })
 	}
 	p := bt.Confirming(t, c.Address(c.Outsider(bt.FirstGroup)))
 	p.Declare("q", bt.DurableQueue)

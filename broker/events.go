@@ -195,7 +195,7 @@ func (b *Broker) diskUses(ctx context.Context) (all []alarms.DiskUse) {
 // memoryUses returns the memory of the queues in all groups that answer before ctx ends.
 func (b *Broker) memoryUses(ctx context.Context) (all []queue.MemoryUse) {
 	for _, g := range b.groups.All() {
-		uses, _ := g.MemoryUses(ctx)
+		uses, _ := g.Counts.MemoryUses(ctx)
 		all = append(all, uses...)
 	}
 	return all

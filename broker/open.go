@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
@@ -163,7 +164,7 @@ func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	l.SetConsensus(order)
 	b.addGroup(queuegroup.Config{
 		ID: id, Loop: l, State: queue.NewMachine(), OnLost: b.queuesLost,
-		Bodies: queuegroup.MemoryBodies{Log: order}, Thinner: b.newThinner(id, thinning.InMemory{Log: order}),
+		Bodies: replica.MemoryBodies{Log: order}, Thinner: b.newThinner(id, thinning.InMemory{Log: order}),
 	})
 }
 

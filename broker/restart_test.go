@@ -64,7 +64,7 @@ func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 
 			b = bt.StartIn(t, data)
 			c = bt.NewClient(t, b)
-			b.Groups().Get(b.Metadata().Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
+			b.Groups().Get(b.Metadata().Queue("/", "work").Group).Deaths.AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
 			left := bodies(c, "work")
 			if grace > 0 && len(left) > 0 {
 				t.Errorf(bt.BrokenPromise+"%d messages are back in the source queue, want 0", len(left))

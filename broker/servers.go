@@ -23,7 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/streamserver"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/bounds"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -191,11 +191,11 @@ func (b *Broker) subscriberBound() func(entry.QueueID, messaging.Subscriber) {
 		return nil
 	}
 	return func(q entry.QueueID, s messaging.Subscriber) {
-		bound := queuegroup.Bound{
+		bound := bounds.Bound{
 			Subscriber: s.ID, IsHeldUp: s.IsHeldUp, Exceeded: s.Exceeded,
 			Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory,
 		}
-		b.groups.Get(b.metadata.MemoryGroup()).Bound(q, bound)
+		b.groups.Get(b.metadata.MemoryGroup()).Bounds.Watch(q, bound)
 	}
 }
 

@@ -94,7 +94,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	committing, cancel := b.cluster.Elections.UntilMinority(ctx, b.gateways.Keys()...)
 	if b.deadLetters.IsTopologyReady() {
 		for _, g := range b.groups.All() {
-			g.AwaitDeadLetters(committing)
+			g.Deaths.AwaitDeadLetters(committing)
 		}
 	}
 	cancel()

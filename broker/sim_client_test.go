@@ -121,7 +121,7 @@ func (s *simulation) describe(at simPlace) string {
 	if leader == nil || leader.process.groups[at.group].Loop().Term() == 0 {
 		return "the group has no leader"
 	}
-	d := leader.process.groups[at.group].Count(at.queue)
+	d := leader.process.groups[at.group].Counts.Count(at.queue)
 	return fmt.Sprintf("%s reports %d ready, %d unacked, %d consumers in group %d; the queue's home is %v",
 		leader.name, d.Ready, d.Unacked, d.Consumers, at.group, leader.process.where(at.queue))
 }

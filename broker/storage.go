@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
@@ -156,7 +157,7 @@ func (d diskReplicas) Open(id entry.GroupID) error {
 	}
 	b.addGroup(queuegroup.Config{
 		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints, Streams: streams,
-		Bodies:  queuegroup.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
+		Bodies:  replica.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
 		Thinner: b.newThinner(id, thinning.InLog{Log: d.log, Group: id, IsShortOfSpace: b.isShortOfSpace}),
 	})
 	return nil

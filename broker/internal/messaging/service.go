@@ -38,7 +38,7 @@ type Config struct {
 	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
-	// Bound watches a subscriber's queue in this broker's memory: see queuegroup.Bound. It is nil if there is no bound.
+	// Bound watches a subscriber's queue in this broker's memory: see bounds.Bound. It is nil if there is no bound.
 	Bound func(entry.QueueID, Subscriber)
 	// IsNearWatermark reports whether this broker's memory alarm may come soon. It may be nil.
 	IsNearWatermark func() bool

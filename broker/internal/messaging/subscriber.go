@@ -10,7 +10,7 @@ import (
 // until an alarm blocks every publisher. So a connection's queues share a bound, at which it ends. Dropping only
 // some messages would be gentler, but the subscriber could not notice that.
 
-// Subscriber is a connection's side of its bound: see queuegroup.Bound.
+// Subscriber is a connection's side of its bound: see bounds.Bound.
 type Subscriber struct {
 	ID       string
 	IsHeldUp func() bool

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -41,7 +42,7 @@ func (s *Source) LedQueues() []apitypes.Queue {
 		return !leads[q.Group]
 	})
 	queues := s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
-		return s.ownCounts(id, ids, (*queuegroup.Group).CountSinceLead)
+		return s.ownCounts(id, ids, (*queuegroup.Counts).CountSinceLead)
 	})
 	s.addPriorities(records, queues)
 	return queues
@@ -66,7 +67,7 @@ func (s *Source) addPriorities(records []*topology.Queue, queues []apitypes.Queu
 		counts, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() []map[uint8]uint64 {
 			counts := make([]map[uint8]uint64, len(in))
 			for i, index := range in {
-				counts[i] = g.ReadyByPriority(records[index].ID)
+				counts[i] = g.Counts.ReadyByPriority(records[index].ID)
 			}
 			return counts
 		})
@@ -144,7 +145,7 @@ func (s *Source) describe(records []*topology.Queue) []apitypes.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Membership.Peers.Living())
 		for i, q := range ids {
-			s.Counters.Totals.Record(q, queuegroup.Epoch(id, term, &counts[i]), &counts[i])
+			s.Counters.Totals.Record(q, counting.Epoch(id, term, &counts[i]), &counts[i])
 		}
 		return counts, term
 	})
@@ -194,7 +195,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			counts, term := count(id, ids)
 			for i, c := range counts {
 				q := &queues[indexes[i]]
-				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
+				q.Stale, q.Epoch = term == 0, counting.Epoch(id, term, &c)
 				addMessages(q, &c)
 				q.Consumers, q.Events, q.Gauges, q.GetsDeadLetters = c.Consumers, c.Events, c.Gauges, c.GetsDeadLetters
 				if records[indexes[i]].IsStream() {
@@ -286,14 +287,14 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	leader, _ := s.Home(id)
 	w := s.Gateways.Get(id)
 	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
-		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
+		return s.ownCounts(id, ids, (*queuegroup.Counts).Count)
 	}
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
 	_, term = w.Known()
 	counts, err := w.Requests.CountNow(ctx, ids)
 	if err != nil {
-		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
+		return s.ownCounts(id, ids, (*queuegroup.Counts).Count)
 	}
 	if _, after := w.Known(); after != term {
 		term = 0
@@ -303,7 +304,7 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 
 // ownCounts is like counts, but reads this broker's replica. A mirror knows how many messages there
 // are, but not which are unacked. If this broker has no replica, all counts are zero.
-func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
+func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Counts, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
 	counts = make([]gateway.QueueCounts, len(ids))
 	g := s.QueueGroups.Get(id)
 	if g == nil {
@@ -319,7 +320,7 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*qu
 		own, err := raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
 			r := reading{make([]gateway.QueueCounts, len(part)), g.Loop().Term()}
 			for i, q := range part {
-				r.counts[i] = count(g, q)
+				r.counts[i] = count(g.Counts, q)
 			}
 			return r
 		})

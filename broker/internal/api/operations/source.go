@@ -30,6 +30,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/network"
@@ -81,7 +82,7 @@ type Components struct {
 	Membership *cluster.Cluster
 	Member     *membership.Member
 	Site       *standby.Site
-	Counters   *queuegroup.Counters
+	Counters   *counting.Counters
 	Bodies     *bodies.Source
 	// Budgets describes the budgets of memory that don't belong to clients.
 	Budgets func() []figures.Budget

@@ -117,7 +117,7 @@ func (s *Source) storedReaders(ctx context.Context, of apitypes.QueueName, wante
 	for id, g := range s.QueueGroups.All() {
 		for _, q := range s.ledStreams(id, g, of, wanted) {
 			// Each stream gets its own request, so that publishes pass in between.
-			named, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() queuegroup.NamedReaders { return g.NamedReaders(q.ID) })
+			named, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() queuegroup.NamedReaders { return g.Counts.NamedReaders(q.ID) })
 			for i, name := range named.Names {
 				r := apitypes.StreamReader{Vhost: q.Vhost, Stream: q.Name, Name: name, State: apitypes.ReaderAbsent}
 				setLag(&r, named.Positions[i], named.Stream.First, named.Stream.Next)
@@ -212,7 +212,7 @@ func (s *Source) StreamReplica(name apitypes.QueueName) (apitypes.StreamReplica,
 	if q == nil || !s.Life.Ready() || s.QueueGroups.Get(q.Group) == nil {
 		return apitypes.StreamReplica{}, false
 	}
-	counts, _ := s.ownCounts(q.Group, []entry.QueueID{q.ID}, (*queuegroup.Group).Count)
+	counts, _ := s.ownCounts(q.Group, []entry.QueueID{q.ID}, (*queuegroup.Counts).Count)
 	active := slices.DeleteFunc(s.messaging.ConsumersOf(q.ID), func(c apitypes.Consumer) bool { return !c.Active })
 	own := apitypes.StreamReplica{QueueStream: *streamOf(&counts[0]), Node: s.Name, Readers: len(active)}
 	if leader := s.Gateways.Get(q.Group); leader != nil {

@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -54,7 +56,7 @@ func start(t *testing.T) *Store {
 		LoopConfig: raftgroup.Config{Logger: logger, OnFailure: func(err error) { t.Error(err) }},
 		Gateways:   &base.Table[entry.GroupID, *gateway.Client]{},
 		Groups:     &base.Table[entry.GroupID, *queuegroup.Group]{},
-		Layout:     layout, Boot: 100, Cluster: c, Counters: &queuegroup.Counters{}, Observer: noObserver{},
+		Layout:     layout, Boot: 100, Cluster: c, Counters: &counting.Counters{}, Observer: noObserver{},
 		Context: t.Context(), Spawn: spawn, Logger: logger,
 	}, topology.New())}
 	s.Loop().SetConsensus(raftgroup.NewMemoryLog())
@@ -74,7 +76,7 @@ func (s *Store) startGroup(id entry.GroupID) {
 	loop.SetConsensus(log)
 	server := gateway.NewServer(loop, id, living)
 	s.Groups.Put(id, queuegroup.New(queuegroup.Config{
-		ID: id, Loop: loop, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: log},
+		ID: id, Loop: loop, Server: server, State: queue.NewMachine(), Bodies: replica.MemoryBodies{Log: log},
 		MayHaveClients: living, Metadata: s.ForGroups(), Counters: s.Counters,
 		AnnounceLead: func(term uint64) { s.Gateways.Get(id).SetLeader(Self, term) },
 	}))

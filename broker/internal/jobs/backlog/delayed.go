@@ -60,7 +60,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	}
 	ctx, stop := context.WithTimeoutCause(ctx, confirmTime, errUndecided)
 	defer stop()
-	_, last, err := g.BrowseDelayed(ctx, q.ID, 0, 1)
+	_, last, err := g.Operator.BrowseDelayed(ctx, q.ID, 0, 1)
 	if err != nil {
 		return apitypes.DelaysEnded{}, err
 	}
@@ -68,7 +68,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	if err != nil {
 		return done, err
 	}
-	result, err := g.EndDelays(ctx, q.ID, cancel, idRanges(ids))
+	result, err := g.Delays.End(ctx, q.ID, cancel, idRanges(ids))
 	done.Messages = result.N
 	if err == nil && result.Code != queue.OK {
 		err = apitypes.Refused("the queue is changing its group, or was deleted: try again")

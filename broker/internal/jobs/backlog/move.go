@@ -95,7 +95,7 @@ func (s *Store) Bounds(ctx context.Context, move Move) (entry.QueueID, entry.Mes
 	if err != nil {
 		return 0, 0, err
 	}
-	last, err := j.group.Last(ctx, j.from.ID)
+	last, err := j.group.Operator.Last(ctx, j.from.ID)
 	return j.from.ID, last, err
 }
 
@@ -129,7 +129,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 func (j *moveJob) claim(ctx context.Context, move Move, done *Moved) error {
 	ids, err := j.selected(ctx, j.group, j.from, move, done)
 	if err == nil && len(ids) > 0 {
-		j.claimed, j.term, err = j.group.Claim(ctx, j.from.ID, ids)
+		j.claimed, j.term, err = j.group.Operator.Claim(ctx, j.from.ID, ids)
 	}
 	return err
 }
@@ -146,7 +146,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 		return ids, nil
 	}
 	if done.Until = move.Until; done.Until == 0 {
-		if done.Until, err = g.Last(ctx, from.ID); err != nil {
+		if done.Until, err = g.Operator.Last(ctx, from.ID); err != nil {
 			return nil, err
 		}
 	}

@@ -56,7 +56,7 @@ var errStops = errors.New("the broker stops")
 func (j *moveJob) run() result {
 	removable, err := j.publish()
 	if stay := without(j.claimed, removable); len(stay) > 0 {
-		j.group.Unclaim(j.from.ID, stay, j.term)
+		j.group.Operator.Unclaim(j.from.ID, stay, j.term)
 	}
 	if len(removable) > 0 {
 		j.moved = int(entry.Count(removable)) - j.died
@@ -153,7 +153,7 @@ func diesAgain(q *topology.Queue) bool {
 
 // addLetters reads the claimed messages and adds them to p.
 func (j *moveJob) addLetters(p *republish.Publisher) error {
-	found, err := j.group.Messages(j.Context, j.from.ID, j.claimed)
+	found, err := j.group.Deaths.Messages(j.Context, j.from.ID, j.claimed)
 	if err != nil {
 		return err
 	}

@@ -6,8 +6,8 @@
 // The caller continues where the last answer ended, on whichever broker is the leader by then. Brokers
 // keep no state between requests.
 //
-//	Browse   queuegroup.Group.Browse lists the messages; their contents are read from the log
-//	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Group.Claim
+//	Browse   queuegroup.Operator.Browse lists the messages; their contents are read from the log
+//	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Operator.Claim
 //	         2. enqueue them in their target queues, each with a producer name and a sequence
 //	            number that are derived from its source queue and its id
 //	         3. settle the messages that arrived, and release the claim on the others
@@ -135,7 +135,7 @@ func clone(c *entry.Content, bytes int) entry.Content {
 }
 
 // each calls fn for the selected messages until fn returns false or partTime has passed. A
-// message's content is valid only during the call. For byID, see queuegroup.Group.Browse.
+// message's content is valid only during the call. For byID, see queuegroup.Operator.Browse.
 func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, byID bool, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {
 	g := s.Groups.Get(q.Group)
 	if g == nil {
@@ -148,9 +148,9 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 		var page []queue.Browsed
 		if wanted.Delayed {
 			part.Tag = tagOf(q)
-			page, _, err = g.BrowseDelayed(ctx, q.ID, part.Next, pageSize)
+			page, _, err = g.Operator.BrowseDelayed(ctx, q.ID, part.Next, pageSize)
 		} else {
-			page, err = g.Browse(ctx, q.ID, part.Next, pageSize, byID)
+			page, err = g.Operator.Browse(ctx, q.ID, part.Next, pageSize, byID)
 		}
 		if err != nil {
 			return part, err

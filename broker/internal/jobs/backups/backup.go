@@ -13,7 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
@@ -56,7 +56,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}
 	defer closeAll(backlogs)
 	switch {
-	case errors.Is(err, queuegroup.ErrCapturing):
+	case errors.Is(err, capture.ErrCapturing):
 		return apitypes.Refused("another backup is under way")
 	case errors.Is(err, bodies.ErrNoReplica):
 		return apitypes.Refused("this broker lacks replicas of some queues, and can't ask another broker: %w", err)

@@ -12,7 +12,7 @@
 //	         5. create users and permissions last, so that clients see only complete data
 //
 // The groups are captured at almost the same time. The entries that a capture refers to stay in the
-// log until they are read: see queuegroup.Capture.
+// log until they are read: see capture.Capture.
 //
 // A backup has the highest ids of a stream's own producers, but not the sequence numbers of
 // idempotent producers. Each group tracks these numbers for its own

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -47,7 +48,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r gateway.CopyRe
 	if err == nil {
 		return b, nil
 	}
-	if errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
+	if errors.Is(err, capture.ErrCapturing) || s.Peers == nil {
 		return nil, err
 	}
 	return s.captureElsewhere(ctx, id, r)
@@ -80,7 +81,7 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 	if err := g.AwaitApplied(r.Index); err != nil {
 		return nil, err
 	}
-	c, err := g.Capture(ctx, r.Part, func(q *queue.Settings) bool { return r.Selected.Has(q.Vhost, q.Name) })
+	c, err := g.Captures.Open(ctx, r.Part, func(q *queue.Settings) bool { return r.Selected.Has(q.Vhost, q.Name) })
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +99,7 @@ func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.Co
 
 // localBacklog reads this broker's replica of a group.
 type localBacklog struct {
-	*queuegroup.Capture
+	*capture.Capture
 	source  *Source
 	group   *queuegroup.Group
 	id      entry.GroupID

@@ -15,7 +15,7 @@ var errStaleMembers = errors.New("broker: the broker that asks has an outdated l
 
 // ProbeReplicas implements streamfiles.Config.Probe. It also asks the brokers that are giving up their replica.
 func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Probe) (found []chunks.Finding, silence error) {
-	if group := s.Groups.Get(g); group == nil || !group.MayUseFormats() {
+	if group := s.Groups.Get(g); group == nil || !group.Replica.MayUseFormats() {
 		return nil, streamfiles.ErrNoProbes
 	}
 	if s.Peers == nil {

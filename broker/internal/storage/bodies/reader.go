@@ -122,9 +122,9 @@ func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	scattered := r.order.isScattered(g, ref.Index)
 	if r.index != ref.Index || r.group != g {
 		group := r.source.Groups.Get(g)
-		wantsPart := group != nil && (r.readsParts || (scattered && group.UsesDelays()))
+		wantsPart := group != nil && (r.readsParts || (scattered && group.Delays.InUse()))
 		if wantsPart && group.Applied() >= ref.Index {
-			if _, recent := group.Bodies.Recent(ref.Index); !recent {
+			if _, recent := group.Replica.Bodies.Recent(ref.Index); !recent {
 				return r.readPart(group, ref)
 			}
 		}
@@ -139,7 +139,7 @@ func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 func (r *Reader) readPart(group *queuegroup.Group, ref entry.Ref) (part []byte, err error) {
 	r.index, r.payload = 0, nil // The payload may lie in the buffer.
 	r.takeBuffer(ref)
-	r.slot.ReleaseDuring(func() { part, r.buffer, err = group.Bodies.ReadPart(ref, r.buffer) })
+	r.slot.ReleaseDuring(func() { part, r.buffer, err = group.Replica.Bodies.ReadPart(ref, r.buffer) })
 	if err != nil {
 		r.source.ReadFailed(err)
 	}
@@ -174,7 +174,7 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 			return err
 		}
 	}
-	payload, ok := group.Bodies.Recent(index)
+	payload, ok := group.Replica.Bodies.Recent(index)
 	if !ok {
 		var err error
 		r.slot.ReleaseDuring(func() { payload, err = r.readEntry(group, ref) })
@@ -195,7 +195,7 @@ func (r *Reader) readEntry(group *queuegroup.Group, ref entry.Ref) (payload []by
 		}
 	}
 	r.takeBuffer(ref)
-	if payload, err = group.Bodies.Read(ref.Index, r.buffer); err == nil {
+	if payload, err = group.Replica.Bodies.Read(ref.Index, r.buffer); err == nil {
 		r.buffer = payload
 	}
 	return payload, err

@@ -47,7 +47,7 @@ func (s *sharedEntries) payload(from *queuegroup.Group, index uint64) []byte {
 	if e == nil {
 		return nil
 	}
-	e.read.Do(func() { e.payload, _ = from.Bodies.Read(index, nil) })
+	e.read.Do(func() { e.payload, _ = from.Replica.Bodies.Read(index, nil) })
 	return e.payload
 }
 

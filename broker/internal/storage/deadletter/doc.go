@@ -31,7 +31,7 @@
 //
 // A queue with the strategy at-least-once drops no dead message. The worker
 // settles only those that all their targets have taken, and the job ends all the same. The group's leader
-// hands the others over again later: see kept.go in package queuegroup.
+// hands the others over again later: see kept.go in package deaths.
 //
 // # Blocked jobs
 //
@@ -41,7 +41,7 @@
 //   - Too many dead letters to the target group are not committed yet (see groupWindow), for
 //     example because that group has no leader. The job continues when they are committed.
 //   - A broker is low on the memory or the disk space that the dead letter needs. Package room says when the
-//     job continues. That can take days, so no client waits for it: see dead_waiting.go in package queuegroup.
+//     job continues. That can take days, so no client waits for it: see waiting.go in package deaths.
 //   - The target queue is being relocated. The job continues when the queue has arrived in its new
 //     group, or when the attempt to relocate it has ended.
 //   - This broker's topology is stale, so it may lack the target queue. The job continues when the

@@ -10,6 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -77,8 +79,8 @@ func (u *workerTest) open(id entry.GroupID) {
 	w := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: self, Local: servers})
 	u.gateways[id] = w
 	u.groups[id] = queuegroup.New(queuegroup.Config{
-		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order},
-		Metadata: u, DeadLetters: u.worker, Room: u.room, Counters: &queuegroup.Counters{},
+		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: replica.MemoryBodies{Log: order},
+		Metadata: u, DeadLetters: u.worker, Room: u.room, Counters: &counting.Counters{},
 		MayHaveClients: func() []string { return []string{self} },
 		AnnounceLead:   func(term uint64) { w.SetLeader(self, term) },
 	})
@@ -98,7 +100,7 @@ func (u *workerTest) View(f func(*topology.State)) {
 type groupBodies struct{ u *workerTest }
 
 func (b groupBodies) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
-	payload, _ := b.u.groups[g].Bodies.Recent(ref.Index)
+	payload, _ := b.u.groups[g].Replica.Bodies.Recent(ref.Index)
 	return entry.ParseContent(payload[ref.Offset : ref.Offset+ref.Size])
 }
 

@@ -22,7 +22,7 @@ func withFullDisk(u *workerTest, c *deadletter.Config) {
 		},
 		NextChange: func() <-chan struct{} { return nil },
 		BrokersOf:  func(entry.GroupID) []string { return []string{"b1"} },
-		OnWait:     func(from room.Source) { u.groups[from.Group].OnWait(from.Queue) },
+		OnWait:     func(from room.Source) { u.groups[from.Group].Deaths.OnWait(from.Queue) },
 	})
 }
 

@@ -229,10 +229,10 @@ func TestADeadLetterOutlivesItsQueueButNotItsVhost(t *testing.T) {
 		<-bodies.reading
 
 		// The topology can't tell the two cases apart: it lacks the queue, and has a vhost of that name.
-		u.View(func(s *topology.State) { u.groups[1].Discard(s.QueueByID(q)) })
+		u.View(func(s *topology.State) { u.groups[1].Deletions.Discard(s.QueueByID(q)) })
 		u.change(topology.AppendPutVhost(topology.AppendDeleteVhost(nil, "/"), topology.Vhost{Name: "/"}), nil)
 		if replacesVhost {
-			u.groups[1].DiscardDeadLetters("/")
+			u.groups[1].Deaths.DiscardVhost("/")
 		}
 		dead := u.declare(1, "dead", nil)
 		close(bodies.goOn)

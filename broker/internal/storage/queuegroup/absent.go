@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -18,8 +20,13 @@ import (
 // keeps the consumers of a silent node for up to 75 s.
 const absenceGrace = 90 * time.Second
 
-// absence is the leader's record of brokers that it has given up, or has not heard from in its term.
+// absence owns the leader's record of brokers that it has given up, or has not heard from in its term.
 type absence struct {
+	replica        *replica.Replica
+	server         *gateway.Server
+	metadata       Metadata
+	mayHaveClients func() []string
+
 	graceEnd   time.Time
 	returnedAt time.Time // when the last broker returned, but at most the end of its grace
 	// missed holds the queues that may have a consumer at an absent broker.
@@ -44,59 +51,65 @@ func (a *absence) miss(q entry.QueueID) {
 	a.missed[q] = true
 }
 
-// beginAbsenceGrace is called when the leader takes over, and when it gives a broker up.
-func (g *Group) beginAbsenceGrace() { g.absence.graceEnd = g.loop.Now().Add(absenceGrace) }
+// beginGrace is called when the leader takes over, and when it gives a broker up.
+func (a *absence) beginGrace() { a.graceEnd = a.replica.Loop.Now().Add(absenceGrace) }
 
 // noteReturn gives the clients of a returning broker the whole x-expires of their queues to reconnect.
-func (g *Group) noteReturn() { g.absence.returnedAt = g.absence.limit(g.loop.Now()) }
+func (a *absence) noteReturn() { a.returnedAt = a.limit(a.replica.Loop.Now()) }
 
 // missesBroker reports whether a broker may have consumers that this leader doesn't know. It takes O(brokers) time.
-func (g *Group) missesBroker() bool {
-	return slices.ContainsFunc(g.config.MayHaveClients(), func(broker string) bool { return !g.server.HasResumed(broker) })
+func (a *absence) missesBroker() bool {
+	return slices.ContainsFunc(a.mayHaveClients(), func(broker string) bool { return !a.server.HasResumed(broker) })
 }
 
 // awaitsBroker reports whether the leader still counts on the consumers of an absent broker.
-func (g *Group) awaitsBroker() bool {
-	return g.loop.Now().Before(g.absence.graceEnd) && g.missesBroker()
+func (a *absence) awaitsBroker() bool {
+	return a.replica.Loop.Now().Before(a.graceEnd) && a.missesBroker()
 }
 
 // assumedUse returns the last time at which the leader has counted on the consumers of an absent broker.
-func (g *Group) assumedUse(now time.Time) time.Time {
-	if g.missesBroker() {
-		return g.absence.limit(now)
+func (a *absence) assumedUse(now time.Time) time.Time {
+	if a.missesBroker() {
+		return a.limit(now)
 	}
-	return g.absence.returnedAt
+	return a.returnedAt
 }
 
 // missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker.
 // Meanwhile no other consumer is the queue's last one, not even one that has come after the failure.
-func (g *Group) missesConsumer(q entry.QueueID) bool { return g.absence.missed[q] && g.awaitsBroker() }
+func (a *absence) missesConsumer(q entry.QueueID) bool { return a.missed[q] && a.awaitsBroker() }
 
 // leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one has ended.
-func (g *Group) leavesOrphan(q entry.QueueID) bool {
-	return g.config.Node == nil && g.missesConsumer(q)
+func (a *absence) leavesOrphan(q entry.QueueID) bool {
+	return a.replica.InMemory && a.missesConsumer(q)
 }
 
+// addOrphan postpones the end of such a queue until endOrphans.
+func (a *absence) addOrphan(q entry.QueueID) { a.orphans = append(a.orphans, q) }
+
+// nextCheck returns when endOrphans must run, if there are orphans.
+func (a *absence) nextCheck() (at time.Time, any bool) { return a.graceEnd, len(a.orphans) > 0 }
+
 // endOrphans reports the queues whose consumers have not returned. Those that are auto-delete then end.
-func (g *Group) endOrphans() {
-	if len(g.absence.missed) == 0 || g.awaitsBroker() {
+func (a *absence) endOrphans() {
+	if len(a.missed) == 0 || a.awaitsBroker() {
 		return
 	}
-	for _, q := range g.absence.orphans {
-		if info, there := g.state.Queue(q); there && g.dispatcher.Consumers(q) == 0 {
-			g.warnOfOrphan(&info)
-			g.config.Metadata.LastConsumerGone(q, func() {})
+	for _, q := range a.orphans {
+		if info, there := a.replica.State.Queue(q); there && a.replica.Dispatcher.Consumers(q) == 0 {
+			a.warnOfOrphan(&info)
+			a.metadata.LastConsumerGone(q, func() {})
 		}
 	}
-	g.absence.missed, g.absence.orphans = nil, nil
+	a.missed, a.orphans = nil, nil
 }
 
 // warnOfOrphan logs an auto-delete queue that is about to end with messages.
-func (g *Group) warnOfOrphan(info *queue.Info) {
+func (a *absence) warnOfOrphan(info *queue.Info) {
 	var q *topology.Queue
-	g.config.Metadata.View(func(s *topology.State) { q = s.QueueByID(info.ID) })
+	a.replica.Topology.View(func(s *topology.State) { q = s.QueueByID(info.ID) })
 	if messages := info.Messages + info.Delayed; q != nil && q.AutoDelete && messages > 0 {
-		g.loop.Logger().Warn("an auto-delete queue ends, because its consumer has not returned with its broker",
+		a.replica.Loop.Logger().Warn("an auto-delete queue ends, because its consumer has not returned with its broker",
 			"vhost", q.Vhost, "queue", q.Name, "messages", messages)
 	}
 }

@@ -24,7 +24,7 @@ func TestQueuesWithManyKeysAreNotAdoptedTogether(t *testing.T) {
 	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(create(other), &seen, 0)})
 	u.run()
 	leftOut := func(queues ...entry.QueueID) (left []entry.QueueID) {
-		_, left = u.Group.adoptOps(gateway.NewAdopt(queues, 7))
+		_, left = u.relocations.adoptOps(gateway.NewAdopt(queues, 7))
 		return left
 	}
 	if left := leftOut(linkQueue, other); !slices.Equal(left, []entry.QueueID{other}) {
@@ -67,7 +67,7 @@ func TestDelayedMessagesAreNotListedInTransit(t *testing.T) {
 		next.run()
 		answer := make(chan error, 1)
 		go func() {
-			_, _, err := next.Group.BrowseDelayed(t.Context(), linkQueue, 0, 1)
+			_, _, err := next.Operator.BrowseDelayed(t.Context(), linkQueue, 0, 1)
 			answer <- err
 		}()
 		wait.For(t, "the group answers", func() bool { next.run(); return len(answer) > 0 })

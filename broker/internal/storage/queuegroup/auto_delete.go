@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -39,36 +41,54 @@ const (
 	withBroker parting = true  // its broker has sent it away, or the leader doesn't know
 )
 
+// autoDelete owns the auto-delete queues that have lost their last consumer, and decides when they end.
+type autoDelete struct {
+	replica     *replica.Replica
+	recorder    *counting.Recorder
+	deaths      *deaths.Tracker
+	consumers   *consumers
+	ttl         *queueTimers // the timers for x-expires
+	sessions    *sessionLog
+	absence     *absence
+	requeues    *requeues
+	relocations *relocations
+	deletions   *Deletions
+	metadata    Metadata
+
+	unconsumed queueTimers // the timers of stored auto-delete queues without consumers
+}
+
 // noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a
 // resuming gateway reports, whether the leader has kept that consumer or not.
-func (g *Group) noteConsumer(c *consumer) {
-	info, _ := g.state.Queue(c.Queue)
-	if !info.Settings.AutoDelete || c.Priority == gateway.RelocationPriority {
+func (a *autoDelete) noteConsumer(c *consumer) {
+	info, _ := a.replica.State.Queue(c.Queue)
+	if !info.Settings.AutoDelete || c.isCarrier() {
 		return
 	}
-	g.unconsumed.forget(c.Queue)
+	a.unconsumed.forget(c.Queue)
 	if !info.Settings.HadConsumer {
-		g.ownOps = queue.AppendNoteConsumer(g.ownOps, c.Queue)
+		a.replica.OwnOps = queue.AppendNoteConsumer(a.replica.OwnOps, c.Queue)
 	}
 	if !c.session.gateway.Ready() {
-		c.graceEnd = max(c.graceEnd, g.time()+int64(returnGrace))
+		c.graceEnd = max(c.graceEnd, a.replica.Time()+int64(returnGrace))
 	}
 }
 
-// hasLeft reports whether a consumer has ended by its client's choice. A link never has: it replaces its consumer
-// when it changes its broker. During a recovery, a relocation or a broker's absence, the leader may not know all other consumers.
-func (g *Group) hasLeft(c *consumer, how parting) bool {
-	if !g.sessions.recovered || !g.isAtRest(c.Queue) || g.missesConsumer(c.Queue) {
+// hasLeft reports whether a consumer has ended by its client's choice. The consumer of a shovel or a federation link
+// never counts, because a link replaces its consumer when it changes its broker. The result is also false during a
+// recovery, a relocation or a broker's absence, because the leader may not know all other consumers then.
+func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
+	if !a.sessions.isRecovered() || !a.relocations.isAtRest(c.Queue) || a.absence.missesConsumer(c.Queue) {
 		return false
 	}
-	return how == byClient && !c.OfLink && c.Priority != gateway.RelocationPriority && g.time() >= c.graceEnd
+	return how == byClient && !c.OfLink && !c.isCarrier() && a.replica.Time() >= c.graceEnd
 }
 
 // expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be connected
 // to a paused or partitioned broker. None of the present consumers then counts as the last. It takes O(consumers) time.
-func (g *Group) expectReturn(chosen func(entry.QueueID) bool) {
-	end := g.time() + int64(consumerWait)
-	for _, c := range g.consumers.byID {
+func (a *autoDelete) expectReturn(chosen func(entry.QueueID) bool) {
+	end := a.replica.Time() + int64(consumerWait)
+	for _, c := range a.consumers.byID {
 		if chosen(c.Queue) {
 			c.graceEnd = end
 		}
@@ -76,63 +96,105 @@ func (g *Group) expectReturn(chosen func(entry.QueueID) bool) {
 }
 
 // awaitConsumer starts the wait of an auto-delete queue that has had a consumer, has none now, and isn't waiting yet.
-func (g *Group) awaitConsumer(info *queue.Info) {
-	if info.Settings.HadConsumer && g.dispatcher.Consumers(info.ID) == 0 && g.unconsumed.queues[info.ID] == nil {
-		g.unconsumed.watch(info.ID, consumerWait)
-		g.absence.miss(info.ID) // Neither a new leader nor a new group knows where that consumer was.
+func (a *autoDelete) awaitConsumer(info *queue.Info) {
+	if info.Settings.HadConsumer && a.replica.Dispatcher.Consumers(info.ID) == 0 && a.unconsumed.queues[info.ID] == nil {
+		a.unconsumed.watch(info.ID, consumerWait)
+		a.absence.miss(info.ID) // Neither a new leader nor a new group knows where that consumer was.
+	}
+}
+
+// watchQueue is like awaitConsumer, for a queue's id.
+func (a *autoDelete) watchQueue(q entry.QueueID) {
+	info, _ := a.replica.State.Queue(q)
+	a.awaitConsumer(&info)
+}
+
+// applied updates the timers of the queues that an entry deleted, created or configured.
+func (a *autoDelete) applied(fx *queue.Effects) {
+	for _, q := range fx.Deleted {
+		a.unconsumed.forget(q)
+	}
+	for _, q := range fx.Created {
+		a.watchQueue(q)
+	}
+	for _, q := range fx.Configured {
+		if !a.ttl.isDeleting(q) {
+			a.watchQueue(q)
+		}
 	}
 }
 
 // endNow makes deleteUnconsumed delete a queue in this round, if it can. The callback runs when the queue
 // is unregistered, or after leaveTimeout.
-func (g *Group) endNow(q entry.QueueID, done func()) {
-	answer := sync.OnceFunc(g.onLoop(done))
+func (a *autoDelete) endNow(q entry.QueueID, done func()) {
+	answer := sync.OnceFunc(a.onLoop(done))
 	timeout := time.AfterFunc(leaveTimeout, answer)
-	g.unconsumed.forget(q)
-	g.unconsumed.watch(q, 0)
-	g.unconsumed.queues[q].ended = func() {
+	a.unconsumed.forget(q)
+	a.unconsumed.watch(q, 0)
+	a.unconsumed.queues[q].ended = func() {
 		timeout.Stop()
 		answer()
 	}
 }
 
 // deleteUnconsumed proposes to delete the auto-delete queues whose time has come, with their messages.
-func (g *Group) deleteUnconsumed() {
-	now := g.loop.Now()
-	for q := g.unconsumed.next(now); q != nil; q = g.unconsumed.next(now) {
-		if !g.mayEnd(q.id) {
-			g.unconsumed.checkAt(q, now.Add(raftgroup.TickInterval))
+func (a *autoDelete) deleteUnconsumed() {
+	now := a.replica.Loop.Now()
+	for q := a.unconsumed.next(now); q != nil; q = a.unconsumed.next(now) {
+		if !a.mayEnd(q.id) {
+			a.unconsumed.checkAt(q, now.Add(raftgroup.TickInterval))
 			continue
 		}
-		g.unconsumed.checkAt(q, now.Add(consumerWait)) // Applying the deletion removes the timer.
-		info, _ := g.state.Queue(q.id)
-		g.proposeDeletion(q.id, false, func(*gateway.Message) {
+		a.unconsumed.checkAt(q, now.Add(consumerWait)) // Applying the deletion removes the timer.
+		info, _ := a.replica.State.Queue(q.id)
+		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) {
 			if q.ended != nil {
-				g.config.Metadata.LastConsumerGone(q.id, q.ended)
+				a.metadata.LastConsumerGone(q.id, q.ended)
 				return
 			}
-			g.loop.Logger().Warn("an auto-delete queue has ended, because no new consumer has come",
+			a.replica.Loop.Logger().Warn("an auto-delete queue has ended, because no new consumer has come",
 				"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "waited", consumerWait, "messages", info.Messages+info.Delayed)
-			g.config.Metadata.LastConsumerGone(q.id, func() {})
+			a.metadata.LastConsumerGone(q.id, func() {})
 		})
 	}
 }
 
 // mayEnd reports whether a queue without consumers can be deleted now. Its dead letters must have left, and a
 // requeue may still cause one. While it changes groups, it may have consumers in the other group.
-func (g *Group) mayEnd(id entry.QueueID) bool {
-	info, _ := g.state.Queue(id)
-	if !g.isThereToStay(id) || g.requeues[id] > 0 || g.isDeadLettering(id) || info.Sealed {
+func (a *autoDelete) mayEnd(id entry.QueueID) bool {
+	if !a.deletions.isThereToStay(id) || a.requeues.isPending(id) || a.deaths.HasJobs(id) || a.relocations.isSealed(id) {
 		return false
 	}
-	return g.isAtRest(id)
+	return a.relocations.isAtRest(id)
 }
 
-// isAtRest reports whether a queue is in this group, and no relocation is under way.
-func (g *Group) isAtRest(id entry.QueueID) (is bool) {
-	g.config.Metadata.View(func(s *topology.State) {
-		q := s.QueueByID(id)
-		is = q != nil && q.Home() == topology.Home{Group: g.config.ID}
-	})
-	return is
+// consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
+// consumer is deleted before the callback is called, unless it waits for a new one.
+func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
+	a.ttl.used(c.Queue)
+	a.recorder.Changes.Note(c.Queue)
+	info, there := a.replica.State.Queue(c.Queue)
+	switch {
+	case !there || a.replica.Dispatcher.Consumers(c.Queue) > 0 || a.replica.Loop.Err() != nil:
+		done()
+	case !info.Settings.AutoDelete && a.absence.leavesOrphan(c.Queue):
+		a.absence.addOrphan(c.Queue)
+		done()
+	case !info.Settings.AutoDelete:
+		a.metadata.LastConsumerGone(c.Queue, a.onLoop(done))
+	case a.hasLeft(c, how):
+		a.endNow(c.Queue, done)
+	default:
+		a.awaitConsumer(&info)
+		done()
+	}
+}
+
+// onLoop returns a function that runs f on the loop's goroutine, or at once if the loop has ended.
+func (a *autoDelete) onLoop(f func()) func() {
+	return func() {
+		if !a.replica.Loop.Call(f) {
+			f()
+		}
+	}
 }

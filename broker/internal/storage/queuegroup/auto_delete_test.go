@@ -39,7 +39,7 @@ func (u *leaderUnderTest) expectAfter(d time.Duration, exists bool) {
 	u.clock = u.clock.Add(d)
 	u.Wake()
 	u.run()
-	if _, there := u.state.Queue(linkQueue); there != exists {
+	if _, there := u.Replica.State.Queue(linkQueue); there != exists {
 		u.t.Fatalf("after another %v, the queue exists: %v, want %v", d, there, exists)
 	}
 }
@@ -49,7 +49,8 @@ func (u *leaderUnderTest) expectWait() {
 	u.t.Helper()
 	u.expectAfter(30*time.Minute-time.Second, true)
 	u.expectAfter(time.Second, false)
-	if n := u.Group.config.Counters.removed[figures.Purged].Load(); n != 3 || u.broker.orphaned != 1 {
+	events, _ := u.config.Counters.Events()
+	if n := events.Removed[figures.Purged]; n != 3 || u.broker.orphaned != 1 {
 		u.t.Errorf("%d messages count as purged, and the queue was unregistered %d times; want 3 and 1", n, u.broker.orphaned)
 	}
 }
@@ -140,7 +141,7 @@ func TestAnAutoDeleteQueueWaitsIfItsLastKnownConsumerLeavesWhileAnotherIsMissing
 			u.run()
 			lose(u, b1, b2)
 			u.expectAfter(time.Minute, true)
-			if n := u.dispatcher.Consumers(linkQueue); n != 1 {
+			if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 1 {
 				t.Fatalf("the leader knows %d consumers, want 1", n)
 			}
 			b1.Detach(1, func() {})
@@ -239,7 +240,7 @@ func TestThePastConsumerOutlastsAPolicyACheckpointAndARelocation(t *testing.T) {
 	u.run()
 	b1.submit(queue.AppendSeal(queue.AppendConfigure(nil, linkQueue, queue.Settings{LimitsLength: true, MaxLength: 9}), linkQueue, 5))
 	var checkpoint bytes.Buffer
-	testsupport.Must(t, u.state.Snapshot().Checkpoint(&checkpoint))
+	testsupport.Must(t, u.Replica.State.Snapshot().Checkpoint(&checkpoint))
 	restored, err := queue.Restore(&checkpoint)
 	testsupport.Must(t, err)
 	ops, _ := restored.AppendTakeOver(nil, linkQueue, 5)

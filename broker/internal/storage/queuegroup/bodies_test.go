@@ -27,7 +27,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1")
 			mirrors := &fakeMirrors{}
-			u.config.Cluster = mirrors
+			u.setCluster(mirrors)
 			u.JoinCluster(mirrors)
 			b1 := u.peers[0]
 			if !c.remote {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/bounds"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -26,7 +27,7 @@ func newBoundUnderTest(t *testing.T) *boundUnderTest {
 		return func() bool { return false }
 	}
 	u.leaderUnderTest = newConfiguredLeader(t, raftgroup.Config{AfterFunc: later}, "b1")
-	u.Bound(linkQueue, Bound{
+	u.Bounds.Watch(linkQueue, bounds.Bound{
 		Bytes:         1 << 20,
 		IsLowOnMemory: func() bool { return u.isLow },
 		IsHeldUp:      func() bool { return u.isHeldUp },
@@ -73,13 +74,13 @@ func TestABoundAlwaysHasRoomForTwoMessages(t *testing.T) {
 func TestDuringAnAlarmAStuckQueueExceedsItsBound(t *testing.T) {
 	u := newBoundUnderTest(t)
 	u.publishBytes(8, 100_000)
-	u.look(2 * stuckLooks)
+	u.look(2 * bounds.StuckLooks)
 	u.expectReports(0, "without an alarm")
 	u.isLow = true
 	for id := range entry.MessageID(3) {
 		u.peers[0].settle(false, id+1)
 		u.run()
-		u.look(stuckLooks - 1)
+		u.look(bounds.StuckLooks - 1)
 	}
 	u.expectReports(0, "while the consumer acks")
 	u.look(1)
@@ -90,7 +91,7 @@ func TestAnAlarmSparesAStuckQueueThatHoldsLittle(t *testing.T) {
 	u := newBoundUnderTest(t)
 	u.isLow = true
 	u.publishBytes(2, 100_000)
-	u.look(2 * stuckLooks)
+	u.look(2 * bounds.StuckLooks)
 	u.expectReports(0, "with 200,000 bytes")
 }
 
@@ -98,9 +99,9 @@ func TestASubscriberThatTheBrokerHoldsUpIsNotStuck(t *testing.T) {
 	u := newBoundUnderTest(t)
 	u.isLow, u.isHeldUp = true, true
 	u.publishBytes(8, 100_000)
-	u.look(2 * stuckLooks)
+	u.look(2 * bounds.StuckLooks)
 	u.isHeldUp = false
-	u.look(stuckLooks - 1)
+	u.look(bounds.StuckLooks - 1)
 	u.expectReports(0, "soon after its deliveries go on")
 	u.look(1)
 	u.expectReports(1, "after it has had its time")

@@ -6,18 +6,19 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// capture calls Group.Capture, and runs the group's rounds until that call returns.
-func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *Capture, err error) {
+// capture calls capture.Set.Open, and runs the group's rounds until that call returns.
+func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *capture.Capture, err error) {
 	u.t.Helper()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if c, err = u.Capture(u.t.Context(), part, nil); err == nil {
+		if c, err = u.Captures.Open(u.t.Context(), part, nil); err == nil {
 			err = c.Complete(u.t.Context())
 		}
 	}()
@@ -35,7 +36,7 @@ func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *Capture, err err
 // Then the message's entry is released.
 func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
-	const messages = 3 * holdChunk
+	const messages = 3 * capture.HoldChunk
 	publish := func(i int) {
 		body := fmt.Sprint("m", i)
 		ops := queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, len(body))
@@ -54,7 +55,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	if err != nil || leaving.Messages() != 0 {
 		t.Fatalf("the capture of no leaving queues failed or is not empty (error: %v)", err)
 	}
-	if _, err := u.capture(all); !errors.Is(err, ErrCapturing) {
+	if _, err := u.capture(all); !errors.Is(err, capture.ErrCapturing) {
 		t.Errorf("a second capture returned %v, want ErrCapturing", err)
 	}
 	publish(messages) // This message is not part of the capture, so the capture does not keep its entry.
@@ -62,7 +63,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	u.run()
 	kept := func() (n int) {
 		for i := range u.State().Applied() {
-			if _, there := u.Bodies.Recent(i + 1); there {
+			if _, there := u.Replica.Bodies.Recent(i + 1); there {
 				n++
 			}
 		}
@@ -81,7 +82,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 		if err != nil || string(payload[m.Ref.Offset:m.Ref.Offset+m.Ref.Size]) != fmt.Sprint("m", i) {
 			t.Fatalf("message %d doesn't have its published body (error: %v)", i, err)
 		}
-		if n, most := kept(), messages-i+holdChunk; i%holdChunk == 0 && n > most {
+		if n, most := kept(), messages-i+capture.HoldChunk; i%capture.HoldChunk == 0 && n > most {
 			t.Errorf("%d entries are kept after %d messages, want at most %d", n, i, most)
 		}
 	}

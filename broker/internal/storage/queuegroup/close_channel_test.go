@@ -31,7 +31,7 @@ func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 			u.setConsensus(order)
 			end(p)
 			u.run()
-			if n := u.requeues[linkQueue]; n != 1 {
+			if n := u.requeues.pending[linkQueue]; n != 1 {
 				t.Errorf("got %d requeues, want 1", n)
 			}
 			order.held = false

@@ -3,8 +3,10 @@ package queuegroup
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
@@ -16,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Config holds a group's parts and its dependencies on the broker.
+// Config holds a group's storage and its dependencies on the broker.
 type Config struct {
 	ID entry.GroupID
 	// Loop is the group's goroutine. Server runs on that goroutine and serves the gateways of all
@@ -24,7 +26,7 @@ type Config struct {
 	Loop   *raftgroup.Loop
 	Server *gateway.Server
 	State  *queue.Machine
-	Bodies Bodies
+	Bodies replica.Bodies
 	// OnFreed may be nil: see broker.Config.
 	OnFreed func(bytes uint64)
 	// Thinner may be nil. Entries then stay whole.
@@ -38,9 +40,9 @@ type Config struct {
 	// Cluster is nil for an in-memory group, which has no mirrors.
 	Cluster     Cluster
 	Metadata    Metadata
-	DeadLetters DeadLetterWorker
+	DeadLetters deaths.Worker
 	Room        *room.Gate // may be nil
-	Counters    *Counters
+	Counters    *counting.Counters
 	// MayHaveClients returns the brokers that may have clients, whether they are reachable or not.
 	MayHaveClients func() []string
 	// Clock is the wall clock. The group uses it to work out how much older its messages became while
@@ -57,7 +59,7 @@ type Config struct {
 	Gateway *gateway.Client
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
-	// OnLost runs on the loop, and must not block: see Group.ReportLost. It may be nil.
+	// OnLost runs on the loop, and must not block: see Deletions.ReportLost. It may be nil.
 	OnLost func([]*topology.Queue)
 	// Inherited is the last index that a lost site has written, or 0: see queue.Dispatcher.Inherit.
 	Inherited uint64
@@ -81,10 +83,7 @@ type Cluster interface {
 
 // Metadata keeps the topology consistent with the group's queues. metadata.Store.ForGroups returns it.
 type Metadata interface {
-	// View runs f with the topology.
-	View(f func(*topology.State))
-	// FormatLevel never waits for the topology.
-	FormatLevel() uint64
+	replica.Topology
 	// Settings returns the settings that a queue should have.
 	Settings(*topology.Queue) queue.Settings
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
@@ -96,12 +95,4 @@ type Metadata interface {
 	Expired(entry.QueueID)
 	// Deleted is called after the group has deleted a queue for a client.
 	Deleted(entry.QueueID)
-}
-
-// DeadLetterWorker dead-letters messages. deadletter.Worker implements it.
-type DeadLetterWorker interface {
-	// Take must not block.
-	Take(*deadletter.Job)
-	// IsTopologyReady reports whether the local topology has caught up since this broker started.
-	IsTopologyReady() bool
 }

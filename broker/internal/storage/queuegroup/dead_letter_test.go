@@ -22,7 +22,7 @@ func (*deadLetterLog) IsTopologyReady() bool    { return true }
 func TestALateRejectionAlsoKillsReassignedMessages(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
 	worker := &deadLetterLog{}
-	u.config.DeadLetters = worker
+	u.Deaths.Worker = worker
 	b2.consume(1)
 	u.publish(3)
 	b2.expect("1 2 3")
@@ -51,7 +51,7 @@ func TestALateRejectionAlsoKillsReassignedMessages(t *testing.T) {
 func TestARepeatedRejectionWaitsForAllEarlierJobs(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
 	worker := &deadLetterLog{}
-	u.config.DeadLetters = worker
+	u.Deaths.Worker = worker
 	b2.consume(1)
 	u.publish(2)
 	b2.expect("1 2")
@@ -71,8 +71,8 @@ func TestARepeatedRejectionWaitsForAllEarlierJobs(t *testing.T) {
 	}
 	worker.taken[0].Done() // The worker had to leave this message in its queue.
 	u.run()
-	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.deadLettering.busy()) != 0 {
-		t.Errorf("%d rejections are answered, b2 has %v, %d queues have jobs; want 2, nothing, 0", answered, held.Ranges(), len(u.deadLettering.busy()))
+	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.Deaths.Busy()) != 0 {
+		t.Errorf("%d rejections are answered, b2 has %v, %d queues have jobs; want 2, nothing, 0", answered, held.Ranges(), len(u.Deaths.Busy()))
 	}
 }
 
@@ -83,14 +83,14 @@ func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 		"the loop ends before the job is done": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
 		"the loop ends after the job is done":  func(u *leaderUnderTest, x *deadletter.Job) { x.Done(); u.End(raftgroup.ErrStopping) },
 		"the loop outlasts the worker": func(u *leaderUnderTest, x *deadletter.Job) {
-			u.config.IsEnding = func() bool { return true }
+			u.Deaths.IsEnding = func() bool { return true }
 			x.Done()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, _, b2 := newLeaderWithTwoPeers(t)
 			worker := &deadLetterLog{}
-			u.config.DeadLetters = worker
+			u.Deaths.Worker = worker
 			b2.consume(1)
 			u.publish(1)
 			b2.expect("1")
@@ -111,7 +111,7 @@ func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 	begin := func(t *testing.T) (*leaderUnderTest, *deposedConsensus) {
 		u := newLeaderUnderTest(t, "b1")
-		u.config.DeadLetters = &deadLetterLog{}
+		u.Deaths.Worker = &deadLetterLog{}
 		u.broker.topology = topology.New()
 		order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 		u.setConsensus(order)
@@ -121,13 +121,13 @@ func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 			ops = append(queueargs.AppendPublish(ops, []entry.QueueID{newQueue}, nil, nil, []byte{0, 0}, 1), 'x')
 		}
 		u.peers[0].Submit(&gateway.Submission{Ops: ops})
-		for _, there := u.state.Queue(newQueue); !there; _, there = u.state.Queue(newQueue) {
+		for _, there := u.Replica.State.Queue(newQueue); !there; _, there = u.Replica.State.Queue(newQueue) {
 			u.Round()
 		}
 		order.stalled = true
 		u.run()
-		if n := u.dispatcher.Ready(newQueue); n != 2 || len(u.deadLettering.busy()) != 1 || len(u.config.DeadLetters.(*deadLetterLog).taken) > 0 {
-			t.Fatalf("got %d ready messages, %d queues with jobs, %d jobs at the worker; want 2, 1, 0", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
+		if n := u.Replica.Dispatcher.Ready(newQueue); n != 2 || len(u.Deaths.Busy()) != 1 || len(u.Deaths.Worker.(*deadLetterLog).taken) > 0 {
+			t.Fatalf("got %d ready messages, %d queues with jobs, %d jobs at the worker; want 2, 1, 0", n, len(u.Deaths.Busy()), len(u.Deaths.Worker.(*deadLetterLog).taken))
 		}
 		return u, order
 	}
@@ -136,7 +136,7 @@ func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 		order.stalled = false
 		u.Wake()
 		u.run()
-		all := u.config.DeadLetters.(*deadLetterLog).taken
+		all := u.Deaths.Worker.(*deadLetterLog).taken
 		if len(all) != 1 || all[0].Cause != queue.MaxLength || len(all[0].Ranges) != 1 || all[0].Ranges[0].Len() != 1 {
 			t.Errorf("the worker got %v, want one maxlen job with one message", all)
 		}
@@ -146,8 +146,8 @@ func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 		order.deposed = true
 		u.Wake()
 		u.run()
-		if n := len(u.config.DeadLetters.(*deadLetterLog).taken); n > 0 || len(u.deadLettering.busy()) > 0 {
-			t.Errorf("got %d jobs at the worker and %d queues with jobs, want none", n, len(u.deadLettering.busy()))
+		if n := len(u.Deaths.Worker.(*deadLetterLog).taken); n > 0 || len(u.Deaths.Busy()) > 0 {
+			t.Errorf("got %d jobs at the worker and %d queues with jobs, want none", n, len(u.Deaths.Busy()))
 		}
 	})
 }
@@ -178,7 +178,7 @@ func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}
-	u.config.DeadLetters = worker
+	u.Deaths.Worker = worker
 	u.peers[0].consume(1)
 	u.publish(3)
 	u.rejectEach(1, 2, 3)
@@ -189,7 +189,7 @@ func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 		j.Done()
 	}
 	u.run()
-	if l := u.deadLettering.queues[linkQueue]; l.settled != 1 || len(l.jobs) != 0 {
-		t.Errorf("deaths are settled up to %d with %d unfinished jobs, want up to 1 with none", l.settled, len(l.jobs))
+	if settled, busy := u.Deaths.Settled(linkQueue), u.Deaths.HasJobs(linkQueue); settled != 1 || busy {
+		t.Errorf("deaths are settled up to %d, and jobs are unfinished: %v; want up to 1 with none", settled, busy)
 	}
 }

@@ -21,7 +21,7 @@ func TestAGroupSleepsUntilItsDelayedMessageIsDue(t *testing.T) {
 	}}, "b1")
 	client, due := u.peers[0], u.clock.Add(delay)
 	client.consume(1)
-	before := u.Group.UsesDelays()
+	before := u.Delays.InUse()
 	ops := queue.AppendDelay(raftgroup.TakeOps(), queue.Delay{For: delay})
 	client.Submit(&gateway.Submission{Ops: queueargs.AppendPublish(ops, []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, 0)})
 	for range 20 {
@@ -32,8 +32,8 @@ func TestAGroupSleepsUntilItsDelayedMessageIsDue(t *testing.T) {
 	if next, _ := u.Group.NextDue(); !u.Quiescent() || !next.Equal(due) || len(timers) > 0 {
 		t.Fatalf("quiescent: %v until %v, with the timers %v; want quiescent until %v, without timers", u.Quiescent(), next, timers, due)
 	}
-	if before || !u.Group.UsesDelays() {
-		t.Errorf("the group uses delays: %v before the publish and %v after it, want false and true", before, u.Group.UsesDelays())
+	if before || !u.Delays.InUse() {
+		t.Errorf("the group uses delays: %v before the publish and %v after it, want false and true", before, u.Delays.InUse())
 	}
 
 	u.clock = due.Add(-shortly)

@@ -1,9 +1,9 @@
 package queuegroup
 
 import (
-	"maps"
-
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,59 +24,52 @@ import (
 //   - A sealed queue may have consumers and messages in another group. The client's broker then asks
 //     again, first the former group (countWithClients) and then the new one.
 
-// deletions maps each queue with a pending deletion to the callbacks that wait for the result.
-type deletions map[entry.QueueID][]func()
+// Deletions owns the pending deletions of queues, and the requests that wait for their results.
+type Deletions struct {
+	replica     *replica.Replica
+	deaths      *deaths.Tracker
+	ttl         *queueTimers // the timers for x-expires
+	absence     *absence
+	relocations *relocations
+	deliveries  *deliveries
+	metadata    Metadata
+	onLost      func([]*topology.Queue) // may be nil
+
+	// pending maps each queue with a pending deletion to the callbacks that wait for the result.
+	pending map[entry.QueueID][]func()
+}
 
 // deleteQueue proposes to delete a queue, or replies with the reason for a refusal. If messages of the
 // queue are being dead-lettered, it refuses the first request. The gateway must then wait until
 // the dead-lettering has finished, and ask again.
-func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
-		g.afterDeletion(from, m.Queue, func() {
-			g.removeDeadNow() // A publish or a requeue of this round may have made messages die.
-			info, there := g.state.Queue(m.Queue)
-			mayBeUsed := info.Sealed || (there && g.missesConsumer(m.Queue))
+		d.afterDeletion(from, m.Queue, func() {
+			d.deliveries.removeDeadNow() // A publish or a requeue of this round may have made messages die.
+			_, there := d.replica.State.Queue(m.Queue)
+			sealed := d.relocations.isSealed(m.Queue)
+			mayBeUsed := sealed || (there && d.absence.missesConsumer(m.Queue))
 			switch {
-			case ifEmpty && (g.dispatcher.Ready(m.Queue) > 0 || info.Sealed):
+			case ifEmpty && (d.replica.Dispatcher.Ready(m.Queue) > 0 || sealed):
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
-			case ifUnused && (g.dispatcher.Consumers(m.Queue) > 0 || mayBeUsed):
+			case ifUnused && (d.replica.Dispatcher.Consumers(m.Queue) > 0 || mayBeUsed):
 				reply(gateway.NewReply(gateway.ErrInUse))
-			case !deadLettered && g.isDeadLettering(m.Queue):
+			case !deadLettered && d.deaths.HasJobs(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
-			case ifEmpty && g.mayKeepDead(m.Queue):
+			case ifEmpty && d.deaths.MayKeep(m.Queue):
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
 			default:
-				g.proposeDeletion(m.Queue, ifEmpty, reply)
+				d.proposeDeletion(m.Queue, ifEmpty, reply)
 			}
 		})
 	})
 }
 
-// countWithClients returns a queue's counts for the reading gateway.OfClients. It takes O(consumers) time.
-func (g *Group) countWithClients(q entry.QueueID) gateway.QueueCounts {
-	counts := g.countAlive(q)
-	counts.Consumers = 0
-	for _, c := range g.consumers.byID {
-		if c.Queue == q && c.isActiveClient() {
-			counts.Consumers++
-		}
-	}
-	if g.missesConsumer(q) {
-		counts.Consumers++
-	}
-	return counts
-}
-
-// isActiveClient reports whether a client still counts on the consumer. An expelled one has yet to follow its queue.
-func (c *consumer) isActiveClient() bool {
-	return c.Priority != gateway.RelocationPriority && (!c.detached || c.expelled)
-}
-
-func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
-	ready, unacked := g.dispatcher.Ready(q), g.dispatcher.Unacked(q)
+func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
+	ready, unacked := d.replica.Dispatcher.Ready(q), d.replica.Dispatcher.Unacked(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
-		_, there := g.state.Queue(q)
+		_, there := d.replica.State.Queue(q)
 		switch {
 		case !isCommitted(o): // No reply: the next leader may commit the deletion, and the gateway asks that leader.
 		case ifEmpty && there:
@@ -85,31 +78,31 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gatew
 			if len(o.Ops) > 0 && o.Ops[0].N > ready+unacked { // Publishes were committed just before the deletion.
 				ready = o.Ops[0].N - unacked
 			}
-			g.config.Metadata.Deleted(q)
+			d.metadata.Deleted(q)
 			reply(gateway.NewRemovedReply(ready))
 		}
 	}}
 	if ifEmpty {
-		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, g.dispatcher.NotReady(q))
+		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.replica.Dispatcher.NotReady(q))
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
 	}
-	g.deletions[q] = nil
+	d.pending[q] = nil
 	s.OnApplied = append(s.OnApplied, func() {
-		waiting := g.deletions[q]
-		delete(g.deletions, q)
+		waiting := d.pending[q]
+		delete(d.pending, q)
 		for _, f := range waiting {
 			f()
 		}
 	})
-	g.loop.SubmitInternal(s)
+	d.replica.Loop.SubmitInternal(s)
 }
 
 // afterDeletion runs f once the queue has no pending deletion, usually at once. If by then the
 // gateway has resumed its session or the leader has changed, f is dropped: the gateway asks again.
-func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) {
-	if waiting, deleting := g.deletions[q]; deleting {
-		g.deletions[q] = append(waiting, func() { g.afterDeletion(from, q, f) })
+func (d *Deletions) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) {
+	if waiting, deleting := d.pending[q]; deleting {
+		d.pending[q] = append(waiting, func() { d.afterDeletion(from, q, f) })
 		return
 	}
 	if from.Served() {
@@ -117,38 +110,40 @@ func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) 
 	}
 }
 
-// HasQueuesOf implements gateway.Handler.
-func (g *Group) HasQueuesOf(m *gateway.Message) bool { return g.state.HasQueuesOf(m.SubmittedOps()) }
-
 // Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads
 // the group. It first finishes the dead letters of all earlier rejections, requeues and publishes.
 // Safe from any goroutine.
-func (g *Group) Discard(record *topology.Queue) {
+func (d *Deletions) Discard(record *topology.Queue) {
 	q := record.ID
 	holds := func() bool {
-		_, there := g.state.Queue(q)
-		return there && g.loop.Term() != 0 && g.loop.Err() == nil
+		_, there := d.replica.State.Queue(q)
+		return there && d.replica.Loop.Term() != 0 && d.replica.Loop.Err() == nil
 	}
-	g.loop.Call(func() {
+	d.replica.Loop.Call(func() {
 		if !holds() {
 			return
 		}
-		g.deadLettering.unregistered[q] = record
-		g.loop.After(func() {
-			g.removeDeadNow()
-			g.afterDeadLettering(q, func() {
+		d.deaths.KeepRecord(record)
+		d.replica.Loop.After(func() {
+			d.deliveries.removeDeadNow()
+			d.deaths.AfterJobs(q, func() {
 				if holds() {
-					g.ownOps = queue.AppendDelete(g.ownOps, q, false)
+					d.replica.OwnOps = queue.AppendDelete(d.replica.OwnOps, q, false)
 				}
 			})
 		})
 	})
 }
 
-// DiscardDeadLetters gives up the unfinished dead letters of a deleted vhost's queues. They must not
-// reach a later vhost of the same name. Call it after Discard. Safe from any goroutine.
-func (g *Group) DiscardDeadLetters(vhost string) {
-	g.loop.Call(func() {
-		maps.DeleteFunc(g.deadLettering.unregistered, func(_ entry.QueueID, q *topology.Queue) bool { return q.Vhost == vhost })
-	})
+// isThereToStay reports whether a queue exists and has no pending deletion.
+func (d *Deletions) isThereToStay(q entry.QueueID) bool {
+	_, there := d.replica.State.Queue(q)
+	_, deleting := d.pending[q]
+	return there && !deleting && !d.ttl.isDeleting(q)
+}
+
+// isCommitted reports whether a submission was committed. A publish timeout means that the
+// submission was committed, but is on fewer replicas than its ack quorum requires.
+func isCommitted(o raftgroup.Outcome) bool {
+	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }

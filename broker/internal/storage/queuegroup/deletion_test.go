@@ -78,13 +78,13 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
 	deleted := b1.asksToDelete(conditions{ifUnused: true})
-	for len(u.deletions) == 0 {
+	for len(u.Deletions.pending) == 0 {
 		u.Round()
 	}
 	order.stalled = true
 	b2.consume(1)
 	u.run()
-	if n := u.dispatcher.Consumers(linkQueue); n != 0 {
+	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 0 {
 		t.Errorf("the queue has %d consumers while its deletion is pending, want 0", n)
 	}
 	order.deposed = true
@@ -97,7 +97,7 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	u.run()
 	b1.LaneRestored("leader")
 	u.run()
-	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
+	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
 		t.Errorf("the queue has %d consumers and the delete returned %v, want 1 and ErrInUse", n, *deleted)
 	}
 }
@@ -130,7 +130,7 @@ func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
-	u.config.DeadLetters = worker
+	u.Deaths.Worker = worker
 	u.publish(1)
 	b1 := u.peers[0]
 	b1.consume(1)
@@ -138,19 +138,19 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
 	refused := b1.asksToDelete(conditions{})
-	if !u.isDeadLettering(linkQueue) {
+	if !u.Deaths.HasJobs(linkQueue) {
 		t.Fatal("the queue has no dead-letter job, want one")
 	}
 	u.run()
 	if !slices.Equal(*refused, []error{gateway.ErrDeadLettering}) {
 		t.Errorf("the delete returned %v, want ErrDeadLettering", *refused)
 	}
-	if _, there := u.state.Queue(linkQueue); !there {
+	if _, there := u.Replica.State.Queue(linkQueue); !there {
 		t.Error("the queue was deleted although the delete was refused")
 	}
 	told := b1.asksToDelete(conditions{deadLettered: true})
 	u.run()
-	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []error{nil}) {
+	if _, there := u.Replica.State.Queue(linkQueue); there || !slices.Equal(*told, []error{nil}) {
 		t.Errorf("the delete returned %v, the queue exists: %v; want nil and false", *told, there)
 	}
 }
@@ -162,12 +162,12 @@ func TestDeletionWaitsForDeathsOfEarlierPublishes(t *testing.T) {
 		"a client deletes the queue": func(u *leaderUnderTest) {
 			u.peers[0].Client.Call(gateway.NewDelete(newQueue, false, false, false), func(*gateway.Message) {})
 		},
-		"the queue ends with its connection": func(u *leaderUnderTest) { u.Discard(&topology.Queue{ID: newQueue}) },
+		"the queue ends with its connection": func(u *leaderUnderTest) { u.Deletions.Discard(&topology.Queue{ID: newQueue}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1")
 			worker := &deadLetterLog{}
-			u.config.DeadLetters = worker
+			u.Deaths.Worker = worker
 			ops := queue.AppendCreate(raftgroup.TakeOps(), newQueue, queue.Settings{Vhost: "/", Name: "new", LimitsLength: true})
 			u.peers[0].Submit(&gateway.Submission{Ops: ops})
 			u.run()
@@ -175,7 +175,7 @@ func TestDeletionWaitsForDeathsOfEarlierPublishes(t *testing.T) {
 			u.peers[0].Submit(&gateway.Submission{Ops: ops})
 			end(u)
 			u.run()
-			if _, there := u.state.Queue(newQueue); !there || len(worker.taken) != 1 {
+			if _, there := u.Replica.State.Queue(newQueue); !there || len(worker.taken) != 1 {
 				t.Errorf("BROKEN PROMISE: the queue exists: %v, and the worker has %d jobs; want true and 1", there, len(worker.taken))
 			}
 		})
@@ -186,7 +186,7 @@ func TestDeletionWaitsForDeathsOfEarlierPublishes(t *testing.T) {
 // waited for the new leader's recovery overtook them.
 func TestDeletionWaitsForRepeatedRejections(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
-	u.config.DeadLetters = &deadLetterLog{}
+	u.Deaths.Worker = &deadLetterLog{}
 	u.setConsensus(&laterConsensus{u.consensus, 1})
 	b2.consume(1)
 	u.publish(1)
@@ -213,7 +213,7 @@ func TestDeletionWaitsForRepeatedRejections(t *testing.T) {
 // next leader to delete the queue without waiting for them.
 func TestEndedLoopDoesNotEndTheWaitForDeadLetters(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
-	u.config.DeadLetters = &deadLetterLog{}
+	u.Deaths.Worker = &deadLetterLog{}
 	b1 := u.peers[0]
 	b1.consume(1)
 	u.publish(1)

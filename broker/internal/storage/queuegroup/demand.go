@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -20,26 +21,41 @@ type demandCall struct {
 	since time.Time
 }
 
-// answerDemandCalls answers each waiting call if the demand of its queue has changed (see
+// demand owns the calls in which federation links wait for a queue's demand to change.
+type demand struct {
+	replica     *replica.Replica
+	relocations *relocations
+
+	calls []demandCall
+}
+
+// await adds a call, which answerCalls answers later.
+func (d *demand) await(from *gateway.Session, m *gateway.Message) {
+	d.calls = append(d.calls, demandCall{from, m, d.replica.Loop.Now()})
+}
+
+func (d *demand) follow() { d.calls = nil }
+
+// answerCalls answers each waiting call if the demand of its queue has changed (see
 // queue.Dispatcher.HasDemand). It costs O(federated queues) in each round of the loop.
-func (g *Group) answerDemandCalls() {
-	if len(g.demandCalls) == 0 {
+func (d *demand) answerCalls() {
+	if len(d.calls) == 0 {
 		return
 	}
-	now := g.loop.Now()
-	g.demandCalls = slices.DeleteFunc(g.demandCalls, func(c demandCall) bool {
+	now := d.replica.Loop.Now()
+	d.calls = slices.DeleteFunc(d.calls, func(c demandCall) bool {
 		if !c.from.Served() { // The gateway asks again when it resumes.
 			return true
 		}
-		if _, there := g.state.Queue(c.call.Queue); !there || g.state.Departed(c.call.Queue) {
+		if _, there := d.replica.State.Queue(c.call.Queue); !there || d.relocations.hasDeparted(c.call.Queue) {
 			c.from.Reply(c.call, gateway.NewReply(queue.ErrNoQueue))
 			return true
 		}
-		demand := g.dispatcher.HasDemand(c.call.Queue)
-		if demand == c.call.Demand() && now.Sub(c.since) < demandPatience {
+		hasDemand := d.replica.Dispatcher.HasDemand(c.call.Queue)
+		if hasDemand == c.call.Demand() && now.Sub(c.since) < demandPatience {
 			return false
 		}
-		c.from.Reply(c.call, gateway.NewDemandReply(demand))
+		c.from.Reply(c.call, gateway.NewDemandReply(hasDemand))
 		return true
 	})
 }

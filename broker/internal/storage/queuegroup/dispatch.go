@@ -2,42 +2,66 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// deliveries owns the deliveries of the current round, until they are sent to their gateways.
+type deliveries struct {
+	replica     *replica.Replica
+	deaths      *deaths.Tracker
+	consumers   *consumers
+	requeues    *requeues
+	relocations *relocations
+	server      *gateway.Server
+	cluster     Cluster // nil for an in-memory group
+
+	// receivers lists the sessions with deliveries to send at the end of the round.
+	receivers []*sessionChannels
+	// afterDispatch holds the replies that must follow the deliveries of this round.
+	afterDispatch []func()
+}
+
+// follow drops the deliveries and replies that are not sent yet.
+func (ds *deliveries) follow() {
+	clear(ds.receivers)
+	ds.receivers, ds.afterDispatch = ds.receivers[:0], nil
+}
+
 // dispatch gives ready messages to consumers. queue.Dispatcher decides which consumer gets which
 // message.
-func (g *Group) dispatch() {
-	g.dispatcher.NewlyActive(g.activate)
-	g.dispatcher.DispatchPending(g.deliver)
+func (ds *deliveries) dispatch() {
+	ds.replica.Dispatcher.NewlyActive(ds.activate)
+	ds.replica.Dispatcher.DispatchPending(ds.deliver)
 }
 
 // activate notifies a gateway that its consumer has become the queue's single active consumer. The
 // notice precedes any delivery. To keep the queue's order, the consumer waits until its
 // predecessor's messages are requeued.
-func (g *Group) activate(id queue.ConsumerID) {
-	if len(g.ownOps) > 0 {
-		g.proposeOwn()
+func (ds *deliveries) activate(id queue.ConsumerID) {
+	if len(ds.replica.OwnOps) > 0 {
+		ds.replica.ProposeOwn()
 	}
-	g.pauseUntilApplied(id)
-	if g.isLeaving(g.consumers.byID[id]) {
+	ds.requeues.pauseUntilApplied(id)
+	if ds.relocations.isLeaving(ds.consumers.byID[id]) {
 		// This consumer is about to follow the queue to its new group, and must not overtake the
 		// consumer that is active there.
-		g.dispatcher.Pause(id)
+		ds.replica.Dispatcher.Pause(id)
 		return
 	}
-	g.consumers.byID[id].session.gateway.Send(g.attachReply(id, nil))
+	ds.consumers.byID[id].session.gateway.Send(ds.attachReply(id, nil))
 }
 
 // attachReply returns a reply with a consumer's rank (its queue.Consumer.Precedence). The gateway keeps
 // the rank for the next leader, so that the same consumer stays active after a change of leader.
-func (g *Group) attachReply(id queue.ConsumerID, err error) *gateway.Message {
-	return gateway.NewAttachReply(id, g.dispatcher.Precedence(id), err)
+func (ds *deliveries) attachReply(id queue.ConsumerID, err error) *gateway.Message {
+	return gateway.NewAttachReply(id, ds.replica.Dispatcher.Precedence(id), err)
 }
 
 // deliver buffers a delivery, which is sent to its gateway at the end of the round.
-func (g *Group) deliver(d queue.Delivery) {
-	c := g.consumers.byID[d.Consumer]
+func (ds *deliveries) deliver(d queue.Delivery) {
+	c := ds.consumers.byID[d.Consumer]
 	if d.NoAck {
 		c.unwritten.Add(d.Message)
 		c.traffic.DeliveredNoAck++
@@ -48,22 +72,75 @@ func (g *Group) deliver(d queue.Delivery) {
 		c.traffic.Redelivered++
 	}
 	if len(c.session.pending) == 0 {
-		g.receivers = append(g.receivers, c.session)
+		ds.receivers = append(ds.receivers, c.session)
 	}
 	c.session.pending = append(c.session.pending, d)
 }
 
-func (g *Group) sendDeliveries() {
-	for _, to := range g.receivers {
-		g.send(to.gateway, to.pending)
+func (ds *deliveries) sendDeliveries() {
+	for _, to := range ds.receivers {
+		ds.send(to.gateway, to.pending)
 		clear(to.pending)
 		to.pending = to.pending[:0]
 	}
-	clear(g.receivers)
-	g.receivers = g.receivers[:0]
+	clear(ds.receivers)
+	ds.receivers = ds.receivers[:0]
 }
 
 // send sends deliveries to a gateway.
-func (g *Group) send(to *gateway.Session, deliveries []queue.Delivery) {
-	to.Deliver(deliveries, g.inlineBodies(to, deliveries))
+func (ds *deliveries) send(to *gateway.Session, deliveries []queue.Delivery) {
+	to.Deliver(deliveries, ds.inlineBodies(to, deliveries))
+}
+
+// removeDeadNow does the work of RemoveDead before the round ends, so that every message that has died
+// has a job. Waiting consumers go first, as at the end of a round. Their deliveries are sent at once. If
+// the deliveries stayed buffered and a gateway resumed later in this round, that gateway would miss
+// them, and no other consumer would get them.
+func (ds *deliveries) removeDeadNow() {
+	if ds.replica.Dispatcher == nil || ds.replica.Loop.Err() != nil || ds.server.Recovering() {
+		return
+	}
+	ds.replica.Dispatcher.AdvanceClock(ds.replica.Time())
+	ds.dispatch()
+	ds.sendDeliveries()
+	ds.deaths.RemoveDead()
+}
+
+// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a replica of
+// the group. If the bodies are not sent, that broker reads them from its replica. For that to work, the
+// leader must send every entry and every new commit index to that replica without delay (see lazy appends
+// in package replicate). Up to this size, it is cheaper to send the bodies with the deliveries.
+const maxInlineToCopy = 16 << 10
+
+// inlineBodies returns the bodies to send along with deliveries. It returns them only if the
+// receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
+// are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
+// the rest, or reads them from its replica.
+func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
+	if ds.cluster == nil || (ds.cluster.Votes(ds.replica.ID, to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
+		return nil
+	}
+	bodies := make([][]byte, len(deliveries))
+	size := 0
+	for i := range deliveries {
+		ref := deliveries[i].Ref
+		payload, there := ds.replica.Bodies.Recent(ref.Index)
+		if !there || size+int(ref.Size) > gateway.MaxInlineBytes {
+			continue
+		}
+		bodies[i], _ = ref.In(payload) // The receiver's own read reports an error.
+		size += int(ref.Size)
+	}
+	if size > 0 && ds.cluster.Room(to.Broker(), size) {
+		return bodies
+	}
+	return nil
+}
+
+func areSmall(deliveries []queue.Delivery) bool {
+	size := 0
+	for i := range deliveries {
+		size += int(deliveries[i].Ref.Size)
+	}
+	return size <= maxInlineToCopy
 }

@@ -11,31 +11,53 @@
 //	raftgroup   Loop appends to the log. It batches submissions into entries, and passes the
 //	            committed entries to its StateMachine, which is the Group.
 //	gateway     Server receives the requests of all brokers' gateways, and passes them to
-//	            its Handler, which is the Group.
+//	            its Handler, which is the Group with three of its parts.
 //	queue       Machine is the replicated state. Dispatcher decides, on the leader, which
 //	            consumer gets the next message.
 //	deadletter  Worker publishes dead messages to their dead-letter exchange.
 //	bodies      Package bodies reads the entries of the group's log for deliveries.
 //
-// # Files
+// # Parts
 //
-//	entries are applied; a broker starts and stops leading   state_machine.go
-//	a consumer is given the next message                     dispatch.go
-//	a gateway's request is served: basic.get, purge, count   requests.go
-//	a consumer is attached or detached                       consumers.go
-//	a channel is closed                                      close_channel.go
-//	a delivery is acked, or nacked with requeue              settle.go
-//	a rejected, expired or surplus message is dead-lettered  dead_letter.go, kept.go
-//	a gateway resumes its session after a broken link        resume.go
-//	a new leader finds out which sessions existed before     session_log.go
-//	a queue is deleted by a client                           deletion.go
-//	a queue is deleted because it is unused (x-expires)      queue_ttl.go, absent.go
-//	a stored auto-delete queue loses its last consumer       auto_delete.go
-//	an entry is applied before its fsync                     early.go
-//	a policy changes a queue's settings                      policies.go
-//	a queue is relocated to or from another group            relocation.go
-//	a stream's files are written, synced and trimmed         streams.go
-//	a stream's single active consumer is chosen              turns.go
+// Each job has a type of its own. The Group calls these parts for each entry and each round (state_machine.go),
+// and for each request (requests.go). No part knows the Group. Each holds the replica.Replica and the parts that
+// it calls: new.go shows which.
+//
+//	a consumer is attached or detached                       attachments   attach.go, attach_requests.go
+//	a consumer is given the next message                     deliveries    dispatch.go, reclaim.go
+//	a client takes one message (basic.get)                   gets          get.go
+//	a delivery is acked or nacked                            settlements   settle.go
+//	a message returns to its queue                           requeues      requeue.go
+//	a channel is closed                                      closings      close_channel.go
+//	a gateway resumes its session after a broken link        resumptions   resume.go
+//	a new leader finds out which sessions existed before     sessionLog    session_log.go
+//	an unreachable broker may still have consumers           absence       absent.go
+//	a client asks for a queue's length                       questions     questions.go
+//	that length includes pending publishes                   forecaster    forecast.go
+//	monitoring reads a queue's figures                       Counts        counts.go, stream_lag.go
+//	a federation link waits for consumers                    demand        demand.go
+//	an operator browses or claims messages                   Operator      operator.go
+//	a queue is purged                                        purges        purge.go
+//	a queue is deleted by a client or by the topology        Deletions     deletion.go, lost.go
+//	a queue is deleted because it is unused (x-expires)      queueExpiry   queue_ttl.go
+//	an auto-delete queue loses its last consumer             autoDelete    auto_delete.go
+//	a queue is relocated to or from another group            relocations   relocation*.go
+//	a policy changes a queue's settings                      Policies      policies.go
+//	a delayed message becomes ready                          Delays        delays.go
+//	a stream's files are written, synced and trimmed         streams       streams.go
+//	a stream's single active consumer is chosen              turns         turns.go
+//	an entry is applied before its fsync                     earlyEntries  early.go
+//	an entry has lost its last message                       compaction    compaction.go
+//	paused retries reach their memory limit                  memoryLimits  memory.go
+//	a trace learns of a discarded message                    tracer        traces.go
+//
+// These parts are packages:
+//
+//	replica   the replicated state, the dispatcher, the bodies and the group's clock
+//	deaths    a rejected, expired or surplus message is dead-lettered
+//	counting  deliveries, acks and removals are counted
+//	capture   a backup reads a consistent snapshot
+//	bounds    a subscriber's queues take too much memory
 //
 // # When a leader is lost
 //

@@ -1,6 +1,7 @@
 package queuegroup
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -18,26 +19,36 @@ import (
 //   - An operator sees only the ids of durable messages. A later request to cancel or move a message by
 //     its id would otherwise hit another message.
 
+// earlyEntries owns the decision whether an entry may be applied before its fsync.
+type earlyEntries struct {
+	replica   *replica.Replica
+	consumers *consumers
+	sessions  *sessionLog
+	cluster   Cluster // nil for an in-memory group
+
+	hadEarly bool // an applied entry may not be on disk yet
+}
+
 // allowsEarly reports whether the entry that is being proposed may be early.
-func (g *Group) allowsEarly() bool {
-	early := len(g.ownOps) == 0 && len(g.consumers.needDurable) == 0 && g.config.Cluster != nil && g.config.Cluster.Alone()
-	g.hadEarly = g.hadEarly || early
+func (e *earlyEntries) allowsEarly() bool {
+	early := len(e.replica.OwnOps) == 0 && len(e.consumers.needDurable) == 0 && e.cluster != nil && e.cluster.Alone()
+	e.hadEarly = e.hadEarly || early
 	return early
 }
 
 // deliverOnlyDurable makes the group deliver only durable messages, until a channel is closed.
-func (g *Group) deliverOnlyDurable(channel queue.ChannelID) {
-	g.consumers.needDurable[channel] = struct{}{}
-	if g.hadEarly {
-		g.hadEarly = false
-		g.proposeBeforeDispatch(raftgroup.TakeOps())
+func (e *earlyEntries) deliverOnlyDurable(channel queue.ChannelID) {
+	e.consumers.needDurable[channel] = struct{}{}
+	if e.hadEarly {
+		e.hadEarly = false
+		e.sessions.proposeBeforeDispatch(raftgroup.TakeOps())
 	}
 }
 
 // afterDurable runs f at a moment when no applied entry can be lost: see raftgroup.Loop.AfterDurable.
-func (g *Group) afterDurable(f func()) {
-	if g.hadEarly {
-		g.loop.AfterDurable(f)
+func (e *earlyEntries) afterDurable(f func()) {
+	if e.hadEarly {
+		e.replica.Loop.AfterDurable(f)
 	} else {
 		f()
 	}

@@ -35,7 +35,7 @@ func newUnsyncedLeader(t *testing.T) (*leaderUnderTest, *earlyConsensus) {
 	b1.expect("1")
 	order := &earlyConsensus{heldConsensus: heldConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
-	u.config.Cluster = new(joinableCluster)
+	u.setCluster(new(joinableCluster))
 	b1.Submit(&gateway.Submission{Ops: publishOps(), Early: true})
 	u.expectLeft(1, 1)
 	if order.early != 1 {
@@ -65,7 +65,7 @@ func TestAListShowsOnlyDurableMessages(t *testing.T) {
 		u, order := newUnsyncedLeader(t)
 		listed := make(chan int, 1)
 		go func() {
-			list, _ := u.Group.Browse(t.Context(), linkQueue, 0, 9, true)
+			list, _ := u.Operator.Browse(t.Context(), linkQueue, 0, 9, true)
 			listed <- len(list)
 		}()
 		synctest.Wait()

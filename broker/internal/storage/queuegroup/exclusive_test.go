@@ -65,7 +65,7 @@ func TestACancelDoesNotOvertakeAWaitingNewcomer(t *testing.T) {
 	u.run()
 	b2.SetLeader("leader", 2)
 	u.run()
-	if n := u.dispatcher.Consumers(linkQueue); n != 0 || !isAnswered {
+	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 0 || !isAnswered {
 		t.Errorf("the queue has %d consumers, and the cancel is answered: %v; want 0 and true", n, isAnswered)
 	}
 }

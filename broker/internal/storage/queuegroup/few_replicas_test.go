@@ -31,7 +31,7 @@ func TestDeliveryDoesNotWaitForAckQuorum(t *testing.T) {
 func TestRejectionDoesNotWaitForAckQuorum(t *testing.T) {
 	u := newConfiguredLeader(t, raftgroup.Config{ConfirmTimeout: time.Minute}, "b1", "b2")
 	worker := &deadLetterLog{}
-	u.config.DeadLetters = worker
+	u.Deaths.Worker = worker
 	b2 := u.peers[1]
 	b2.consume(1)
 	u.publish(1)

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -31,23 +32,32 @@ type comingPublish struct {
 
 type comingCounts struct{ all, certain int }
 
-// renewForecast starts a forecast, or renews the budget of the current one.
-func (g *Group) renewForecast() {
-	if g.forecast == nil {
-		f := &forecast{queues: make(map[entry.QueueID]comingCounts)}
-		g.forecast = f
-		g.loop.After(func() { f.complete = true })
-	}
-	g.forecast.budget = forecastBudget
+// forecaster owns the current forecast.
+type forecaster struct {
+	replica *replica.Replica
+
+	current *forecast // nil unless a queue was redeclared recently
 }
 
-// extendForecast adds the publishes of a MsgSubmit, before the loop gets the submission.
-func (g *Group) extendForecast(from *gateway.Session, m *gateway.Message) {
-	f := g.forecast
+func (fc *forecaster) follow() { fc.current = nil }
+
+// renew starts a forecast, or renews the budget of the current one.
+func (fc *forecaster) renew() {
+	if fc.current == nil {
+		f := &forecast{queues: make(map[entry.QueueID]comingCounts)}
+		fc.current = f
+		fc.replica.Loop.After(func() { f.complete = true })
+	}
+	fc.current.budget = forecastBudget
+}
+
+// extend adds the publishes of a MsgSubmit, before the loop gets the submission.
+func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
+	f := fc.current
 	if f == nil {
 		return
 	}
-	for q, certain := range g.state.Forecast(m.SubmittedOps()) {
+	for q, certain := range fc.replica.State.Forecast(m.SubmittedOps()) {
 		if f.budget--; f.budget < 0 {
 			break
 		}
@@ -56,12 +66,13 @@ func (g *Group) extendForecast(from *gateway.Session, m *gateway.Message) {
 		f.count(p, 1)
 	}
 	if f.budget--; f.budget < 0 {
-		g.forecast = nil
+		fc.current = nil
 	}
 }
 
-// applied removes the publishes of applied submissions. The forecast may be nil.
-func (f *forecast) applied(results []queue.Result) {
+// applied removes the publishes of applied submissions.
+func (fc *forecaster) applied(results []queue.Result) {
+	f := fc.current
 	if f == nil {
 		return
 	}
@@ -85,9 +96,9 @@ func (f *forecast) count(p comingPublish, n int) {
 	}
 }
 
-// of returns how many ready messages the pending publishes will add to a queue, if that is known. The
-// forecast may be nil.
-func (f *forecast) of(q entry.QueueID) (messages uint64, known bool) {
+// of returns how many ready messages the pending publishes will add to a queue, if that is known.
+func (fc *forecaster) of(q entry.QueueID) (messages uint64, known bool) {
+	f := fc.current
 	if f == nil || !f.complete {
 		return 0, false
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -54,7 +56,7 @@ func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) gr
 	broker := &fakeBroker{topology: topology.New()}
 	server := gateway.NewServer(l, id, func() []string { return broker.living })
 	return groupUnderTest{New(Config{
-		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: MemoryBodies{Log: order}, Counters: &Counters{},
+		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: replica.MemoryBodies{Log: order}, Counters: &counting.Counters{},
 		Metadata: broker, AnnounceLead: func(uint64) {}, MayHaveClients: func() []string { return broker.members },
 	}), l, server, broker}
 }
@@ -94,7 +96,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 	u := &leaderUnderTest{t: t, clock: time.Unix(1000, 0)}
 	loop.Now = func() time.Time { return u.clock }
 	u.groupUnderTest = newGroupUnderTest(t, 1, loop)
-	u.setConsensus(u.Bodies.(MemoryBodies).Log)
+	u.setConsensus(u.Replica.Bodies.(replica.MemoryBodies).Log)
 	u.run()
 	u.clock = u.clock.Add(2 * loop.ReadLease) // A new leader waits for former leases.
 	u.run()
@@ -205,6 +207,11 @@ func (u *leaderUnderTest) setConsensus(c raftgroup.Consensus) {
 	u.SetConsensus(c)
 }
 
+// setCluster gives a cluster to each part that uses one.
+func (u *leaderUnderTest) setCluster(c Cluster) {
+	u.config.Cluster, u.early.cluster, u.deliveries.cluster, u.turns.cluster, u.resumptions.cluster = c, c, c, c, c
+}
+
 // run runs rounds until the group is idle.
 func (u *leaderUnderTest) run() {
 	u.t.Helper()
@@ -230,7 +237,7 @@ func publishOps() []byte {
 func (u *leaderUnderTest) expectLeft(ready, unacked uint64) {
 	u.t.Helper()
 	u.run()
-	if r, h := u.dispatcher.Ready(linkQueue), u.dispatcher.Unacked(linkQueue); r != ready || h != unacked {
+	if r, h := u.Replica.Dispatcher.Ready(linkQueue), u.Replica.Dispatcher.Unacked(linkQueue); r != ready || h != unacked {
 		u.t.Errorf("the queue has %d ready and %d unacked messages, want %d and %d", r, h, ready, unacked)
 	}
 }

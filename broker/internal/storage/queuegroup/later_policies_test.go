@@ -15,7 +15,7 @@ func TestAPolicyThatIsDeletedBeforeItsCommitEnds(t *testing.T) {
 		s := u.broker.topology
 		batch := topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, s.Applied()+1, ops)
 		testsupport.Must(t, s.Apply(s.Applied()+1, batch, new(topology.Effects)))
-		u.proposeSettings([]*topology.Queue{u.record(linkQueue)})
+		u.Policies.proposeSettings([]*topology.Queue{u.Replica.Record(linkQueue)})
 	}
 	limit, err := topology.AppendPutPolicy(nil, &topology.Policy{
 		Vhost: "/", Name: "short", Pattern: "^q$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(10)},
@@ -23,7 +23,7 @@ func TestAPolicyThatIsDeletedBeforeItsCommitEnds(t *testing.T) {
 	testsupport.Must(t, err)
 	isLimited := func() bool {
 		u.run()
-		info, _ := u.state.Queue(linkQueue)
+		info, _ := u.Replica.State.Queue(linkQueue)
 		return info.Settings.LimitsLength
 	}
 	change(limit)

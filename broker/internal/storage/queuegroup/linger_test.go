@@ -103,12 +103,12 @@ func TestRequestsFlushLingeringAcks(t *testing.T) {
 				Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: one, Requeued: false}},
 			})
 			p.expect("2")
-			if _, there := u.state.Message(linkQueue, 1); !there {
+			if _, there := u.Replica.State.Message(linkQueue, 1); !there {
 				t.Fatal("the ack was applied at once, want it to linger")
 			}
 			c.ask(p)
 			u.run()
-			if _, there := u.state.Message(linkQueue, 1); there {
+			if _, there := u.Replica.State.Message(linkQueue, 1); there {
 				t.Error("the ack still lingers after the request, want it applied")
 			}
 		})

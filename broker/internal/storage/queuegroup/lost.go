@@ -6,27 +6,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ReportLost passes to Config.OnLost those of the unregistered queues that the group still holds, and that have an
-// owner or a consumer. A deletion by a client and an expiry reach the group first, so they are never reported.
+// ReportLost reports queues that end while a client still uses them. It gets the queues that the topology has
+// unregistered. It passes one to Config.OnLost if the group still holds it, and if it is exclusive or has a consumer.
+// A client's deletion and an expiry remove the queue from the group first, so they are never reported.
 //
 // Call it before Discard, so that the report precedes the consumers' cancels. Safe from any goroutine.
-func (g *Group) ReportLost(unregistered []*topology.Queue) {
+func (d *Deletions) ReportLost(unregistered []*topology.Queue) {
 	var own []*topology.Queue
 	for _, q := range unregistered {
-		if q.Group == g.config.ID {
+		if q.Group == d.replica.ID {
 			own = append(own, q)
 		}
 	}
-	if len(own) == 0 || g.config.OnLost == nil {
+	if len(own) == 0 || d.onLost == nil {
 		return
 	}
-	g.loop.Call(func() {
+	d.replica.Loop.Call(func() {
 		lost := slices.DeleteFunc(own, func(q *topology.Queue) bool {
-			_, isHeld := g.state.Queue(q.ID)
-			return !isHeld || (!q.Exclusive && g.dispatcher.Consumers(q.ID) == 0)
+			_, isHeld := d.replica.State.Queue(q.ID)
+			return !isHeld || (!q.Exclusive && d.replica.Dispatcher.Consumers(q.ID) == 0)
 		})
 		if len(lost) > 0 {
-			g.config.OnLost(lost)
+			d.onLost(lost)
 		}
 	})
 }

@@ -1,53 +1,48 @@
 package queuegroup
 
 import (
-	"context"
+	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
-// MemoryUses estimates the memory of each queue on this broker. Safe from any goroutine. O(queues).
-func (g *Group) MemoryUses(ctx context.Context) ([]queue.MemoryUse, error) {
-	return raftgroup.AskReadOnly(ctx, g.loop, func() (uses []queue.MemoryUse) {
-		g.state.MemoryUses(g.dispatcher, func(use queue.MemoryUse) {
-			if g.config.Node != nil {
-				use.Contents = 0 // The contents are on disk.
-			}
-			uses = append(uses, use)
-		})
-		return uses
-	})
+// memoryLimits owns the leader's limit for paused retries and held keys, and the warnings about memory limits.
+type memoryLimits struct {
+	replica    *replica.Replica
+	maxPending func() int64 // may be nil
+
+	pendingBytes  atomic.Int64 // see Group.PendingBytes
+	unannotatedAt int64        // when warnOfUnannotated last logged, on the group's clock
 }
 
-// limitPending gives a new leader's dispatcher its limit.
-func (g *Group) limitPending() {
-	if g.config.MaxPending != nil {
-		g.dispatcher.LimitPending(g.config.MaxPending())
+// lead gives a new leader's dispatcher its limit for paused retries and held keys.
+func (m *memoryLimits) lead() {
+	if m.maxPending != nil {
+		m.replica.Dispatcher.LimitPending(m.maxPending())
 	}
 }
 
-// PendingBytes returns the bytes that count against that limit, or 0 at a mirror. Safe from any goroutine.
-func (g *Group) PendingBytes() int64 { return g.pendingBytes.Load() }
+func (m *memoryLimits) follow() { m.pendingBytes.Store(0) }
 
-// warnOfLimited logs the queues that have reached that limit.
-func (g *Group) warnOfLimited() {
-	for _, q := range g.dispatcher.TakeLimited() {
-		info, _ := g.state.Queue(q)
-		g.loop.Logger().Warn("a queue holds back messages, because paused retries and held keys have reached their memory limit",
-			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", g.loop.Name())
+// afterDispatch logs the queues that have reached that limit, and updates pendingBytes.
+func (m *memoryLimits) afterDispatch() {
+	for _, q := range m.replica.Dispatcher.TakeLimited() {
+		info, _ := m.replica.State.Queue(q)
+		m.replica.Loop.Logger().Warn("a queue holds back messages, because paused retries and held keys have reached their memory limit",
+			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", m.replica.Loop.Name())
 	}
+	m.pendingBytes.Store(m.replica.Dispatcher.PendingBytes())
 }
 
 // warnOfUnannotated logs the first of the queues that have dropped annotations, at most once a minute.
-func (g *Group) warnOfUnannotated(queues []entry.QueueID) {
-	if len(queues) == 0 || g.time()-g.unannotatedAt < int64(time.Minute) {
+func (m *memoryLimits) warnOfUnannotated(queues []entry.QueueID) {
+	if len(queues) == 0 || m.replica.Time()-m.unannotatedAt < int64(time.Minute) {
 		return
 	}
-	g.unannotatedAt = g.time()
-	info, _ := g.state.Queue(queues[0])
-	g.loop.Logger().Warn("annotations of the outcome modified are dropped, because a message, its queue or its group has too many",
-		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", g.loop.Name())
+	m.unannotatedAt = m.replica.Time()
+	info, _ := m.replica.State.Queue(queues[0])
+	m.replica.Loop.Logger().Warn("annotations of the outcome modified are dropped, because a message, its queue or its group has too many",
+		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "group", m.replica.Loop.Name())
 }

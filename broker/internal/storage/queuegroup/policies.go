@@ -3,6 +3,7 @@ package queuegroup
 import (
 	"reflect"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -14,36 +15,42 @@ import (
 // applies the new settings on every replica. docs/contributing/architecture.md lists all steps.
 
 // maxConfigured limits how many queues are checked in each function that the group's loop runs for
-// ApplyPolicies.
+// Apply.
 const maxConfigured = 1000
 
-// ApplyPolicies computes the queues' settings from their arguments and current policies. If this
+// Policies owns the proposals that bring the queues' settings in line with their policies.
+type Policies struct {
+	replica  *replica.Replica
+	metadata Metadata
+}
+
+// Apply computes the queues' settings from their arguments and current policies. If this
 // broker leads the group, it proposes the settings that have changed. Any goroutine may call it.
-func (g *Group) ApplyPolicies(queues []*topology.Queue) {
+func (ps *Policies) Apply(queues []*topology.Queue) {
 	if len(queues) == 0 {
 		return
 	}
-	g.loop.Call(func() {
-		if g.loop.Term() == 0 {
+	ps.replica.Loop.Call(func() {
+		if ps.replica.Loop.Term() == 0 {
 			return // Only the leader proposes settings.
 		}
-		if !g.MayUseFormats() {
-			return // The rise of the level applies all policies.
+		if !ps.replica.MayUseFormats() {
+			return // All policies are applied again when the format level rises.
 		}
 		n := min(len(queues), maxConfigured)
-		g.proposeSettings(queues[:n])
-		if rest := queues[n:]; len(rest) > 0 { // Other work comes in between, at the mirrors too.
-			g.loop.After(func() { g.ApplyPolicies(rest) })
+		ps.proposeSettings(queues[:n])
+		if rest := queues[n:]; len(rest) > 0 { // The pause lets the leader and the mirrors do other work.
+			ps.replica.Loop.After(func() { ps.Apply(rest) })
 		}
 	})
 }
 
-func (g *Group) proposeSettings(queues []*topology.Queue) {
+func (ps *Policies) proposeSettings(queues []*topology.Queue) {
 	ops := raftgroup.TakeOps()
 	var proposed []proposedSettings
 	for _, q := range queues {
-		info, there := g.state.Queue(q.ID)
-		wanted := g.config.Metadata.Settings(q)
+		info, there := ps.replica.State.Queue(q.ID)
+		wanted := ps.metadata.Settings(q)
 		if next := info.Settings.Configured(wanted); there && !reflect.DeepEqual(next, info.Settings) {
 			ops = queue.AppendConfigure(ops, q.ID, next)
 			ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
@@ -54,7 +61,7 @@ func (g *Group) proposeSettings(queues []*topology.Queue) {
 		raftgroup.GiveOps(ops)
 		return
 	}
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { g.applyLaterPolicies(proposed) }}})
+	ps.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { ps.applyLaterPolicies(proposed) }}})
 }
 
 // proposedSettings are the settings that the topology wanted for a queue, when the leader proposed them.
@@ -65,14 +72,14 @@ type proposedSettings struct {
 
 // applyLaterPolicies compares those queues again whose policies have changed since their settings were proposed.
 //
-// ApplyPolicies compares with the applied settings. If a policy is set and deleted before the first change is applied,
+// Apply compares with the applied settings. If a policy is set and deleted before the first change is applied,
 // the second change looks like none. The queue would keep the deleted policy, and might drop messages by its limits.
-func (g *Group) applyLaterPolicies(proposed []proposedSettings) {
+func (ps *Policies) applyLaterPolicies(proposed []proposedSettings) {
 	var changed []*topology.Queue
 	for _, p := range proposed {
-		if q := g.record(p.queue); q != nil && !reflect.DeepEqual(g.config.Metadata.Settings(q), p.wanted) {
+		if q := ps.replica.Record(p.queue); q != nil && !reflect.DeepEqual(ps.metadata.Settings(q), p.wanted) {
 			changed = append(changed, q)
 		}
 	}
-	g.ApplyPolicies(changed)
+	ps.Apply(changed)
 }

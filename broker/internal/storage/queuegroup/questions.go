@@ -2,83 +2,102 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// questions owns the answers to clients' questions about a queue. A deposed leader or a pending publish would make
+// an answer stale, so this part decides what each answer must wait for.
+type questions struct {
+	replica     *replica.Replica
+	consumers   *consumers
+	ttl         *queueTimers // the timers for x-expires
+	absence     *absence
+	requeues    *requeues
+	relocations *relocations
+	deliveries  *deliveries
+	deletions   *Deletions
+	forecaster  *forecaster
+	counts      *Counts
+	server      *gateway.Server
+}
+
 // serveCount replies with the counts of queues. A monitoring request gets them at once. A client's
 // queue.declare gets them after leadership is confirmed. A queue.declare also counts as a use of the
 // queue, and fails if the queue is gone.
-func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
-		reply(gateway.NewCountReply(m, g.Count, nil))
+		reply(gateway.NewCountReply(m, qs.counts.Count, nil))
 		return
 	}
 	q := m.Queue
-	g.ttl.used(q)
+	qs.ttl.used(q)
+	// strictly takes no shortcut: it confirms leadership, and waits for a pending deletion.
 	strictly := func(count func(entry.QueueID) gateway.QueueCounts) {
 		from.AfterReadIndex(func() {
-			g.afterDeletion(from, q, func() {
+			qs.deletions.afterDeletion(from, q, func() {
 				var err error
-				if _, there := g.state.Queue(q); !there {
+				if _, there := qs.replica.State.Queue(q); !there {
 					err = queue.ErrNoQueue
 				}
 				reply(gateway.NewCountReply(m, count, err))
 			})
 		})
 	}
-	// answer adds the given number of publishes, which are not applied yet.
+	// answer replies now. It adds the given number of publishes, which are not applied yet.
 	answer := func(coming uint64) {
-		if !g.isThereToStay(q) {
-			strictly(g.countAlive)
+		if !qs.deletions.isThereToStay(q) {
+			strictly(qs.countAlive)
 			return
 		}
-		c := g.countAlive(q)
+		c := qs.countAlive(q)
 		c.Ready, c.Published = c.Ready+coming, c.Published+coming
 		reply(gateway.NewCountReply(m, func(entry.QueueID) gateway.QueueCounts { return c }, nil))
 	}
 	afterCommits := from.IfServed(func() { answer(0) })
+	// forecast answers before the pending publishes are committed, if their effect is certain.
 	forecast := from.IfServed(func() {
-		if coming, known := g.forecast.of(q); known && g.requeues[q] == 0 {
+		if coming, known := qs.forecaster.of(q); known && !qs.requeues.isPending(q) {
 			answer(coming)
 		} else {
-			g.loop.After(afterCommits)
+			qs.replica.Loop.After(afterCommits)
 		}
 	})
-	allowed := g.shortcutsFor(q)
+	allowed := qs.shortcutsFor(q)
 	switch {
 	case m.Reading() == gateway.Forecast && allowed.forecast:
-		g.renewForecast()
-		if allowed.lease && g.loop.HoldsReadLease() {
+		qs.forecaster.renew()
+		if allowed.lease && qs.replica.Loop.HoldsReadLease() {
 			forecast()
-			g.loop.RenewReadLease()
+			qs.replica.Loop.RenewReadLease()
 		} else {
-			g.loop.OnceLeading(forecast)
+			qs.replica.Loop.OnceLeading(forecast)
 		}
 	case m.Reading() == gateway.Leased && allowed.lease:
-		g.loop.AfterLeasedRead(afterCommits)
+		qs.replica.Loop.AfterLeasedRead(afterCommits)
 	case m.Reading() == gateway.OfClients:
-		g.server.AfterRecovery(func() { strictly(g.countWithClients) }) // A new leader must first learn of the consumers.
+		qs.server.AfterRecovery(func() { strictly(qs.countWithClients) }) // A new leader must first learn of the consumers.
 	default:
-		strictly(g.countAlive)
+		strictly(qs.countAlive)
 	}
 }
 
-// countAlive is like Count, but first applies the queue's length limit and TTL. They otherwise apply at the end
+// countAlive is like Counts.Count, but first applies the queue's length limit and TTL. They otherwise apply at the end
 // of the round, so a declaration right after a publish would count more messages than the limit allows.
-func (g *Group) countAlive(q entry.QueueID) gateway.QueueCounts {
-	info, _ := g.state.Queue(q)
+func (qs *questions) countAlive(q entry.QueueID) gateway.QueueCounts {
+	info, _ := qs.replica.State.Queue(q)
 	if s := &info.Settings; s.LimitsLength || s.LimitsBytes || s.Expires {
-		g.removeDeadNow()
+		qs.deliveries.removeDeadNow()
 	}
-	return g.Count(q)
+	return qs.counts.Count(q)
 }
 
 // afterRead is like Session.AfterReadIndex, but relies on the read lease if the queue allows that.
-func (g *Group) afterRead(from *gateway.Session, q entry.QueueID, f func()) {
-	if g.shortcutsFor(q).lease {
-		g.loop.AfterLeasedRead(from.IfServed(f))
+func (qs *questions) afterRead(from *gateway.Session, q entry.QueueID, f func()) {
+	if qs.shortcutsFor(q).lease {
+		qs.replica.Loop.AfterLeasedRead(from.IfServed(f))
 	} else {
 		from.AfterReadIndex(f)
 	}
@@ -93,24 +112,46 @@ type shortcuts struct {
 // shortcutsFor allows the forecast for a durable queue that is not being relocated. The read lease also needs a
 // classic queue without x-expires. A question restarts that timer, so an answer from a deposed leader could let
 // the real leader delete a queue in use.
-func (g *Group) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
-	info, _ := g.state.Queue(id)
-	if info.Arriving || !g.isThereToStay(id) {
+func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
+	info, _ := qs.replica.State.Queue(id)
+	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
 		return shortcuts{}
 	}
 	expires := info.Settings.UnusedFor != 0
-	g.config.Metadata.View(func(s *topology.State) {
+	qs.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
 		allowed.forecast = q != nil && !q.IsStream() && !q.AutoDelete &&
-			q.Group == g.config.ID && q.Group < entry.Volatile && q.Next == 0 && q.Former == 0
+			q.Group < entry.Volatile && staysIn(q, qs.replica.ID)
 		allowed.lease = allowed.forecast && q.Type != "quorum" && !expires
 	})
 	return allowed
 }
 
-// isThereToStay reports whether a queue exists and has no pending deletion.
-func (g *Group) isThereToStay(q entry.QueueID) bool {
-	_, there := g.state.Queue(q)
-	_, deleting := g.deletions[q]
-	return there && !deleting && !g.ttl.isDeleting(q)
+// countWithClients returns a queue's counts with only the consumers of clients (gateway.OfClients). A consumer that
+// may exist at an absent broker counts too. It takes O(consumers) time.
+func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
+	counts := qs.countAlive(q)
+	counts.Consumers = 0
+	for _, c := range qs.consumers.byID {
+		if c.Queue == q && c.isActiveClient() {
+			counts.Consumers++
+		}
+	}
+	if qs.absence.missesConsumer(q) {
+		counts.Consumers++
+	}
+	return counts
+}
+
+// serveBrowse answers a MsgBrowse. A broker that has lost the lead doesn't answer: the next leader does.
+func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message)) {
+	if qs.replica.Dispatcher == nil {
+		return
+	}
+	var refs []entry.Ref
+	qs.replica.Dispatcher.Browse(m.Queue, 0, func(one queue.Browsed) bool {
+		refs = append(refs, one.Ref)
+		return true
+	})
+	reply(gateway.NewBrowseReply(refs[max(len(refs)-m.BrowseLimit(), 0):])) // A queue may exceed its length limit during a relocation.
 }

@@ -192,7 +192,7 @@ func TestARedeclarationWaitsForTheDeletionOfAnExpiredQueue(t *testing.T) {
 	proposals := u.consensus.(*stalledConsensus)
 	commits := &heldConsensus{Consensus: proposals, held: true}
 	u.setConsensus(commits)
-	u.renewForecast()
+	u.forecaster.renew()
 	proposals.stalled = false
 	b1.Submit(&gateway.Submission{Ops: queue.AppendConfigure(raftgroup.TakeOps(), newQueue, queue.Settings{Vhost: "/", Name: "new"})})
 	u.run()
@@ -215,7 +215,7 @@ func TestARedeclarationWithoutALeaseWaitsForTheMirrorsButNotForACommit(t *testin
 			u, b1, resume := newLeaseTest(t, change)
 			commits := &heldConsensus{Consensus: u.consensus, held: true}
 			u.setConsensus(commits)
-			u.renewForecast()
+			u.forecaster.renew()
 			b1.send(2)
 			b1.count(gateway.Forecast)
 			b1.expect("")

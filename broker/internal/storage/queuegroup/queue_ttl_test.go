@@ -58,7 +58,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		u.run()
 		b2.LaneRestored("leader")
 		u.run()
-		if n := u.dispatcher.Consumers(newQueue); n != 1 || b2.cancels > 0 {
+		if n := u.Replica.Dispatcher.Consumers(newQueue); n != 1 || b2.cancels > 0 {
 			t.Errorf("got %d consumers and %d cancels, want 1 and 0", n, b2.cancels)
 		}
 	})

@@ -40,7 +40,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		u.Wake()
 		u.run()
 		expect(t, *answers, nil)
-		if n := u.dispatcher.Consumers(newQueue); n != 1 {
+		if n := u.Replica.Dispatcher.Consumers(newQueue); n != 1 {
 			t.Errorf("the queue has %d consumers, want 1", n)
 		}
 	})
@@ -90,7 +90,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		order.stalled = false
 		u.Wake()
 		u.run()
-		if n := u.dispatcher.Consumers(newQueue); n != 0 || len(*answers) != 1 {
+		if n := u.Replica.Dispatcher.Consumers(newQueue); n != 0 || len(*answers) != 1 {
 			t.Errorf("got %d consumers and the replies %v, want no consumer and one reply", n, *answers)
 		}
 	})

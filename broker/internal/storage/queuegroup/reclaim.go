@@ -5,31 +5,33 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// serveReclaim answers a gateway.MsgReclaim. A drain waits until the earlier publishes are applied, and until
-// the dispatcher has delivered them.
-func (g *Group) serveReclaim(from *gateway.Session, m *gateway.Message) {
+// serveReclaim answers a gateway.MsgReclaim, which takes back a consumer's unused credit. The answer follows the
+// deliveries of this round. If the client asks for a drain, the answer also waits until the earlier publishes are
+// applied, and until the dispatcher has delivered them.
+func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	answer := from.IfServed(func() {
-		if c := g.consumers.byID[m.Consumer.ID]; c != nil {
-			g.dispatcher.Reattach(c.ID, c.MaxUnwritten)
+		if c := ds.consumers.byID[m.Consumer.ID]; c != nil {
+			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten) // All its credit now counts as used.
 		}
 		from.Reply(m, gateway.NewReply(nil))
 	})
-	g.server.AfterRecovery(func() {
+	ds.server.AfterRecovery(func() {
 		if !m.Drains() {
-			g.afterDispatch = append(g.afterDispatch, answer)
+			ds.afterDispatch = append(ds.afterDispatch, answer)
 			return
 		}
 		from.AfterReadIndex(func() {
-			g.loop.After(func() { g.afterDrain(m.Consumer.ID, answer) })
+			ds.replica.Loop.After(func() { ds.afterDrain(m.Consumer.ID, answer) })
 		})
 	})
 }
 
-// afterDrain calls done after the first round in which no message for the consumer waits for the high-water mark.
-func (g *Group) afterDrain(id queue.ConsumerID, done func()) {
-	g.afterDispatch = append(g.afterDispatch, func() {
-		if g.dispatcher.AwaitsReserve(id) {
-			g.afterDrain(id, done)
+// afterDrain calls done once the consumer has got all messages that it can get. A message above the delivery
+// high-water mark must wait until a higher mark is committed, so that may take several rounds.
+func (ds *deliveries) afterDrain(id queue.ConsumerID, done func()) {
+	ds.afterDispatch = append(ds.afterDispatch, func() {
+		if ds.replica.Dispatcher.AwaitsReserve(id) {
+			ds.afterDrain(id, done)
 		} else {
 			done()
 		}
@@ -37,9 +39,9 @@ func (g *Group) afterDrain(id queue.ConsumerID, done func()) {
 }
 
 // finishDispatch runs what has waited for the deliveries of this round.
-func (g *Group) finishDispatch() {
-	waiting := g.afterDispatch
-	g.afterDispatch = nil
+func (ds *deliveries) finishDispatch() {
+	waiting := ds.afterDispatch
+	ds.afterDispatch = nil
 	for _, f := range waiting {
 		f()
 	}

@@ -23,11 +23,11 @@ func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	consumers := func(want int) {
 		t.Helper()
 		u.run()
-		if n := u.Count(linkQueue).Consumers; n != want {
+		if n := u.Counts.Count(linkQueue).Consumers; n != want {
 			t.Errorf("the queue has %d consumers, want %d", n, want)
 		}
 	}
-	u.expel(linkQueue)
+	u.relocations.expel(linkQueue)
 	b1.consume(1, asCarrier)
 	b1.expect("3 4")
 	consumers(2)

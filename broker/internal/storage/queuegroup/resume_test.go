@@ -183,7 +183,7 @@ func TestALinksReturnsDoNotCountAsDeliveries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, b1, b2 := newLeaderWithTwoPeers(t)
-			u.config.DeadLetters = &deadLetterLog{}
+			u.Deaths.Worker = &deadLetterLog{}
 			limited := queue.Settings{Vhost: "/", Name: "q", LimitsDeliveries: true}
 			b1.Submit(&gateway.Submission{Ops: queue.AppendConfigure(nil, linkQueue, limited)})
 			b2.consume(2, prefetch(2), func(c *queue.Consumer) { c.OfLink = true })
@@ -228,7 +228,7 @@ func TestChannelClosedDuringLinkOutageRequeuesItsMessages(t *testing.T) {
 	b1.expect("")
 	b2.returns()
 	b1.expect("1r 2r")
-	if n := u.dispatcher.Consumers(linkQueue); n != 1 {
+	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 1 {
 		t.Errorf("the queue has %d consumers, want 1", n)
 	}
 }

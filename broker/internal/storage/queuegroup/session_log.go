@@ -4,16 +4,27 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionLog tracks the gateway sessions that are recorded in the group's log. A leader records a
+// sessionLog owns the list of gateway sessions in the group's log. A leader records a
 // session there ("logs" it) before it delivers to that session. So the next leader knows which
 // gateways must report their unacked messages. The messages of a session that is gone are delivered
 // again, marked as redelivered.
 type sessionLog struct {
+	replica *replica.Replica
+	deaths  *deaths.Tracker
+	server  *gateway.Server
+
+	term *termSessions // nil while another broker leads
+}
+
+// termSessions is the state of a sessionLog in one term.
+type termSessions struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
 	// The leader believes the reports of trusted sessions only. A session is trusted if an earlier
@@ -29,13 +40,26 @@ type sessionLog struct {
 	newcomers []func()
 }
 
-func newSessionLog(earlier []entry.SessionID) *sessionLog {
-	l := &sessionLog{earlier: earlier, logged: make(map[entry.SessionID]bool), trusted: make(map[entry.SessionID]bool)}
+// lead reads the sessions that earlier leaders logged.
+func (l *sessionLog) lead() {
+	earlier := l.replica.State.Recipients()
+	l.term = &termSessions{earlier: earlier, logged: make(map[entry.SessionID]bool), trusted: make(map[entry.SessionID]bool)}
 	for _, s := range earlier {
-		l.logged[s], l.trusted[s] = true, true
+		l.term.logged[s], l.term.trusted[s] = true, true
 	}
-	return l
 }
+
+func (l *sessionLog) follow() { l.term = nil }
+
+// trust is called when a session has finished reporting to this leader.
+func (l *sessionLog) trust(from *gateway.Session) { l.term.trusted[from.ID()] = true }
+
+func (l *sessionLog) isRecovered() bool { return l.term.recovered }
+
+func (l *sessionLog) setRecovered() { l.term.recovered = true }
+
+// hasPendingOps reports whether deliveries must wait for an op of proposeBeforeDispatch.
+func (l *sessionLog) hasPendingOps() bool { return l.term.pending > 0 }
 
 // logSession logs a session whose clients want messages. Nothing is delivered until that op is
 // committed.
@@ -43,80 +67,63 @@ func newSessionLog(earlier []entry.SessionID) *sessionLog {
 // An untrusted session is logged only after it has resumed. If it were logged earlier and this leader
 // failed, the next leader would trust the session. That leader would then give the session messages
 // that other clients have received since.
-func (g *Group) logSession(from *gateway.Session) {
-	l := g.sessions
-	if l.trusted[from.ID()] && !l.logged[from.ID()] {
-		l.logged[from.ID()] = true
-		g.proposeBeforeDispatch(queue.AppendAddRecipient(raftgroup.TakeOps(), from.ID()))
+func (l *sessionLog) logSession(from *gateway.Session) {
+	if l.term.trusted[from.ID()] && !l.term.logged[from.ID()] {
+		l.term.logged[from.ID()] = true
+		l.proposeBeforeDispatch(queue.AppendAddRecipient(raftgroup.TakeOps(), from.ID()))
 	}
 }
 
-// unlogSession removes a session from the log. It appends the op for the removal to g.ownOps. The ops
+// unlogSession removes a session from the log. It appends the op for the removal to the group's own ops. The ops
 // that requeue the session's messages will be appended there too. All of these ops come after the
 // session's submissions, so the session's acks still take effect.
-func (g *Group) unlogSession(from *gateway.Session) {
-	l := g.sessions
-	delete(l.trusted, from.ID())
-	if !l.logged[from.ID()] {
+func (l *sessionLog) unlogSession(from *gateway.Session) {
+	delete(l.term.trusted, from.ID())
+	if !l.term.logged[from.ID()] {
 		return
 	}
-	delete(l.logged, from.ID())
-	for _, q := range g.deadLettering.busy() {
-		if slices.ContainsFunc(g.deadLettering.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 }) { // This session may have rejected the messages.
-			g.ownOps = queue.AppendMarkRedelivered(g.ownOps, q)
+	delete(l.term.logged, from.ID())
+	for _, q := range l.deaths.Busy() {
+		if l.deaths.HasRejections(q) { // This session may have rejected the messages.
+			l.replica.OwnOps = queue.AppendMarkRedelivered(l.replica.OwnOps, q)
 		}
 	}
-	g.ownOps = queue.AppendRemoveRecipient(g.ownOps, from.ID())
-}
-
-// PrepareDispatch reports whether messages may be delivered. It is called once the leader has
-// stopped waiting for gateways. It returns false until every message that a missing session may
-// have held is marked as redelivered in the log.
-func (g *Group) PrepareDispatch() bool {
-	l := g.sessions
-	if !l.recovered {
-		l.recovered = true
-		g.dispatcher.Recovered()
-		if g.missesBroker() { // The log doesn't say what its clients consume.
-			g.expectReturn(func(entry.QueueID) bool { return true })
-			for q := range g.state.UnsortedQueues() {
-				g.absence.miss(q)
-			}
-		}
-		if ops := g.redeliverMissing(); len(ops) > 0 {
-			g.holdTurns()
-			g.proposeBeforeDispatch(ops)
-		}
-		waiting := l.newcomers
-		l.newcomers = nil
-		for _, serve := range waiting {
-			serve()
-		}
-	}
-	return l.pending == 0
+	l.replica.OwnOps = queue.AppendRemoveRecipient(l.replica.OwnOps, from.ID())
 }
 
 // afterReports runs f once the leader has stopped waiting for the gateways' reports, and before its first
 // delivery. Unlike gateway.Server.AfterRecovery, it waits for no commit.
-func (g *Group) afterReports(f func()) {
-	if l := g.sessions; !l.recovered {
-		l.newcomers = append(l.newcomers, f)
+func (l *sessionLog) afterReports(f func()) {
+	if !l.term.recovered {
+		l.term.newcomers = append(l.term.newcomers, f)
 		return
 	}
 	f()
 }
 
+// hasNewcomers reports whether a callback of afterReports waits.
+func (l *sessionLog) hasNewcomers() bool { return len(l.term.newcomers) > 0 }
+
+// serveNewcomers runs the callbacks of afterReports.
+func (l *sessionLog) serveNewcomers() {
+	waiting := l.term.newcomers
+	l.term.newcomers = nil
+	for _, serve := range waiting {
+		serve()
+	}
+}
+
 // trustsReportOf reports whether no leader has given up the unacked messages that a session reports.
-func (g *Group) trustsReportOf(from *gateway.Session) bool {
-	return !g.sessions.recovered && !g.MayBeReassigned(from.ID())
+func (l *sessionLog) trustsReportOf(from *gateway.Session) bool {
+	return !l.term.recovered && !l.MayBeReassigned(from.ID())
 }
 
 // redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that
 // mark as redelivered any message that the missing sessions may have held. The ops also remove
 // sessions without a gateway from the log.
-func (g *Group) redeliverMissing() (ops []byte) {
-	for _, s := range g.sessions.earlier {
-		from := g.server.Session(s)
+func (l *sessionLog) redeliverMissing() (ops []byte) {
+	for _, s := range l.term.earlier {
+		from := l.server.Session(s)
 		if from != nil && from.Ready() {
 			continue
 		}
@@ -124,7 +131,7 @@ func (g *Group) redeliverMissing() (ops []byte) {
 			ops = queue.AppendMarkRedelivered(raftgroup.TakeOps(), 0)
 		}
 		if from == nil {
-			delete(g.sessions.logged, s)
+			delete(l.term.logged, s)
 			ops = queue.AppendRemoveRecipient(ops, s)
 		}
 	}
@@ -132,9 +139,9 @@ func (g *Group) redeliverMissing() (ops []byte) {
 }
 
 // AllSessionsKnown reports whether all sessions that earlier leaders logged have resumed.
-func (g *Group) AllSessionsKnown() bool {
-	return !slices.ContainsFunc(g.sessions.earlier, func(s entry.SessionID) bool {
-		from := g.server.Session(s)
+func (l *sessionLog) AllSessionsKnown() bool {
+	return !slices.ContainsFunc(l.term.earlier, func(s entry.SessionID) bool {
+		from := l.server.Session(s)
 		return from == nil || !from.Ready()
 	})
 }
@@ -142,13 +149,13 @@ func (g *Group) AllSessionsKnown() bool {
 // MayBeReassigned reports whether the messages that a session claims may have gone to other
 // clients. That is the case if an earlier leader dropped the session, and the session has not
 // finished reporting to this leader.
-func (g *Group) MayBeReassigned(s entry.SessionID) bool { return !g.sessions.trusted[s] }
+func (l *sessionLog) MayBeReassigned(s entry.SessionID) bool { return !l.term.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.
 // It does not wait for the ack quorum, which may be more than a majority while a replica is being
 // replaced.
-func (g *Group) proposeBeforeDispatch(ops []byte) {
-	l := g.sessions
-	l.pending++
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { l.pending-- }}})
+func (l *sessionLog) proposeBeforeDispatch(ops []byte) {
+	term := l.term // The callback must not change a later term.
+	term.pending++
+	l.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { term.pending-- }}})
 }

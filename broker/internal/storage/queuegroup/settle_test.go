@@ -84,8 +84,8 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 		s.arrive(arrived)
 		s.group.BrokerLost("b2")
 		s.play()
-		if info, _ := s.group.state.Queue(q); s.group.dispatcher.Ready(q) != info.Messages {
-			t.Errorf("after %d of %d gateway messages, the queue has %d messages and %d are ready; want all ready", arrived, len(s.sent)+arrived, info.Messages, s.group.dispatcher.Ready(q))
+		if info, _ := s.group.Replica.State.Queue(q); s.group.Replica.Dispatcher.Ready(q) != info.Messages {
+			t.Errorf("after %d of %d gateway messages, the queue has %d messages and %d are ready; want all ready", arrived, len(s.sent)+arrived, info.Messages, s.group.Replica.Dispatcher.Ready(q))
 		}
 	}
 }
@@ -100,11 +100,11 @@ func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 		s.deliverOne(queue.Consumer{ID: 1, Channel: 1, Queue: q, MaxUnwritten: 10, NoAck: noAck})
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
 		if !noAck {
-			s.group.dispatcher.Settle(1, q, one) // The ack's op is still pending.
+			s.group.Replica.Dispatcher.Settle(1, q, one) // The ack's op is still pending.
 		}
 		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendRequeue(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
-		if ready := s.group.dispatcher.Ready(q); ready != 0 {
+		if ready := s.group.Replica.Dispatcher.Ready(q); ready != 0 {
 			t.Errorf("with no-ack %v: %d messages are ready, want 0", noAck, ready)
 		}
 	}
@@ -124,8 +124,8 @@ func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 			s.group.BrokerLost("b2")
 			s.play()
 		}
-		if info, _ := s.group.state.Queue(q); info.Messages != 1 || s.group.dispatcher.Ready(q) != 1 {
-			t.Errorf("after %d gateway messages, the queue has %d messages and %d are ready; want 1 and 1", arrived, info.Messages, s.group.dispatcher.Ready(q))
+		if info, _ := s.group.Replica.State.Queue(q); info.Messages != 1 || s.group.Replica.Dispatcher.Ready(q) != 1 {
+			t.Errorf("after %d gateway messages, the queue has %d messages and %d are ready; want 1 and 1", arrived, info.Messages, s.group.Replica.Dispatcher.Ready(q))
 		}
 		if last {
 			return

@@ -11,40 +11,34 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file implements raftgroup.StateMachine, which the loop calls.
+// This file implements raftgroup.StateMachine, which the loop calls, and the methods that write and restore checkpoints.
 
 // AppendBatch begins an entry. It adds the group's own ops to the entry, so that updates of
 // high-water marks and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
-	dst = queue.AppendBatch(dst, g.time())
-	if skew := g.skew(); skew != 0 {
+	dst = queue.AppendBatch(dst, g.Replica.Time())
+	if skew := g.streams.skew(); skew != 0 {
 		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
 	}
 	if !g.server.Recovering() {
-		g.ownOps = g.dispatcher.AppendUnackedReports(g.ownOps)
+		g.Replica.OwnOps = g.Replica.Dispatcher.AppendUnackedReports(g.Replica.OwnOps)
 	}
 	if g.loop.LastWasEarly() {
-		g.dispatcher.WidenMargins()
+		g.Replica.Dispatcher.WidenMargins()
 	}
-	if g.ownOps = g.dispatcher.AppendReserves(g.ownOps); len(g.ownOps) > 0 {
-		dst = queue.AppendSubmission(dst, 0, 0, g.ownOps)
+	g.Replica.OwnOps = g.Replica.Dispatcher.AppendReserves(g.Replica.OwnOps)
+	if len(g.Replica.OwnOps) > 0 {
+		dst = queue.AppendSubmission(dst, 0, 0, g.Replica.OwnOps)
 	}
 	return dst
 }
 
 // Proposed clears the group's own ops, because the entry that was just proposed contains them.
-func (g *Group) Proposed() { g.ownOps = g.ownOps[:0] }
+func (g *Group) Proposed() { g.Replica.OwnOps = g.Replica.OwnOps[:0] }
 
 // AppendSubmission appends a submission to an entry.
 func (g *Group) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops []byte) []byte {
 	return queue.AppendSubmission(dst, s, seq, ops)
-}
-
-// proposeOwn proposes the group's own ops now, ahead of other pending submissions.
-func (g *Group) proposeOwn() {
-	ops := append(raftgroup.TakeOps(), g.ownOps...)
-	g.ownOps = g.ownOps[:0]
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops})
 }
 
 // Apply applies a committed entry.
@@ -55,49 +49,43 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.config.Thinner.Grow(len(payload))
 	}
 	fx := &g.effects
-	fx.ListPut = len(g.followers) > 0
-	fx.Losses = g.wantedLosses()
-	if err := g.state.Apply(index, payload, fx); err != nil {
+	fx.ListPut = g.Captures.HasFollowers()
+	fx.Losses = g.tracer.wantedLosses()
+	if err := g.Replica.State.Apply(index, payload, fx); err != nil {
 		return err
 	}
 	g.setClock(index, payload)
-	g.applyToStreams(fx, index)
-	g.followEntry(fx)
-	g.traceLosses(fx)
-	g.checkBounds(fx)
+	g.streams.write(fx, index)
+	g.Captures.Applied(fx)
+	g.tracer.traceLosses(fx)
+	g.Bounds.Applied(fx)
 	if fx.Enqueued {
 		g.config.Counters.Enqueues.Add(1)
 	}
 	for _, q := range fx.Deleted {
-		delete(g.traffic, q)
-		g.forgetDeadLettering(q)
-		delete(g.inherited, q)
+		g.recorder.Forget(q)
+		g.Deaths.Forget(q)
 	}
-	if g.dispatcher != nil {
-		for _, c := range g.dispatcher.Applied(fx) {
-			g.cancel(c)
+	if g.Replica.Dispatcher != nil {
+		for _, c := range g.Replica.Dispatcher.Applied(fx) {
+			g.attachments.cancel(c)
 		}
-		g.changes.applied(fx)
-		g.updateTTL(fx)
-		g.countAdopted(fx)
-		g.countRemoved(fx)
-		g.countDuplicates(fx)
-		g.countRetries(fx)
-		g.warnOfUnannotated(fx.Unannotated)
-		g.noteNewStreams(fx.Created)
-		g.warnOfStaleOffsets(fx.StaleOffsets)
-		g.warnOfForgottenOffsets(fx.ForgottenOffsets)
-		g.forecast.applied(fx.Results)
-		g.arrived(fx)
+		g.expiry.applied(fx)
+		g.autoDelete.applied(fx)
+		g.recorder.Applied(fx)
+		g.memory.warnOfUnannotated(fx.Unannotated)
+		g.streams.applied(fx)
+		g.forecaster.applied(fx.Results)
+		g.relocations.arrived(fx)
 	}
 	for i := range fx.Results {
 		r := &fx.Results[i]
 		g.loop.Complete(r.Session, r.Seq, index, raftgroup.Outcome{Ops: r.Ops, Index: index})
-		if g.dispatcher == nil && g.config.Gateway != nil {
+		if g.Replica.Dispatcher == nil && g.config.Gateway != nil {
 			g.config.Gateway.AppliedAtMirror(term, g.config.Node.VoterCount(), r, index)
 		}
 	}
-	g.released = append(g.released, fx.Released...)
+	g.compaction.applied(fx)
 	g.applied.set(index)
 	return nil
 }
@@ -105,107 +93,115 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 // Lead starts serving consumers. Nothing is delivered until the gateways of the living brokers have
 // reported their unacked messages.
 func (g *Group) Lead(term uint64) {
-	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
-	g.hasStreams = len(g.state.Streams()) > 0
-	g.dispatcher.Inherit(g.config.Inherited)
-	g.limitPending()
-	g.dispatcher.SweepIf(g.MayUseFormats)
-	g.releaseBodies()
-	g.startTTL()
-	g.beginAbsenceGrace()
-	g.startCounting()
-	g.inheritDeadLettering()
+	g.Replica.Dispatcher = queue.NewDispatcher(g.Replica.State)
+	g.sessions.lead()
+	g.requeues.lead()
+	g.streams.lead()
+	g.Replica.Dispatcher.Inherit(g.config.Inherited)
+	g.memory.lead()
+	g.Replica.Dispatcher.SweepIf(g.Replica.MayUseFormats)
+	g.compaction.releaseBodies()
+	g.startTimers()
+	g.absence.beginGrace()
+	g.recorder.Lead()
+	g.Deaths.Lead()
 	g.config.Metadata.TakeLead(g)
 	g.server.Lead()
 	g.config.AnnounceLead(term)
 }
 
+// startTimers starts the timers for x-expires and for auto-delete. One pass over the queues serves both.
+func (g *Group) startTimers() {
+	g.ttl.start(g.loop.Now)
+	g.autoDelete.unconsumed.start(g.loop.Now)
+	for _, q := range g.Replica.State.QueuesWith(func(s *queue.Settings) bool { return s.UnusedFor != 0 || s.HadConsumer }) {
+		g.expiry.watchQueue(q)
+		g.autoDelete.watchQueue(q)
+	}
+}
+
 // Follow drops the leader-only state.
 func (g *Group) Follow() {
 	g.server.Follow()
-	g.deposed.Notify()
+	g.Operator.deposed.Notify()
 	g.config.Tap.LostLead()
-	g.cancelDeadLettering()
-	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
-	g.unconsumed, g.changes = queueTTL{}, changes{}
-	g.pendingBytes.Store(0)
+	g.Deaths.CancelJobs()
+	g.Replica.Dispatcher, g.Replica.OwnOps = nil, g.Replica.OwnOps[:0]
+	g.sessions.follow()
+	g.recorder.Follow()
+	g.ttl.stop()
+	g.autoDelete.unconsumed.stop()
+	g.memory.follow()
 	g.consumers.clear()
-	clear(g.onArrival)
-	g.lateRejections = nil
-	clear(g.departing)
-	g.closing, g.demandCalls, g.forecast, g.afterDispatch = nil, nil, nil, nil
-	clear(g.receivers)
-	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]
+	g.relocations.follow()
+	g.rejections.Follow()
+	g.closings.follow()
+	g.demand.follow()
+	g.forecaster.follow()
+	g.deliveries.follow()
 }
 
 // AfterRound runs after all committed entries are applied. A leader then dispatches messages,
 // removes dead messages and deletes unused queues.
 func (g *Group) AfterRound() {
-	if g.state.UsesDelays() {
-		g.delays.Store(true)
-		g.prepareEntries()
-	}
-	if g.dispatcher != nil {
-		g.finishClosing()
-		g.dispatcher.AdvanceClock(g.time())
-		g.repeatLateRejections()
+	g.Delays.afterRound()
+	if g.Replica.Dispatcher != nil {
+		g.closings.finishClosing()
+		g.Replica.Dispatcher.AdvanceClock(g.Replica.Time())
+		g.rejections.RepeatLate()
 		if !g.server.Recovering() {
-			g.dispatch()
-			g.warnOfLimited()
-			g.pendingBytes.Store(g.dispatcher.PendingBytes())
-			g.removeDead()
-			g.proposeDue()
-			g.proposeTrim()
-			g.deleteUnused()
-			g.deleteUnconsumed()
-			g.endOrphans()
-			g.answerDemandCalls()
-			g.passTurns()
-			if g.dispatcher.NeedsReserve() {
-				g.ownOps = g.dispatcher.AppendReserves(g.ownOps)
+			g.deliveries.dispatch()
+			g.memory.afterDispatch()
+			g.Deaths.RemoveDead()
+			g.Delays.proposeDue()
+			g.streams.proposeTrim()
+			g.expiry.deleteUnused()
+			g.autoDelete.deleteUnconsumed()
+			g.absence.endOrphans()
+			g.demand.answerCalls()
+			g.turns.passTurns()
+			if g.Replica.Dispatcher.NeedsReserve() {
+				g.Replica.OwnOps = g.Replica.Dispatcher.AppendReserves(g.Replica.OwnOps)
 			}
 		}
-		g.sendDeliveries()
-		g.finishDispatch()
-		g.startDeadLettering()
-		if len(g.ownOps) > 0 {
-			g.proposeOwn()
+		g.deliveries.sendDeliveries()
+		g.deliveries.finishDispatch()
+		g.Deaths.StartJobs()
+		if len(g.Replica.OwnOps) > 0 {
+			g.Replica.ProposeOwn()
 		}
 		g.server.AfterRound()
 	}
-	g.dropUnusedEntries()
-	g.freeSpace()
+	g.compaction.dropUnusedEntries()
+	g.compaction.freeSpace()
 }
 
 // NextDue returns when the next message is due, or the next message or queue may expire. Only a leader has such deadlines.
 func (g *Group) NextDue() (due time.Time, idle bool) {
-	if g.dispatcher == nil {
+	if g.Replica.Dispatcher == nil {
 		return time.Time{}, true
 	}
-	if !g.server.Idle() || len(g.ownOps) > 0 || len(g.deadLettering.due) > 0 {
+	if !g.server.Idle() || len(g.Replica.OwnOps) > 0 || g.Deaths.HasDue() {
 		return time.Time{}, false
 	}
-	note := func(at int64, any bool) {
-		if !any {
-			return
-		}
-		now := g.time()
-		if next := g.loop.Now().Add(time.Duration(max(at, now) - now)); due.IsZero() || next.Before(due) {
-			due = next
+	note := func(at time.Time, any bool) {
+		if any && (due.IsZero() || at.Before(due)) {
+			due = at
 		}
 	}
-	note(g.dispatcher.NextExpiry())
-	note(g.dispatcher.NextDue())
-	note(g.nextTrim())
-	note(g.turnsHeldUntil, len(g.consumers.teams.changed) > 0) // Also once it has passed: a quiescent leader starts no turn.
-	for _, checks := range [...]checkHeap{g.ttl.checks, g.unconsumed.checks} {
-		if len(checks) > 0 && (due.IsZero() || checks[0].check.Before(due)) {
-			due = checks[0].check
+	noteGroupTime := func(at int64, any bool) {
+		if any {
+			now := g.Replica.Time()
+			note(g.loop.Now().Add(time.Duration(max(at, now)-now)), true)
 		}
 	}
-	if len(g.absence.orphans) > 0 && (due.IsZero() || g.absence.graceEnd.Before(due)) {
-		due = g.absence.graceEnd
-	}
+	noteGroupTime(g.Replica.Dispatcher.NextExpiry())
+	noteGroupTime(g.Replica.Dispatcher.NextDue())
+	noteGroupTime(g.streams.nextTrim())
+	noteGroupTime(g.turns.nextPass())
+	note(g.ttl.nextCheck())
+	note(g.autoDelete.unconsumed.nextCheck())
+	note(g.absence.nextCheck())
 	return due, true
 }
 
@@ -213,18 +209,18 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 // connections end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
-	g.deposed.Notify()
+	g.Operator.deposed.Notify()
 	if g.config.Streams != nil {
 		g.config.Streams.Close()
 	}
-	g.cancelDeadLettering()
+	g.Deaths.CancelJobs()
 	g.loop.Logger().Debug("group ended", slog.Uint64("group", uint64(g.config.ID)), slog.Any("err", err))
 }
 
 // Snapshot returns a function that writes the current state. The function may run on another
 // goroutine while the state keeps changing.
 func (g *Group) Snapshot() func(io.Writer) error {
-	return g.afterStreamsSynced(g.state.Snapshot().Checkpoint)
+	return g.streams.afterStreamsSynced(g.Replica.State.Snapshot().Checkpoint)
 }
 
 // Restore reads a checkpoint that the leader has sent, and fetches the segments of its streams. It returns a
@@ -241,8 +237,8 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 		return nil, fmt.Errorf("checkpoint of group %d at %v: %w", g.config.ID, at, err)
 	}
 	return func() {
-		g.dropFollowers()
-		g.state = state
+		g.Captures.DropFollowers()
+		g.Replica.State = state
 		if g.config.Streams != nil {
 			g.config.Streams.Reset(state.Streams(), at.Index)
 		}
@@ -254,7 +250,20 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 // uncommitted entry at the index of a checkpoint's entry, and a reader would mistake the uncommitted
 // entry for the committed one.
 func (g *Group) Installed() {
-	g.retained = false
-	g.dropUnusedEntries()
-	g.applied.set(g.state.Applied())
+	g.compaction.installed()
+	g.applied.set(g.Replica.State.Applied())
 }
+
+// setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
+// therefore fresh. It skips raft's own entries, which carry no time.
+func (g *Group) setClock(index uint64, payload []byte) {
+	if len(payload) == 0 || g.Replica.Dispatcher != nil || g.config.Cluster == nil {
+		return
+	}
+	if last := g.config.Cluster.LeaderPosition(g.ID()); last.Index > 0 && index >= last.Index {
+		g.Replica.FollowClock(last.Term)
+	}
+}
+
+// Weight implements raftgroup.Snapshotter.
+func (g *Group) Weight() int64 { return g.Replica.State.Weight() }

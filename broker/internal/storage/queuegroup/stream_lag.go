@@ -1,20 +1,11 @@
 package queuegroup
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// retentionReply needs no ReadIndex, because its figures are only shown.
-func (g *Group) retentionReply(q entry.QueueID, offsets []uint64) *gateway.Message {
-	if _, there := g.state.Stream(q, ""); !there {
-		return gateway.NewReply(queue.ErrNoQueue)
-	}
-	return gateway.NewRetentionReply(g.state.RetentionUsed(q, offsets, g.time()))
-}
-
-// NamedReaders describes the stored offsets of a stream. Its lists have one order.
+// NamedReaders describes the stored offsets of a stream. Each reader has the same index in all three lists.
 type NamedReaders struct {
 	Stream        queue.StreamInfo
 	Names         []string
@@ -22,18 +13,18 @@ type NamedReaders struct {
 	RetentionUsed []float64
 }
 
-// NamedReaders costs O(stored offsets + segments). REQUIRES: it runs in the group's loop.
-func (g *Group) NamedReaders(q entry.QueueID) NamedReaders {
-	info, there := g.state.Stream(q, "")
+// NamedReaders returns a stream's stored offsets. It costs O(stored offsets + segments). REQUIRES: it runs in the group's loop.
+func (cs *Counts) NamedReaders(q entry.QueueID) NamedReaders {
+	info, there := cs.replica.State.Stream(q, "")
 	if !there {
 		return NamedReaders{}
 	}
-	names, positions := g.state.ReaderOffsets(q)
+	names, positions := cs.replica.State.ReaderOffsets(q)
 	if len(names) == 0 {
 		return NamedReaders{}
 	}
 	for i := range positions {
 		positions[i]++ // The place before offset 0 is stored as the highest number, which wraps around.
 	}
-	return NamedReaders{info, names, positions, g.state.RetentionUsed(q, positions, g.time())}
+	return NamedReaders{info, names, positions, cs.replica.State.RetentionUsed(q, positions, cs.replica.Time())}
 }

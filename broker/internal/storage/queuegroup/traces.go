@@ -2,9 +2,10 @@ package queuegroup
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -13,17 +14,26 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Only the leader tells traces what a queue has discarded, when it applies the entry. So neither a mirror nor a
-// replay repeats a step. A filter needs the message, which may be on disk. So another goroutine examines the
-// messages, and the group releases no entry meanwhile.
+// A trace shows the steps that a message takes. This file reports the steps that no connection sees: a queue discards
+// or refuses a message, or takes it back from a lost broker. Only the leader reports them, so that neither a mirror
+// nor a replay of the log repeats a step.
+//
+// A trace's filter needs the message's content, and reading that from the disk would stall the loop. So the loop only
+// lists the messages, and another goroutine examines them. The group releases no entry meanwhile.
 
 // maxUnexamined bounds the messages that wait for that goroutine.
 const maxUnexamined = 100_000
 
-// tracing is a group's state for traces. The loop owns it.
-type tracing struct {
+// tracer owns the messages whose steps the traces have yet to see.
+type tracer struct {
+	replica  *replica.Replica
+	deaths   *deaths.Tracker
+	tap      *traces.Tap // may be nil
+	spawn    func(func()) bool
+	isEnding func() bool
+
 	waiting   []unexamined
-	examining bool
+	examining bool // the goroutine runs
 }
 
 // unexamined is a message that has taken a step.
@@ -44,28 +54,28 @@ type sharedStep struct {
 }
 
 // newStep returns nil if no trace follows the queue's messages.
-func (g *Group) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason) *sharedStep {
-	record := cmp.Or(g.record(q), g.deadLettering.unregistered[q])
+func (t *tracer) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason) *sharedStep {
+	record := cmp.Or(t.replica.Record(q), t.deaths.KeptRecord(q))
 	if record == nil || record.IsHidden() {
 		return nil
 	}
-	scope := g.config.Tap.OfQueue(record.Vhost, record.Name)
+	scope := t.tap.OfQueue(record.Vhost, record.Name)
 	if !scope.HasWatches() {
 		return nil
 	}
-	return &sharedStep{scope: scope, at: g.config.Tap.Now(), queue: record, kind: kind, reason: reason}
+	return &sharedStep{scope: scope, at: t.tap.Now(), queue: record, kind: kind, reason: reason}
 }
 
 // wantedLosses returns queue.Effects.Losses for the next entry.
-func (g *Group) wantedLosses() *queue.Losses {
-	if g.dispatcher == nil || !g.config.Tap.IsOn() {
+func (t *tracer) wantedLosses() *queue.Losses {
+	if t.replica.Dispatcher == nil || !t.tap.IsOn() {
 		return nil
 	}
-	return &queue.Losses{Leader: g.dispatcher, Room: maxUnexamined - len(g.tracing.waiting)}
+	return &queue.Losses{Leader: t.replica.Dispatcher, Room: maxUnexamined - len(t.waiting)}
 }
 
-// traceLosses takes the losses of an applied entry.
-func (g *Group) traceLosses(fx *queue.Effects) {
+// traceLosses lists the messages that an applied entry has discarded or refused.
+func (t *tracer) traceLosses(fx *queue.Effects) {
 	losses := fx.Losses
 	if losses == nil {
 		return
@@ -75,21 +85,21 @@ func (g *Group) traceLosses(fx *queue.Effects) {
 	var last queue.Loss
 	for _, l := range losses.List {
 		if l.Queue != last.Queue || l.Why != last.Why || l.WithQueue != last.WithQueue || l.Cancelled != last.Cancelled {
-			step, last = g.stepOf(l), l
+			step, last = t.stepOf(l), l
 		}
 		if step != nil {
-			g.tracing.waiting = append(g.tracing.waiting, unexamined{step, l.Message, l.Ref})
+			t.waiting = append(t.waiting, unexamined{step, l.Message, l.Ref})
 		}
 	}
 	for q, n := range losses.Unlisted {
-		if step := g.newStep(q, traces.Discarded, ""); step != nil {
+		if step := t.newStep(q, traces.Discarded, ""); step != nil {
 			step.scope.Missed(n)
 		}
 	}
 }
 
-func (g *Group) stepOf(l queue.Loss) *sharedStep {
-	step := g.newStep(l.Queue, traces.Discarded, traces.ReasonOf(l.Why))
+func (t *tracer) stepOf(l queue.Loss) *sharedStep {
+	step := t.newStep(l.Queue, traces.Discarded, traces.ReasonOf(l.Why))
 	if step == nil {
 		return nil
 	}
@@ -110,57 +120,54 @@ func (g *Group) stepOf(l queue.Loss) *sharedStep {
 	return step
 }
 
-// traceAbandoned takes the messages of a lost broker's consumers, because that broker can't report their return.
-func (g *Group) traceAbandoned(all []abandoned) {
+// traceAbandoned lists the messages of a lost broker's consumers, because that broker can't report their return.
+func (t *tracer) traceAbandoned(all []abandoned) {
 	for _, a := range all {
-		step := g.newStep(a.Queue, traces.Requeued, traces.BrokerLost)
+		step := t.newStep(a.Queue, traces.Requeued, traces.BrokerLost)
 		if step == nil {
 			continue
 		}
-		if n := entry.Count(a.Ranges); n > uint64(maxUnexamined-len(g.tracing.waiting)) {
+		if n := entry.Count(a.Ranges); n > uint64(maxUnexamined-len(t.waiting)) {
 			step.scope.Missed(n)
 			continue
 		}
 		for _, r := range a.Ranges {
 			for id := r.First; id <= r.Last; id++ {
-				if m, ok := g.state.Message(a.Queue, id); ok {
-					g.tracing.waiting = append(g.tracing.waiting, unexamined{step, id, m.Ref})
+				if m, ok := t.replica.State.Message(a.Queue, id); ok {
+					t.waiting = append(t.waiting, unexamined{step, id, m.Ref})
 				}
 			}
 		}
 	}
 }
 
-// examineWaiting starts the goroutine if it has work and doesn't run yet. The goroutine takes the released entries
-// along, because no later step can refer to them. So a steady flow of steps keeps no entry for long.
-func (g *Group) examineWaiting() {
-	t := &g.tracing
-	if t.examining || len(t.waiting) == 0 {
-		return
-	}
-	batch, released := t.waiting, slices.Clone(g.released)
+// mayStart reports whether messages wait, and no goroutine examines any.
+func (t *tracer) mayStart() bool { return !t.examining && len(t.waiting) > 0 }
+
+// startExamining examines the waiting messages on another goroutine, and then calls done on the loop.
+// It returns false if the broker starts no more goroutines. REQUIRES: mayStart.
+func (t *tracer) startExamining(done func()) bool {
+	batch := t.waiting
 	t.waiting = nil
-	t.examining = g.config.Spawn(func() {
-		g.examine(batch)
-		g.loop.Call(func() {
-			g.Bodies.Release(g.holds.releasable(released))
+	t.examining = t.spawn(func() {
+		t.examine(batch)
+		t.replica.Loop.Call(func() {
+			done()
 			t.examining = false
 		})
 	})
-	if t.examining {
-		g.released = g.released[:0]
-	}
+	return t.examining
 }
 
 // examine reports the steps of the messages that match. It reads each entry once.
-func (g *Group) examine(batch []unexamined) {
+func (t *tracer) examine(batch []unexamined) {
 	base.Sort(batch, func(a, b unexamined) int {
 		return cmp.Or(cmp.Compare(a.ref.Index, b.ref.Index), cmp.Compare(a.ref.Offset, b.ref.Offset))
 	})
 	var payload, buffer []byte
 	for i, u := range batch {
 		if i == 0 || u.ref.Index != batch[i-1].ref.Index {
-			payload = g.payloadOf(u.ref.Index, &buffer)
+			payload = t.payloadOf(u.ref.Index, &buffer)
 		}
 		encoded, _ := u.ref.In(payload) // Without the bytes, the next call fails too.
 		c, err := entry.ParseContent(encoded)
@@ -179,14 +186,14 @@ func (g *Group) examine(batch []unexamined) {
 }
 
 // payloadOf returns an entry's payload, or nil if it can't be read or the broker stops.
-func (g *Group) payloadOf(index uint64, buffer *[]byte) []byte {
-	if payload, ok := g.Bodies.Recent(index); ok {
+func (t *tracer) payloadOf(index uint64, buffer *[]byte) []byte {
+	if payload, ok := t.replica.Bodies.Recent(index); ok {
 		return payload
 	}
-	if g.config.IsEnding() {
+	if t.isEnding() {
 		return nil
 	}
-	payload, err := g.Bodies.Read(index, *buffer)
+	payload, err := t.replica.Bodies.Read(index, *buffer)
 	if err != nil {
 		return nil
 	}

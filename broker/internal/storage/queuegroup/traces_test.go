@@ -27,12 +27,11 @@ func (l *tracedLeader) Missed(n uint64)    { l.counts["missed"] += n }
 
 func newTracedLeader(t *testing.T) *tracedLeader {
 	l := &tracedLeader{leaderUnderTest: newLeaderUnderTest(t, "b1", "b2"), counts: map[traces.Reason]uint64{}}
-	l.deadLettering.unregistered[linkQueue] = &topology.Queue{Vhost: "/", Name: "q"}
-	c := &l.Group.config
-	c.Tap = &traces.Tap{Now: time.Now}
-	c.Tap.Replace([]traces.Watch{{Filter: traces.Filter{Vhost: "/"}, Sink: l}})
-	c.IsEnding = func() bool { return false }
-	c.Spawn = func(f func()) bool {
+	l.Deaths.KeepRecord(&topology.Queue{ID: linkQueue, Vhost: "/", Name: "q"})
+	l.tracer.tap = &traces.Tap{Now: time.Now}
+	l.tracer.tap.Replace([]traces.Watch{{Filter: traces.Filter{Vhost: "/"}, Sink: l}})
+	l.tracer.isEnding = func() bool { return false }
+	l.tracer.spawn = func(f func()) bool {
 		l.spawned = append(l.spawned, f)
 		return true
 	}
@@ -66,7 +65,7 @@ func TestEntriesStayUntilTracesHaveExaminedThem(t *testing.T) {
 	}
 	l.expect(map[traces.Reason]uint64{traces.Purged: 3})
 	for _, index := range indexes {
-		if _, kept := l.Bodies.Recent(index); kept {
+		if _, kept := l.Replica.Bodies.Recent(index); kept {
 			t.Errorf("entry %d is kept, want it released", index)
 		}
 	}

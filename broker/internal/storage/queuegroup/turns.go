@@ -5,14 +5,21 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file chooses the single active consumers of streams. Each gateway reports its consumers' states when
-// it resumes, and the leader decides only after its recovery. The log only numbers the turns. With that epoch,
-// a stream ignores the offsets of a consumer that was replaced, and the leader recognizes it when it returns.
+// This file chooses the single active consumers of streams. The consumers of a stream that share a name form a team,
+// and only one of them reads at a time: it has the turn.
+//
+// The danger is a consumer that keeps reading at a partitioned broker, after another one has replaced it. So:
+//
+//  1. Each gateway reports its consumers' states when it resumes. A new leader decides only after its recovery.
+//  2. If the active consumer's broker is lost, the leader waits until that broker's lease has ended.
+//  3. The log gives each turn a number, its epoch. The stream ignores offsets that are stored with an older epoch.
+//  4. If the replaced consumer returns, the leader recognizes its old epoch, and cancels it.
 
 // team names the consumers that take turns.
 type team struct {
@@ -41,7 +48,9 @@ func (t *teams) report(c *consumer, turn gateway.Turn) {
 	at, _ := slices.BinarySearchFunc(t.members[key], turn.Joined, func(other *consumer, joined uint64) int {
 		return cmp.Or(cmp.Compare(other.turn.Joined, joined), cmp.Compare(other.ID, c.ID))
 	})
-	c.turn, t.members[key], t.changed[key] = &turn, slices.Insert(t.members[key], at, c), struct{}{}
+	c.turn = &turn
+	t.members[key] = slices.Insert(t.members[key], at, c)
+	t.changed[key] = struct{}{}
 }
 
 func (t *teams) remove(c *consumer) {
@@ -50,7 +59,8 @@ func (t *teams) remove(c *consumer) {
 	}
 	key := team{c.Queue, c.turn.Name}
 	c.turn, t.changed[key] = nil, struct{}{}
-	if t.members[key] = slices.DeleteFunc(t.members[key], func(other *consumer) bool { return other == c }); len(t.members[key]) == 0 {
+	t.members[key] = slices.DeleteFunc(t.members[key], func(other *consumer) bool { return other == c })
+	if len(t.members[key]) == 0 {
 		delete(t.members, key)
 		delete(t.changed, key)
 	}
@@ -58,62 +68,80 @@ func (t *teams) remove(c *consumer) {
 
 func (c *consumer) isActive() bool { return c.turn != nil && c.turn.Active }
 
+// turns owns the choice of each team's active consumer.
+type turns struct {
+	replica   *replica.Replica
+	consumers *consumers
+	cluster   Cluster // nil for an in-memory group
+	detach    func(id queue.ConsumerID, how parting, done func())
+
+	heldUntil int64 // see hold; on the group's clock
+}
+
 // reportTurn handles a gateway's report. c is nil if the consumer is gone.
-func (g *Group) reportTurn(c *consumer, turn gateway.Turn) {
+func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 	if c == nil {
 		return
 	}
 	key := team{c.Queue, turn.Name}
-	hasRival := slices.ContainsFunc(g.consumers.teams.members[key], func(other *consumer) bool { return other != c && other.isActive() })
-	if turn.Active && (hasRival || turn.Epoch < g.epochOf(key)) {
-		g.cancelReplaced(c)
+	hasRival := slices.ContainsFunc(ts.consumers.teams.members[key], func(other *consumer) bool { return other != c && other.isActive() })
+	if turn.Active && (hasRival || turn.Epoch < ts.epochOf(key)) {
+		ts.cancelReplaced(c)
 		return
 	}
-	g.consumers.teams.report(c, turn)
+	ts.consumers.teams.report(c, turn)
 }
 
 // cancelReplaced ends a consumer whose turn has gone to another one without its knowledge. Its client
 // subscribes again. If it were only told to stop, it would wait for its last offset to be stored.
-func (g *Group) cancelReplaced(c *consumer) {
-	g.detach(c.ID, byClient, func() {})
+func (ts *turns) cancelReplaced(c *consumer) {
+	ts.detach(c.ID, byClient, func() {})
 	c.session.gateway.Send(gateway.NewCancelled(c.ID))
 }
 
 // epochOf returns the epoch of a team's latest turn.
-func (g *Group) epochOf(key team) uint64 {
-	info, _ := g.state.Stream(key.stream, key.name)
+func (ts *turns) epochOf(key team) uint64 {
+	info, _ := ts.replica.State.Stream(key.stream, key.name)
 	return info.Turn
 }
 
-// holdTurns starts no consumer until the lease of a lost broker has ended.
-func (g *Group) holdTurns() {
-	if g.config.Cluster == nil || !g.config.Cluster.Alone() {
-		g.turnsHeldUntil = g.time() + int64(gateway.TurnLease)
+// hold starts no consumer until the lease of a lost broker has ended.
+func (ts *turns) hold() {
+	if ts.cluster == nil || !ts.cluster.Alone() {
+		ts.heldUntil = ts.replica.Time() + int64(gateway.TurnLease)
 	}
 }
 
-// holdTurnsOf calls holdTurns if a channel of a lost broker has an active consumer.
-func (g *Group) holdTurnsOf(channel queue.ChannelID) {
-	if slices.ContainsFunc(g.consumers.byChannel[channel], (*consumer).isActive) {
-		g.holdTurns()
+// holdFor calls hold if a channel of a lost broker has an active consumer.
+func (ts *turns) holdFor(channel queue.ChannelID) {
+	if slices.ContainsFunc(ts.consumers.byChannel[channel], (*consumer).isActive) {
+		ts.hold()
 	}
 }
 
-func (g *Group) turnsAreHeld() bool { return g.time() < g.turnsHeldUntil }
+func (ts *turns) areHeld() bool { return ts.replica.Time() < ts.heldUntil }
+
+// nextPass returns when passTurns must run, on the group's clock. That time may be in the past. It still has to wake
+// the loop, because a quiescent leader starts no turn.
+func (ts *turns) nextPass() (at int64, any bool) {
+	return ts.heldUntil, len(ts.consumers.teams.changed) > 0
+}
 
 // passTurns tells consumers to start and to stop. REQUIRES: the leader is not recovering.
-func (g *Group) passTurns() {
-	t := &g.consumers.teams
+func (ts *turns) passTurns() {
+	t := &ts.consumers.teams
 	for key := range t.changed {
-		if g.passTurn(key, t.members[key]) {
+		if ts.passTurn(key, t.members[key]) {
 			delete(t.changed, key)
 		}
 	}
 }
 
-// passTurn stops the active member unless it is the right one, and starts that one once none is active. It
-// returns false if it must run again. Invariant: at most one member is active.
-func (g *Group) passTurn(key team, members []*consumer) (done bool) {
+// passTurn moves a team one step towards the right active member. In a partition of a super stream, the partition's
+// number selects that member. Otherwise it is the active member, or else the oldest. passTurn first stops any other
+// member, then commits a new epoch, and then starts the right one. It returns false if it must run again.
+// Invariant: at most one member is active.
+func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
 	right := max(active, 0)
 	if partition := members[0].turn.Partition; partition > 0 {
@@ -122,12 +150,12 @@ func (g *Group) passTurn(key team, members []*consumer) (done bool) {
 	switch {
 	case active >= 0:
 		return active == right || members[active].tellTurn(gateway.Turn{})
-	case g.turnsAreHeld() || g.consumers.teams.beginning[key]:
+	case ts.areHeld() || ts.consumers.teams.beginning[key]:
 		return false
 	}
-	next, epoch := members[right], g.epochOf(key)
+	next, epoch := members[right], ts.epochOf(key)
 	if next.granted == 0 || next.granted != epoch {
-		g.beginTurn(key, next)
+		ts.beginTurn(key, next)
 		return false
 	}
 	if !next.tellTurn(gateway.Turn{Active: true, Epoch: epoch}) {
@@ -138,26 +166,27 @@ func (g *Group) passTurn(key team, members []*consumer) (done bool) {
 }
 
 // beginTurn commits a new epoch for a consumer.
-func (g *Group) beginTurn(key team, c *consumer) {
-	beginning := g.consumers.teams.beginning // A later term has another map.
+func (ts *turns) beginTurn(key team, c *consumer) {
+	beginning := ts.consumers.teams.beginning // A later term has another map.
 	beginning[key] = true
-	g.loop.SubmitInternal(&raftgroup.Submission{
+	ts.replica.Loop.SubmitInternal(&raftgroup.Submission{
 		Ops: queue.AppendBeginTurn(raftgroup.TakeOps(), key.stream, key.name),
 		Done: func(o raftgroup.Outcome) {
 			delete(beginning, key)
 			if o.Err != nil {
 				return
 			}
-			c.granted = g.epochOf(key)
-			members := g.consumers.teams.members[key]
+			c.granted = ts.epochOf(key)
+			members := ts.consumers.teams.members[key]
 			if i := slices.IndexFunc(members, (*consumer).isActive); i >= 0 && members[i].turn.Epoch < c.granted {
-				g.cancelReplaced(members[i]) // It has returned while the op was on its way.
+				ts.cancelReplaced(members[i]) // It has returned while the op was on its way.
 			}
 		},
 	})
 }
 
-// tellTurn sends nothing while the gateway resumes: a report that is still on its way would undo the change.
+// tellTurn tells a consumer to start or to stop. It sends nothing while the gateway resumes, because
+// a report that is still on its way would undo the change.
 func (c *consumer) tellTurn(turn gateway.Turn) (sent bool) {
 	to := c.session.gateway
 	if sent = to.Ready() && to.Served(); sent {

@@ -101,7 +101,7 @@ func TestAConsumerThatLeavesBeforeItsTurnEndsNoOtherTurn(t *testing.T) {
 	u.run()
 	leaving.takeTurnsAt(2, 2)
 	u.run()
-	commits.holds = func() bool { return u.epochOf(team{9, "n"}) > 0 } // The first consumer's turn is stored, too late.
+	commits.holds = func() bool { return u.turns.epochOf(team{9, "n"}) > 0 } // The first consumer's turn is stored, too late.
 	u.run()
 	leaving.Detach(2, func() {})
 	u.run()

@@ -10,7 +10,7 @@ import (
 // Message 1 reaches the gateway, and message 2 is still on its way when the channel closes.
 func TestADeliveryThatNeverReachedItsGatewayDoesNotCount(t *testing.T) {
 	u, b1, b2 := newLeaderWithTwoPeers(t)
-	u.config.DeadLetters = &deadLetterLog{}
+	u.Deaths.Worker = &deadLetterLog{}
 	limited := queue.Settings{Vhost: "/", Name: "q", LimitsDeliveries: true}
 	b1.Submit(&gateway.Submission{Ops: queue.AppendConfigure(nil, linkQueue, limited)})
 	b2.consume(2)

@@ -10,6 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -41,9 +43,9 @@ func startGroup(t *testing.T, id entry.GroupID, metadata fixedTopology) *gateway
 	servers.Put(id, server)
 	client := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: self, Local: servers})
 	queuegroup.New(queuegroup.Config{
-		ID: id, Loop: loop, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: log},
+		ID: id, Loop: loop, Server: server, State: queue.NewMachine(), Bodies: replica.MemoryBodies{Log: log},
 		MayHaveClients: func() []string { return []string{self} },
-		Metadata:       metadata, Counters: &queuegroup.Counters{}, AnnounceLead: func(term uint64) { client.SetLeader(self, term) },
+		Metadata:       metadata, Counters: &counting.Counters{}, AnnounceLead: func(term uint64) { client.SetLeader(self, term) },
 	})
 	go loop.Run()
 	t.Cleanup(func() {

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -28,7 +28,7 @@ type Declarer struct {
 	defaults   queueargs.Defaults
 	mqttLimits mqttstate.Limits
 	awaitRoom  func(context.Context, topology.Growth) error
-	counters   *queuegroup.Counters
+	counters   *counting.Counters
 }
 
 // DeclareQueue registers a queue that does not exist yet.

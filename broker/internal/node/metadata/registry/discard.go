@@ -3,6 +3,7 @@ package registry
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -12,7 +13,7 @@ import (
 type Discarder struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	layout   *placement.Layout
-	counters *queuegroup.Counters
+	counters *counting.Counters
 	leads    func(*topology.Queue) bool
 }
 
@@ -25,7 +26,7 @@ type Discarder struct {
 func (d *Discarder) Discard(queues []*topology.Queue, vhosts []string) {
 	if len(queues) > 0 {
 		if g := d.groups.Get(d.layout.VolatileGroup(d.layout.Self())); g != nil {
-			g.ReportLost(queues)
+			g.Deletions.ReportLost(queues)
 		}
 	}
 	for _, q := range queues {
@@ -34,13 +35,13 @@ func (d *Discarder) Discard(queues []*topology.Queue, vhosts []string) {
 		}
 		for _, id := range []entry.GroupID{q.Group, q.Next, q.Former} {
 			if g := d.groups.Get(id); g != nil && id != entry.Topology {
-				g.Discard(q)
+				g.Deletions.Discard(q)
 			}
 		}
 	}
 	for _, vhost := range vhosts {
 		for _, g := range d.groups.All() {
-			g.DiscardDeadLetters(vhost)
+			g.Deaths.DiscardVhost(vhost)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
@@ -54,7 +55,7 @@ type Config struct {
 	// Gateways holds the gateway to every group. Groups holds this broker's replicas of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
-	Counters *queuegroup.Counters
+	Counters *counting.Counters
 	// Boot identifies this process. An in-memory queue does not outlive the process that created it.
 	Boot uint64
 	// Defaults applies to the queues of the groups that this broker leads.

@@ -38,7 +38,7 @@ func (p *Policies) Apply(queues []*topology.Queue) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
 		if g := p.groups.Get(id); g != nil {
-			g.ApplyPolicies(byGroup[id])
+			g.Policies.Apply(byGroup[id])
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			outdated = append(outdated, q)
 		}
 	}
-	g.ApplyPolicies(outdated)
+	g.Policies.Apply(outdated)
 	ops := raftgroup.TakeOps()
 	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)

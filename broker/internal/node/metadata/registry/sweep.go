@@ -66,6 +66,6 @@ func (r *Reconciler) TakeLead(g *queuegroup.Group) {
 				}
 			}
 		})
-		g.ApplyPolicies(all)
+		g.Policies.Apply(all)
 	})
 }

@@ -1,4 +1,4 @@
-package queuegroup
+package deaths
 
 import (
 	"cmp"
@@ -42,7 +42,7 @@ func giveAnswers(answers []answer) {
 
 // answerLater calls give once a queue's current jobs have finished. If they must wait, it calls give as soon as the log
 // has the deaths of all rejected messages. It also calls give if this broker stops leading.
-func (d *deadLettering) answerLater(q entry.QueueID, give func()) {
+func (d *Tracker) answerLater(q entry.QueueID, give func()) {
 	jobs := d.jobsOf(q)
 	if len(jobs) == 0 {
 		give()
@@ -53,8 +53,8 @@ func (d *deadLettering) answerLater(q entry.QueueID, give func()) {
 	d.reconsider(q)
 }
 
-// reconsider makes startDeadLettering look at a queue's jobs in this round, if it has any.
-func (d *deadLettering) reconsider(q entry.QueueID) {
+// reconsider makes StartJobs look at a queue's jobs in this round, if it has any.
+func (d *Tracker) reconsider(q entry.QueueID) {
 	if len(d.jobsOf(q)) > 0 {
 		d.due = append(d.due, d.queues[q])
 	}
@@ -72,7 +72,8 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 
 func (l *deadLetterJobs) keepsMost() bool { return len(l.kept.messages) >= maxKept }
 
-// mustHoldBack reports whether the jobs wait, so that rejections must be logged and answered before their turn.
+// mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now.
+// While memory is short, it returns false once maxLoggedWaiting deaths are logged.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 	if lacks != figures.LacksMemory {
 		return lacks != figures.LacksNothing || l.keepsMost()
@@ -121,7 +122,7 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	return ops
 }
 
-// attachAfter makes callbacks of afterDeadLettering wait for all jobs. They don't wait behind maxKept messages, because
+// attachAfter makes callbacks of AfterJobs wait for all jobs. They don't wait behind maxKept messages, because
 // kept messages never hold up the deletion of their queue.
 func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	awaited := l.jobs
@@ -166,21 +167,23 @@ func (j *deadLetterJob) absorb(next *deadLetterJob) bool {
 	return true
 }
 
-func (g *Group) sourceOf(q entry.QueueID) room.Source { return room.Source{Group: g.ID(), Queue: q} }
+func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
+	return room.Source{Group: d.replica.ID, Queue: q}
+}
 
-// lacks returns what a queue's messages wait for, on their way to other queues.
-func (g *Group) lacks(q entry.QueueID) figures.Shortage {
-	lacks := g.config.Room.Lacks(g.sourceOf(q))
-	if l := g.deadLettering.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
+// Lacks returns what a queue's messages wait for, on their way to other queues.
+func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
+	lacks := d.Room.Lacks(d.sourceOf(q))
+	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
 		return figures.LacksTargetRoom
 	}
 	return lacks
 }
 
 // OnWait is called when a queue has begun or has ceased to wait for room. Safe from any goroutine.
-func (g *Group) OnWait(q entry.QueueID) {
-	g.loop.Call(func() {
-		g.changes.note(q)
-		g.deadLettering.reconsider(q)
+func (d *Tracker) OnWait(q entry.QueueID) {
+	d.replica.Loop.Call(func() {
+		d.recorder.Changes.Note(q)
+		d.reconsider(q)
 	})
 }

@@ -1,4 +1,4 @@
-package queuegroup
+package counting
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -6,9 +6,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// changes tells the brokers' samplers which queues' counts may have changed, so that they need not ask for the idle ones.
-// It records nothing until the first question of a term, and only a cluster with many queues asks.
-type changes struct {
+// Changes owns the list of queues whose counts may have changed recently.
+//
+// Each broker samples the counts of all queues. With many queues, asking for the idle ones would cost too much. So a
+// sampler first asks which queues have changed since its last question. The questions of a term are numbered, and a
+// cursor holds such a number. Nothing is recorded before the first question, so a small cluster pays nothing.
+type Changes struct {
 	questions uint64
 	// after holds the number of questions before each queue's latest change.
 	after map[entry.QueueID]uint64
@@ -17,19 +20,20 @@ type changes struct {
 // maxMissedQuestions is for how many questions, of all brokers together, a change is kept.
 const maxMissedQuestions = 256
 
-func (c *changes) note(q entry.QueueID) {
+// Note marks a queue as changed.
+func (c *Changes) Note(q entry.QueueID) {
 	if c.after != nil {
 		c.after[q] = c.questions
 	}
 }
 
-func (c *changes) applied(fx *queue.Effects) {
+func (c *Changes) applied(fx *queue.Effects) {
 	if c.after == nil {
 		return
 	}
 	for _, list := range [...][]entry.QueueID{fx.Touched, fx.DueChanged, fx.Created, fx.Configured} {
 		for _, q := range list {
-			c.note(q)
+			c.Note(q)
 		}
 	}
 	for _, q := range fx.Deleted {
@@ -37,8 +41,9 @@ func (c *changes) applied(fx *queue.Effects) {
 	}
 }
 
-// since lists the queues that have changed after the answer with the given cursor.
-func (c *changes) since(cursor gateway.Cursor, term uint64) gateway.Changes {
+// Since lists the queues that have changed after the answer with the given cursor.
+// If the cursor is too old or from another term, the answer says that all queues may have changed.
+func (c *Changes) Since(cursor gateway.Cursor, term uint64) gateway.Changes {
 	if c.after == nil {
 		c.after = make(map[entry.QueueID]uint64)
 	}

@@ -1,4 +1,4 @@
-package queuegroup
+package deaths
 
 import (
 	"slices"
@@ -8,7 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -37,81 +36,81 @@ type keptMessage struct {
 }
 
 // keepRemaining notes the messages that a job has left.
-func (g *Group) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
-	left := g.remaining(j)
+func (d *Tracker) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
+	left := d.remaining(j)
 	if len(left) > 0 && len(l.kept.messages) == 0 {
-		g.planRetry(j.Queue, l, keptBackoff.Min)
+		d.planRetry(j.Queue, l, keptBackoff.Min)
 	}
 	l.kept.messages = append(l.kept.messages, left...)
 }
 
-func (g *Group) planRetry(q entry.QueueID, l *deadLetterJobs, pause time.Duration) {
+func (d *Tracker) planRetry(q entry.QueueID, l *deadLetterJobs, pause time.Duration) {
 	l.kept.pause = pause
-	g.loop.CallLater(pause, func() {
-		g.loop.Call(func() { g.retryKept(q, l, 0) })
+	d.replica.Loop.CallLater(pause, func() {
+		d.replica.Loop.Call(func() { d.retryKept(q, l, 0) })
 	})
 }
 
 // retryKept adds jobs for one batch of kept messages, from the given index on.
-func (g *Group) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
-	if g.deadLettering.queues[q] != l {
+func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
+	if d.queues[q] != l {
 		return // The queue is gone, or the term has ended.
 	}
 	batch := l.kept.messages[from:min(from+retryBatch, len(l.kept.messages))]
 	retried := func() {
-		if g.deadLettering.queues[q] == l {
-			g.goOnRetrying(q, l, from, from+len(batch))
+		if d.queues[q] == l {
+			d.goOnRetrying(q, l, from, from+len(batch))
 		}
 	}
 	var ranges []entry.Range
 	for i, m := range batch {
 		ranges = entry.AppendID(ranges, m.id)
 		if i == len(batch)-1 {
-			g.addRetry(q, l, m.cause, ranges, retried)
+			d.addRetry(q, l, m.cause, ranges, retried)
 		} else if batch[i+1].cause != m.cause {
-			g.addRetry(q, l, m.cause, ranges, func() {})
+			d.addRetry(q, l, m.cause, ranges, func() {})
 			ranges = nil
 		}
 	}
 }
 
-func (g *Group) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
-	j := g.deadLetter(q, why, 0, ranges)
+func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
+	j := d.deadLetter(q, why, 0, ranges)
 	j.isRetry, j.last, j.retried = true, l.finished, done
 }
 
 // goOnRetrying chooses the next retry, after one for the kept messages with the given indexes. The oldest
 // messages come first, so that most arrive in order. If none of them leaves, one later batch has its turn.
 // Otherwise a few messages without a route would hold up all others.
-func (g *Group) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
+func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 	kept := &l.kept
-	anyHasLeft := g.forgetSettled(q, kept, from, to)
+	anyHasLeft := d.forgetSettled(q, kept, from, to)
 	if anyHasLeft {
 		kept.pause = 0
 	}
 	switch length := len(kept.messages); {
 	case length == 0:
-		if record := g.record(q); record != nil && slices.Contains(kept.warned[:], true) {
-			g.loop.Logger().Info("a queue has no kept dead letters left", "vhost", record.Vhost, "queue", record.Name)
+		if record := d.replica.Record(q); record != nil && slices.Contains(kept.warned[:], true) {
+			d.replica.Loop.Logger().Info("a queue has no kept dead letters left", "vhost", record.Vhost, "queue", record.Name)
 		}
 		*kept = keptMessages{}
 	case anyHasLeft && from < length:
-		g.retryKept(q, l, from)
+		d.retryKept(q, l, from)
 	case from == 0 && to < length:
 		if kept.turn < to || kept.turn >= length {
 			kept.turn = to
 		}
-		g.retryKept(q, l, kept.turn)
+		d.retryKept(q, l, kept.turn)
 	default:
 		kept.turn = to
-		g.planRetry(q, l, keptBackoff.After(kept.pause))
+		d.planRetry(q, l, keptBackoff.After(kept.pause))
 	}
 }
 
 // forgetSettled forgets the kept messages with the given indexes that have left the queue. It reports whether any has.
-func (g *Group) forgetSettled(q entry.QueueID, kept *keptMessages, from, to int) bool {
+func (d *Tracker) forgetSettled(q entry.QueueID, kept *keptMessages, from, to int) bool {
 	staying := slices.DeleteFunc(slices.Clone(kept.messages[from:to]), func(m keptMessage) bool {
-		_, there := g.state.Message(q, m.id)
+		_, there := d.replica.State.Message(q, m.id)
 		return !there
 	})
 	// Close the gap from the front, which costs nothing for the oldest batch.
@@ -122,28 +121,12 @@ func (g *Group) forgetSettled(q entry.QueueID, kept *keptMessages, from, to int)
 	return gone > 0
 }
 
-// mayKeepDead reports whether a queue has kept messages, or unfinished jobs that may leave some.
-func (g *Group) mayKeepDead(q entry.QueueID) bool {
-	l := g.deadLettering.queues[q]
+// MayKeep reports whether a queue has kept messages, or unfinished jobs that may leave some.
+func (d *Tracker) MayKeep(q entry.QueueID) bool {
+	l := d.queues[q]
 	if l == nil {
 		return false
 	}
-	record := g.record(q)
+	record := d.replica.Record(q)
 	return len(l.kept.messages) > 0 || (len(l.jobs) > 0 && record != nil && queueargs.DeadLettersAtLeastOnce(record))
-}
-
-// CountKept implements deadletter.Source. It warns once for each cause, until the queue keeps no message
-// any more. Safe from any goroutine.
-func (g *Group) CountKept(record *topology.Queue, why queue.Cause, causes figures.Discarded) {
-	g.config.Counters.kept.Add(causes.Sum())
-	g.loop.Call(func() {
-		l := g.deadLettering.queues[record.ID]
-		for cause, n := range causes {
-			if n > 0 && l != nil && !l.kept.warned[cause] {
-				l.kept.warned[cause] = true
-				g.changes.note(record.ID) // See Group.lacks.
-				g.warnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
-			}
-		}
-	})
 }

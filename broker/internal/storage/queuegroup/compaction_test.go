@@ -3,6 +3,7 @@ package queuegroup
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -10,7 +11,7 @@ import (
 
 // watchedBodies records what a group gives up.
 type watchedBodies struct {
-	Bodies
+	replica.Bodies
 	released, retained bool
 }
 
@@ -19,10 +20,10 @@ func (b *watchedBodies) Retain(func(uint64) bool) { b.retained = true }
 
 func TestAStandbyKeepsTheBodiesOfItsSavedState(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
-	bodies := &watchedBodies{Bodies: u.Bodies}
-	u.Bodies = bodies
+	bodies := &watchedBodies{Bodies: u.Replica.Bodies}
+	u.Replica.Bodies = bodies
 	for _, isSaved := range []bool{true, false} {
-		u.config.KeepsFormerState = func() bool { return isSaved }
+		u.compaction.hasSavedState = func() bool { return isSaved }
 		u.publish(1)
 		u.peers[0].settle(false, 1)
 		u.run()
@@ -35,15 +36,15 @@ func TestAStandbyKeepsTheBodiesOfItsSavedState(t *testing.T) {
 
 func TestNoPassBeginsWhileSomebodyNeedsMessagesThatHaveLeft(t *testing.T) {
 	for reader, setNeed := range map[string]func(u *leaderUnderTest, needs bool){
-		"a trace":   func(u *leaderUnderTest, needs bool) { u.tracing.examining = needs },
-		"a standby": func(u *leaderUnderTest, needs bool) { u.config.KeepsFormerState = func() bool { return needs } },
+		"a trace":   func(u *leaderUnderTest, needs bool) { u.tracer.examining = needs },
+		"a standby": func(u *leaderUnderTest, needs bool) { u.compaction.hasSavedState = func() bool { return needs } },
 	} {
 		u := newLeaderUnderTest(t, "b1")
 		raise := topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 1, topology.AppendRaiseFormatLevel(nil, topology.FormatLevel))
 		testsupport.Must(t, u.broker.topology.Apply(1, raise, new(topology.Effects)))
 		u.publish(1)
 		begun := false
-		u.config.Thinner = thinning.New(thinning.Config{Spawn: func(func()) bool {
+		u.compaction.thinner = thinning.New(thinning.Config{Spawn: func(func()) bool {
 			begun = true
 			return true
 		}})

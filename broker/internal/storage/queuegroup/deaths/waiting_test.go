@@ -1,4 +1,4 @@
-package queuegroup
+package deaths
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package queuegroup
+package replica
 
 import "time"
 
@@ -57,17 +57,3 @@ func (c *clock) follow(term uint64, now int64) {
 	}
 	c.set(now)
 }
-
-// setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
-// therefore fresh. It skips raft's own entries, which carry no time.
-func (g *Group) setClock(index uint64, payload []byte) {
-	if len(payload) == 0 || g.dispatcher != nil || g.config.Cluster == nil {
-		return
-	}
-	if last := g.config.Cluster.LeaderPosition(g.ID()); last.Index > 0 && index >= last.Index {
-		g.clock.follow(last.Term, g.state.Now())
-	}
-}
-
-// time returns the group's time, on the leader.
-func (g *Group) time() int64 { return g.clock.now(g.state.Now()) }

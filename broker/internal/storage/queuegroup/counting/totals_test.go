@@ -1,4 +1,4 @@
-package queuegroup
+package counting
 
 import (
 	"testing"

@@ -1,13 +1,11 @@
-package queuegroup
+package replica
 
 import (
 	"fmt"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -67,51 +65,3 @@ func (b MemoryBodies) ReadPart(ref entry.Ref, buffer []byte) (part, grown []byte
 func (b MemoryBodies) Release(indexes []uint64) { b.Log.Release(indexes) }
 
 func (b MemoryBodies) Retain(func(uint64) bool) {}
-
-// releaseBodies drops the entries that were released in this round, unless traces may still need them.
-func (g *Group) releaseBodies() {
-	g.examineWaiting()
-	if len(g.released) > 0 && !g.tracing.examining && !g.keepsFormerState() {
-		g.Bodies.Release(g.holds.releasable(g.released))
-		g.released = g.released[:0]
-	}
-}
-
-// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a replica of
-// the group. If the bodies are not sent, that broker reads them from its replica. For that to work, the
-// leader must send every entry and every new commit index to that replica without delay (see lazy appends
-// in package replicate). Up to this size, it is cheaper to send the bodies with the deliveries.
-const maxInlineToCopy = 16 << 10
-
-// inlineBodies returns the bodies to send along with deliveries. It returns them only if the
-// receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
-// are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
-// the rest, or reads them from its replica.
-func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
-	if g.config.Cluster == nil || (g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
-		return nil
-	}
-	bodies := make([][]byte, len(deliveries))
-	size := 0
-	for i := range deliveries {
-		ref := deliveries[i].Ref
-		payload, there := g.Bodies.Recent(ref.Index)
-		if !there || size+int(ref.Size) > gateway.MaxInlineBytes {
-			continue
-		}
-		bodies[i], _ = ref.In(payload) // The receiver's own read reports an error.
-		size += int(ref.Size)
-	}
-	if size > 0 && g.config.Cluster.Room(to.Broker(), size) {
-		return bodies
-	}
-	return nil
-}
-
-func areSmall(deliveries []queue.Delivery) bool {
-	size := 0
-	for i := range deliveries {
-		size += int(deliveries[i].Ref.Size)
-	}
-	return size <= maxInlineToCopy
-}

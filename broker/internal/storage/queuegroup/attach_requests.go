@@ -1,0 +1,94 @@
+package queuegroup
+
+import (
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
+// until the leader knows the earlier ones, because one of them may have exclusive use of the queue. It also
+// waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
+// cancelled if the queue is deleted.
+func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
+	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
+	a.sessions.logSession(s.gateway)
+	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && a.relocations.isArriving(m.Consumer.Queue) {
+		// The queue is being relocated to this group. Another consumer may have had exclusive use of the
+		// queue before the relocation, and that consumer may be about to attach here.
+		a.relocations.afterArrival(m.Consumer.Queue, func() {
+			if s.isOpen(m.Consumer.Channel) {
+				a.tryAttach(s, m, reply)
+			}
+		})
+		return
+	}
+	if m.Call == 0 || a.consumers.byID[m.Consumer.ID] != nil {
+		a.tryAttach(s, m, reply)
+		return
+	}
+	from := s.gateway // s.gateway may change later: see BeginResume.
+	a.sessions.afterReports(func() {
+		a.deletions.afterDeletion(from, m.Consumer.Queue, func() {
+			if s.isOpen(m.Consumer.Channel) {
+				a.tryAttach(s, m, reply)
+			}
+		})
+	})
+}
+
+// tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
+func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
+	from := s.gateway // s.gateway may change later: see BeginResume.
+	err := a.relocations.attachOrFollow(s, m)
+	switch {
+	case err == nil:
+		reply(a.deliveries.attachReply(m.Consumer.ID, nil))
+	case m.Call != 0:
+		// Another broker may be the leader by now, so the refusal may be based on stale state. Confirm
+		// that this broker still leads, then retry.
+		again := func() {
+			if s.isOpen(m.Consumer.Channel) {
+				err := a.relocations.attachOrFollow(s, m)
+				reply(a.deliveries.attachReply(m.Consumer.ID, err))
+			}
+		}
+		from.AfterReadIndex(func() { a.deletions.afterDeletion(from, m.Consumer.Queue, again) })
+	default:
+		// The consumer is reattaching after a change of leader. If its queue is deleted, cancel the
+		// consumer now. If the deletion is only proposed, confirm leadership first: another leader
+		// may keep the queue.
+		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && a.sessions.trustsReportOf(from) {
+			// The earlier leader has cancelled it at its client's request, and has admitted a successor.
+			a.restoreUnacked(s, 0, m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
+		}
+		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
+		if a.ttl.isDeleting(m.Consumer.Queue) {
+			from.AfterReadIndex(cancelled)
+		} else {
+			cancelled()
+		}
+	}
+}
+
+// serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.
+func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
+	a.replica.Loop.Flush()
+	switch follows, allClients := m.Detach(); {
+	case allClients:
+		a.relocations.expel(m.Consumer.Queue)
+		done()
+	case m.IsTimeOut():
+		a.replica.Dispatcher.Pause(m.Consumer.ID)
+		a.recorder.CountConsumerTimeout(m.Consumer.Queue)
+		done()
+	case a.consumers.byID[m.Consumer.ID] == nil && a.sessions.hasNewcomers(): // It must not overtake its own attach.
+		a.sessions.afterReports(from.IfServed(func() { a.serveDetach(from, m, done) }))
+	default:
+		if c := a.consumers.byID[m.Consumer.ID]; c != nil && follows {
+			a.relocations.noteDeparture(c.Queue)
+		}
+		a.detach(m.Consumer.ID, parting(follows), done)
+	}
+}

@@ -1,0 +1,184 @@
+// Package bounds finds subscribers whose in-memory queues take too much memory.
+package bounds
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Many subscribers that each keep to their bound can still fill the memory. So while the broker is low on memory, a
+// stuck subscriber also exceeds its bound. The watcher looks at each queue with more than stuckBytes once per lookTime.
+// The subscriber is stuck if such a queue has settled no message during StuckLooks looks.
+const (
+	stuckBytes = 256 << 10
+	StuckLooks = 10
+	lookTime   = time.Second
+)
+
+// fewMessages always fit into a queue's bound, because one message may be larger than that.
+const fewMessages = 2
+
+// Bound limits the memory of the queues of one subscriber, which may stall. The watcher only reports; it drops nothing.
+type Bound struct {
+	Subscriber    string // the queues of one subscriber share one Bound: the first that Watch got
+	Bytes         int64  // of the ready and the unacked messages
+	IsLowOnMemory func() bool
+	IsHeldUp      func() bool // the broker itself delays the deliveries, so the subscriber is not stuck
+	// Exceeded gets the queues, their messages and their memory. It runs once, on the loop's goroutine, and must not block.
+	Exceeded func(queues []entry.QueueID, messages uint64, bytes int64)
+}
+
+// Watcher owns the bounds of one group's subscribers.
+type Watcher struct {
+	replica *replica.Replica
+
+	queues      map[entry.QueueID]*boundQueue
+	subscribers map[string]*subscriber
+}
+
+// NewWatcher returns a watcher without queues.
+func NewWatcher(r *replica.Replica) *Watcher {
+	return &Watcher{replica: r, queues: make(map[entry.QueueID]*boundQueue)}
+}
+
+type subscriber struct {
+	Bound
+	queues map[entry.QueueID]*boundQueue
+	bytes  int64 // Invariant: it is the sum of the queues' counted bytes
+}
+
+type boundQueue struct {
+	of        *subscriber
+	counted   int64 // the bytes that counted towards the bound at the last check
+	isWatched bool  // a look is scheduled
+	idleLooks int   // the looks since a message was last settled
+}
+
+func (b *boundQueue) count(bytes int64) {
+	b.of.bytes += bytes - b.counted
+	b.counted = bytes
+}
+
+// Watch watches a queue until it is deleted. It spares the queue while that has a length limit of its own.
+// Safe from any goroutine. REQUIRES: the group is in memory.
+func (w *Watcher) Watch(q entry.QueueID, b Bound) {
+	w.replica.Loop.Call(func() { w.add(q, b) })
+}
+
+func (w *Watcher) add(q entry.QueueID, b Bound) {
+	if _, exists := w.replica.State.Queue(q); !exists {
+		return
+	}
+	s := w.subscribers[b.Subscriber]
+	if s == nil {
+		s = &subscriber{Bound: b, queues: make(map[entry.QueueID]*boundQueue)}
+		base.Put(&w.subscribers, b.Subscriber, s)
+	}
+	s.queues[q] = &boundQueue{of: s}
+	w.queues[q] = s.queues[q]
+}
+
+func (w *Watcher) unbound(q entry.QueueID) {
+	b := w.queues[q]
+	if b == nil {
+		return
+	}
+	b.count(0)
+	delete(w.queues, q)
+	delete(b.of.queues, q)
+	if len(b.of.queues) == 0 {
+		delete(w.subscribers, b.of.Subscriber)
+	}
+}
+
+// Applied checks the queues that an applied entry has changed.
+func (w *Watcher) Applied(fx *queue.Effects) {
+	if len(w.queues) == 0 {
+		return
+	}
+	for _, q := range fx.Deleted {
+		w.unbound(q)
+	}
+	for _, c := range fx.Settled {
+		if b := w.queues[c.Queue]; b != nil {
+			b.idleLooks = 0
+		}
+	}
+	for _, q := range fx.Touched {
+		if b := w.queues[q]; b != nil {
+			w.checkBound(q, b)
+		}
+	}
+}
+
+func (w *Watcher) memoryOf(q entry.QueueID) int64 {
+	use := w.replica.State.MemoryUse(nil, q)
+	return use.Messages + use.Contents
+}
+
+// recount updates a queue's share of its bound. It reports whether the queue has a length limit of its own.
+func (w *Watcher) recount(q entry.QueueID, b *boundQueue) (hasOwnLimit bool) {
+	info, _ := w.replica.State.Queue(q)
+	hasOwnLimit = info.Settings.LimitsLength || info.Settings.LimitsBytes
+	if hasOwnLimit || info.Messages <= fewMessages {
+		b.count(0)
+	} else {
+		b.count(w.memoryOf(q))
+	}
+	return hasOwnLimit
+}
+
+// isFull recounts all queues before it returns true, because they may have shrunk since their last checks.
+func (w *Watcher) isFull(s *subscriber) bool {
+	if s.bytes <= s.Bytes {
+		return false
+	}
+	for q, b := range s.queues {
+		w.recount(q, b)
+	}
+	return s.bytes > s.Bytes
+}
+
+func (w *Watcher) checkBound(q entry.QueueID, b *boundQueue) {
+	hasOwnLimit := w.recount(q, b)
+	holdsMuch := w.memoryOf(q) > min(stuckBytes, b.of.Bytes)
+	if !holdsMuch || b.of.IsHeldUp() {
+		b.idleLooks = 0
+	}
+	isStuck := !hasOwnLimit && b.idleLooks >= StuckLooks && b.of.IsLowOnMemory()
+	if isStuck || w.isFull(b.of) {
+		w.reportExceeded(b.of)
+		return
+	}
+	if holdsMuch && !b.isWatched {
+		b.isWatched = true
+		w.replica.Loop.CallLater(lookTime, func() { w.look(q, b) })
+	}
+}
+
+func (w *Watcher) reportExceeded(s *subscriber) {
+	var messages uint64
+	var bytes int64
+	queues := slices.Sorted(maps.Keys(s.queues))
+	for _, q := range queues {
+		info, _ := w.replica.State.Queue(q)
+		messages += info.Messages
+		bytes += w.memoryOf(q)
+		w.unbound(q)
+	}
+	s.Exceeded(queues, messages, bytes)
+}
+
+func (w *Watcher) look(q entry.QueueID, b *boundQueue) {
+	b.isWatched = false
+	b.idleLooks++
+	if w.queues[q] == b {
+		w.checkBound(q, b)
+	}
+}

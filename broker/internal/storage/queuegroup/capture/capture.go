@@ -1,0 +1,120 @@
+// Package capture takes consistent snapshots of a group's messages, for backups.
+//
+// Consumers keep removing messages while a backup reads them, and the log would then drop their bodies.
+// So an open capture holds those entries until its reader has passed them.
+package capture
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// ErrCapturing is returned while another capture of the same part of the group is open.
+var ErrCapturing = errors.New("broker: another backup is under way")
+
+// Set owns a group's open captures, and the log entries that they hold.
+type Set struct {
+	replica *replica.Replica
+	// There is a hold for each gateway.BacklogPart, because a backup keeps both parts open at once.
+	leaving, rest hold
+	// followers holds the captures that still take in new messages. The group's loop owns this field.
+	followers []*Capture
+}
+
+// NewSet returns a set without captures.
+func NewSet(r *replica.Replica) *Set { return &Set{replica: r} }
+
+// Releasable filters indexes in place, and returns the entries that no capture holds. The captures release the others later.
+func (s *Set) Releasable(indexes []uint64) []uint64 {
+	return s.rest.releasable(s.leaving.releasable(indexes))
+}
+
+// Postpone reports whether a capture holds an entry without live messages. If so, that capture releases it later.
+func (s *Set) Postpone(index uint64) bool {
+	return s.leaving.postpone(index) || s.rest.postpone(index)
+}
+
+// AnyOpen reports whether a capture is open.
+func (s *Set) AnyOpen() bool { return s.leaving.isOpen() || s.rest.isOpen() }
+
+// Capture is a snapshot of a group's messages at one index, with their bodies. It also takes in the
+// messages that arrive until Complete is called. It belongs to one goroutine, which must close it.
+type Capture struct {
+	*queue.Backlog
+	set        *Set
+	hold       *hold
+	latecomers queue.Latecomers // The group's loop owns this field until Complete.
+	buffer     []byte
+	partBuffer []byte
+}
+
+// Open returns a snapshot of the messages in those queues of a part that the callback selects.
+// Safe from any goroutine.
+//
+// Errors: ErrCapturing, or an error of raftgroup.Ask.
+func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*queue.Settings) bool) (*Capture, error) {
+	c := &Capture{set: s, hold: &s.rest}
+	if part.OnlyLeaving {
+		c.hold = &s.leaving
+	}
+	c.latecomers.Keep = func(id entry.QueueID, of *queue.Settings) bool { return part.Has(id) && (keep == nil || keep(of)) }
+	var now int64
+	state, err := raftgroup.Ask(ctx, s.replica.Loop, func() *queue.Snapshot {
+		if ctx.Err() != nil || !c.hold.begin(c) {
+			return nil
+		}
+		s.followers = append(s.followers, c)
+		now = s.replica.Time()
+		return s.replica.State.Snapshot()
+	})
+	if err != nil {
+		s.replica.Loop.Call(c.Close) // The hold may have begun despite the error.
+		return nil, err
+	}
+	if state == nil {
+		return nil, ErrCapturing
+	}
+	state.KeepQueues(part.Has)
+	c.Backlog = state.Backlog(now, keep)
+	return c, nil
+}
+
+// Read returns an entry's payload, which is valid until the next call. After the call, entries with
+// lower indexes can no longer be read, except those from Backlog.Revisited on.
+func (c *Capture) Read(index uint64) ([]byte, error) {
+	c.release(c.hold.advance(c, min(index, c.Revisited())))
+	if payload, ok := c.set.replica.Bodies.Recent(index); ok {
+		return payload, nil
+	}
+	payload, err := c.set.replica.Bodies.Read(index, c.buffer)
+	c.buffer = payload
+	return payload, err
+}
+
+// ReadPart returns one message of an entry that the reader has passed. The result is valid until the
+// next call of ReadPart.
+func (c *Capture) ReadPart(ref entry.Ref) (part []byte, err error) {
+	if payload, ok := c.set.replica.Bodies.Recent(ref.Index); ok {
+		return ref.In(payload)
+	}
+	part, c.partBuffer, err = c.set.replica.Bodies.ReadPart(ref, c.partBuffer)
+	return part, err
+}
+
+// Close releases the held entries. Idempotent.
+func (c *Capture) Close() {
+	c.set.replica.Loop.CallReadOnly(func() { c.set.unfollow(c) })
+	c.release(c.hold.end(c))
+}
+
+func (c *Capture) release(indexes []uint64) {
+	if indexes = c.set.Releasable(indexes); len(indexes) > 0 { // The other part may need the same entries.
+		c.set.replica.Bodies.Release(indexes)
+	}
+}

@@ -1,0 +1,115 @@
+package capture
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+)
+
+// hold is the set of log entries that are kept for a capture (see Capture), even after their
+// messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
+// needs no more space than the entries that were live when it began, or came before Complete. Entries are released as the
+// capture's reader advances.
+type hold struct {
+	mu sync.Mutex
+	// owner is the open capture, or nil if there is none.
+	owner    *Capture
+	from, to uint64 // the range of held entries
+	// The entries that wait to be released, keyed by index / HoldChunk.
+	released map[uint64][]uint64
+}
+
+// HoldChunk is how many indexes are released together.
+const HoldChunk = 1024
+
+func (h *hold) begin(owner *Capture) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owner != nil {
+		return false
+	}
+	h.owner, h.from, h.to, h.released = owner, 0, math.MaxUint64, make(map[uint64][]uint64)
+	return true
+}
+
+func (h *hold) isOpen() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.owner != nil
+}
+
+// limit says that the capture needs no entry after the given index.
+func (h *hold) limit(owner *Capture, to uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owner == owner {
+		h.to = to
+	}
+}
+
+// releasable filters indexes in place, and returns the ones that may be released now.
+func (h *hold) releasable(indexes []uint64) []uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owner == nil {
+		return indexes
+	}
+	return slices.DeleteFunc(indexes, h.postponed)
+}
+
+// postpone is called for an entry that no longer has a live message. If a capture holds the entry,
+// postpone records it for later release and returns true.
+func (h *hold) postpone(index uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.owner != nil && h.postponed(index)
+}
+
+// postponed is like postpone, but does not lock. REQUIRES: mu is held, and a capture is open.
+func (h *hold) postponed(index uint64) bool {
+	if index < h.from || index > h.to {
+		return false
+	}
+	h.released[index/HoldChunk] = append(h.released[index/HoldChunk], index)
+	return true
+}
+
+// advance stops holding the entries below the given index, in whole chunks, and returns the entries
+// to release.
+func (h *hold) advance(owner *Capture, from uint64) (released []uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if from -= from % HoldChunk; h.owner != owner || from <= h.from {
+		return nil
+	}
+	if first, end := h.from/HoldChunk, from/HoldChunk; end-first < uint64(len(h.released)) {
+		for n := first; n < end; n++ {
+			released = append(released, h.released[n]...)
+			delete(h.released, n)
+		}
+	} else {
+		maps.DeleteFunc(h.released, func(n uint64, some []uint64) bool {
+			if n < end {
+				released = append(released, some...)
+			}
+			return n < end
+		})
+	}
+	h.from = from
+	return released
+}
+
+// end ends the hold, and returns the entries to release.
+func (h *hold) end(owner *Capture) (released []uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owner != owner {
+		return nil
+	}
+	for _, some := range h.released {
+		released = append(released, some...)
+	}
+	h.owner, h.released = nil, nil
+	return released
+}

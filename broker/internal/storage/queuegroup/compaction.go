@@ -1,0 +1,132 @@
+package queuegroup
+
+import (
+	"math"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// compaction owns the log entries that no message needs any more, and decides when their space is freed.
+type compaction struct {
+	replica       *replica.Replica
+	captures      *capture.Set
+	tracer        *tracer
+	checkpoints   *raftgroup.Checkpointer // nil for an in-memory group
+	thinner       *thinning.Thinner       // may be nil
+	onFreed       func(bytes uint64)      // may be nil
+	hasSavedState func() bool             // Config.KeepsFormerState; may be nil
+
+	// released holds the entries that are dropped after the current round of the loop.
+	released []uint64
+	// retained is set once dropUnusedEntries has done its work, after a restart or a new checkpoint.
+	retained bool
+	freed    freedMemory
+}
+
+// applied notes the entries that have lost their last message.
+func (c *compaction) applied(fx *queue.Effects) { c.released = append(c.released, fx.Released...) }
+
+// installed releases the entries that the state of a new checkpoint doesn't need.
+func (c *compaction) installed() {
+	c.retained = false
+	c.dropUnusedEntries()
+}
+
+// freeSpace ends each round. It gives back what the applied entries have left unused.
+func (c *compaction) freeSpace() {
+	isFreeing := c.replica.State.IsFreeing()
+	if isFreeing {
+		c.released = append(c.released, c.replica.State.Free()...)
+		c.replica.Loop.Wake()
+	}
+	c.releaseBodies()
+	if isFreeing {
+		return // The state frees removed messages in small steps. A snapshot would finish that work at once, and stall the loop.
+	}
+	if c.checkpoints != nil {
+		c.checkpoints.AfterRound(c.replica.Loop)
+	}
+	c.thinEntries()
+	c.reportFreed()
+}
+
+const (
+	// heapPerWeight converts queue.Machine.Weight to bytes in memory.
+	heapPerWeight    = 3
+	minReportedBytes = 4 << 20
+)
+
+// freedMemory describes the state since the last call of Config.OnFreed.
+type freedMemory struct {
+	peakWeight    int64
+	removedBefore uint64
+}
+
+// reportFreed calls Config.OnFreed once the state has shrunk by minReportedBytes, and no checkpoint still holds that memory.
+func (c *compaction) reportFreed() {
+	weight, removed := c.replica.State.Weight(), c.replica.State.RemovedBytes()
+	c.freed.peakWeight = max(c.freed.peakWeight, weight)
+	bytes := heapPerWeight * uint64(c.freed.peakWeight-weight)
+	if c.replica.InMemory { // The bodies were in memory too.
+		bytes += removed - c.freed.removedBefore
+	}
+	isHeld := c.checkpoints != nil && c.checkpoints.HoldsState()
+	if bytes >= minReportedBytes && !isHeld && c.onFreed != nil {
+		c.freed = freedMemory{weight, removed}
+		c.onFreed(bytes)
+	}
+}
+
+// thinEntries begins a pass of package thinning if one is due. A pass drops the bodies of messages that have left
+// their queues. Backups, traces and a standby may still read those bodies, so the pass waits for them.
+func (c *compaction) thinEntries() {
+	floor := uint64(math.MaxUint64)
+	if c.checkpoints != nil {
+		floor = c.checkpoints.Floor()
+	}
+	t := c.thinner
+	if t == nil || !t.IsDue(c.replica.State, floor) || c.captures.AnyOpen() || c.tracer.examining || c.keepsFormerState() {
+		return
+	}
+	if c.replica.MayUseFormats() {
+		t.Begin(c.replica.State, floor)
+	}
+}
+
+// dropUnusedEntries releases the entries that a restored state doesn't need, once.
+func (c *compaction) dropUnusedEntries() {
+	if !c.retained && !c.keepsFormerState() {
+		c.retained = true
+		c.replica.Bodies.Retain(func(index uint64) bool { return c.replica.State.Live(index) || c.captures.Postpone(index) })
+	}
+}
+
+func (c *compaction) keepsFormerState() bool {
+	return c.hasSavedState != nil && c.hasSavedState()
+}
+
+// releaseBodies drops the entries that were released in this round, unless traces may still need them.
+func (c *compaction) releaseBodies() {
+	c.examineWaiting()
+	if len(c.released) > 0 && !c.tracer.examining && !c.keepsFormerState() {
+		c.replica.Bodies.Release(c.captures.Releasable(c.released))
+		c.released = c.released[:0]
+	}
+}
+
+// examineWaiting starts the tracer if it has work. The entries that are released so far are dropped as soon as that
+// run ends, because no later step can refer to them. Otherwise a steady flow of steps would keep them forever.
+func (c *compaction) examineWaiting() {
+	if !c.tracer.mayStart() {
+		return
+	}
+	released := slices.Clone(c.released)
+	if c.tracer.startExamining(func() { c.replica.Bodies.Release(c.captures.Releasable(released)) }) {
+		c.released = c.released[:0]
+	}
+}

@@ -1,0 +1,78 @@
+package counting
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// The leader counts each message that leaves a queue by its reason, and each dead message by its fate.
+// A recent-history exchange stores its messages in a hidden queue. The messages that such a queue drops don't count.
+
+// countRemoved counts the messages that an entry has removed or turned away.
+func (rec *Recorder) countRemoved(fx *queue.Effects) {
+	for _, r := range fx.Removed {
+		if r.Why == figures.OverLengthLimit {
+			if record := rec.replica.Record(r.Queue); record != nil && record.IsHistory() {
+				continue
+			}
+		}
+		rec.addRemoved(r)
+	}
+	for _, q := range fx.Deduplicated {
+		rec.addRemoved(queue.Removed{Queue: q, Why: figures.Duplicate, N: 1})
+	}
+	for _, acked := range fx.DependentAcks { // Other acks are counted when they arrive.
+		rec.TrafficOf(acked.Queue).Acked += entry.Count(acked.Ranges)
+	}
+}
+
+func (rec *Recorder) addRemoved(r queue.Removed) {
+	t := rec.TrafficOf(r.Queue)
+	t.Removed[r.Why] += r.N
+	t.Deduplicated, t.OverDeliveryLimit = t.Removed[figures.Duplicate], t.Removed[figures.OverDeliveryLimit]
+	rec.counters.removed[r.Why].Add(r.N)
+}
+
+// CountDropped counts n messages that died in a queue without a dead-letter exchange.
+func (rec *Recorder) CountDropped(record *topology.Queue, why queue.Cause, n uint64) {
+	rec.CountFates(record, why, figures.Fates{Discarded: figures.Discarded{figures.NoDeadLetterExchange: n}})
+}
+
+// CountFates counts dead messages, and logs the first message that a queue discards for each cause.
+// The record is nil if the queue is being deleted.
+func (rec *Recorder) CountFates(record *topology.Queue, why queue.Cause, fates figures.Fates) {
+	if rec.replica.Dispatcher == nil || record == nil || record.IsHistory() {
+		return
+	}
+	t, counters := rec.TrafficOf(record.ID), rec.counters
+	for cause, n := range fates.Discarded {
+		if n == 0 {
+			continue
+		}
+		if t.Discarded[cause] == 0 {
+			rec.WarnOfDead("a queue discards messages", record, why, figures.Discard(cause))
+		}
+		t.Discarded[cause] += n
+		counters.discarded[cause].Add(n)
+	}
+	t.DeadLettered += fates.DeadLettered
+	counters.deadLettered.Add(fates.DeadLettered)
+	counters.countDeaths(record, why.Removal(), &fates)
+}
+
+// CountKept counts n dead messages that stay in their queue. Safe from any goroutine.
+func (rec *Recorder) CountKept(n uint64) { rec.counters.kept.Add(n) }
+
+// WarnOfDead logs why a queue's dead messages reach no target. The log line begins with the text in fate.
+func (rec *Recorder) WarnOfDead(fate string, record *topology.Queue, why queue.Cause, cause figures.Discard) {
+	details := []any{"vhost", record.Vhost, "queue", record.Name, "reason", why.Removal().String(), "cause", cause.String()}
+	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); keyed && ok {
+		details = append(details, "exchange", exchange, "routing_key", key)
+	} else if ok {
+		details = append(details, "exchange", exchange)
+	}
+	rec.replica.Loop.Logger().Warn(fate+": "+cause.Explanation(), details...)
+}

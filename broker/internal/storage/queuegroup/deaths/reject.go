@@ -1,0 +1,98 @@
+package deaths
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Rejections owns the clients' rejections until their messages have a job in the Tracker.
+type Rejections struct {
+	replica *replica.Replica
+
+	tracker *Tracker
+	late    []func() // the calls of rejectLate that must be repeated
+}
+
+// NewRejections returns the part that adds rejected messages to a tracker.
+func NewRejections(tracker *Tracker) *Rejections {
+	return &Rejections{replica: tracker.replica, tracker: tracker}
+}
+
+// Follow drops the rejections that wait. Their gateways repeat them to the next leader.
+func (r *Rejections) Follow() { r.late = nil }
+
+// Reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It calls the
+// callback afterwards, or once their deaths are logged if they must wait for room. This group then delivers none of the messages again.
+//
+// The channel may no longer hold a message. Its gateway repeats the request when it resumes its session, and
+// the leader may have given that session up.
+func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func()) {
+	q, ranges := m.Queue, m.Ranges
+	held := r.replica.Dispatcher.Reject(m.Channel, q, ranges)
+	if len(held) > 0 && entry.Count(held) == entry.Count(ranges) {
+		r.tracker.deadLetter(q, queue.Rejected, m.Channel, held)
+		r.tracker.answerLater(q, from.IfServed(done))
+		return
+	}
+	late, _ := r.replica.Dispatcher.RejectLate(q, ranges)
+	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
+		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
+	}
+	// A deposed leader may lack a message that has come from another group.
+	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
+}
+
+// inOrderOf sorts some of a request's messages, so that they die in the order of their rejections.
+func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
+	var left idset.Set
+	for _, r := range some {
+		left.AddRange(r)
+	}
+	for _, r := range request {
+		sorted = append(sorted, left.Intersect([]entry.Range{r})...)
+		left.Remove(r) // A channel that has got a message twice may also reject it twice.
+	}
+	return sorted
+}
+
+// rejectLate dead-letters messages, whoever holds them. It waits for those that are leaving the queue for another
+// reason. So if a message follows its queue to another group, it has arrived there before the callback is called.
+func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
+	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)
+	if len(taken) > 0 {
+		r.tracker.deadLetter(q, queue.Rejected, 0, taken)
+	}
+	if undecided {
+		r.late = append(r.late, from.IfServed(func() { r.rejectLate(from, q, ranges, done) }))
+	} else {
+		r.tracker.answerLater(q, from.IfServed(done))
+	}
+}
+
+// RepeatLate tries the waiting rejections again. The leader calls it in each round.
+func (r *Rejections) RepeatLate() {
+	waiting := r.late
+	r.late = nil
+	for _, repeat := range waiting {
+		repeat()
+	}
+}
+
+// HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection.
+func (d *Tracker) HasRejections(q entry.QueueID) bool {
+	return slices.ContainsFunc(d.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 })
+}
+
+// SubtractRejected removes from ids the messages of a channel's unfinished rejections.
+func (d *Tracker) SubtractRejected(ids *idset.Set, q entry.QueueID, channel queue.ChannelID) {
+	for _, j := range d.jobsOf(q) {
+		if j.channel == channel {
+			ids.RemoveAll(j.Ranges)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package deaths
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file implements deadletter.Source. The worker calls these methods from its own goroutine.
+
+// ID returns the group's number.
+func (d *Tracker) ID() entry.GroupID { return d.replica.ID }
+
+// LastRecord implements deadletter.Source. Safe from any goroutine.
+func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Queue, bool) {
+	type answer struct {
+		record *topology.Queue
+		there  bool
+	}
+	a, _ := raftgroup.Ask(ctx, d.replica.Loop, func() answer {
+		_, there := d.replica.State.Queue(q)
+		return answer{d.unregistered[q], there}
+	})
+	return a.record, a.there
+}
+
+// Messages implements deadletter.Source. It also finds messages that are not dead, which package backlog needs
+// to move them. Safe from any goroutine.
+func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
+	return raftgroup.Ask(ctx, d.replica.Loop, func() (found []deadletter.Message) {
+		settled := d.Settled(q)
+		found = make([]deadletter.Message, 0, entry.Count(ranges))
+		for _, r := range ranges {
+			for id := r.First; id <= r.Last; id++ {
+				if m, ok := d.replica.State.Message(q, id); ok {
+					found = append(found, deadletter.Message{
+						Message: m, Death: d.replica.State.Death(q, id), Settled: settled, Annotations: d.replica.State.Annotations(q, id),
+					})
+				}
+			}
+		}
+		return found
+	})
+}
+
+// CountFates implements deadletter.Source. Safe from any goroutine.
+func (d *Tracker) CountFates(record *topology.Queue, why queue.Cause, fates figures.Fates) {
+	d.replica.Loop.Call(func() { d.recorder.CountFates(record, why, fates) })
+}
+
+// CountKept implements deadletter.Source. It warns once for each cause, until the queue keeps no message
+// any more. Safe from any goroutine.
+func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figures.Discarded) {
+	d.recorder.CountKept(causes.Sum())
+	d.replica.Loop.Call(func() {
+		l := d.queues[record.ID]
+		for cause, n := range causes {
+			if n > 0 && l != nil && !l.kept.warned[cause] {
+				l.kept.warned[cause] = true
+				d.recorder.Changes.Note(record.ID) // The result of Lacks may change.
+				d.recorder.WarnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
+			}
+		}
+	})
+}

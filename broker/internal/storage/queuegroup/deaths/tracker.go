@@ -1,0 +1,368 @@
+// Package deaths tracks the dead messages of a queue group at its leader.
+//
+// A message "dies" when it has to be dead-lettered. The leader logs each death, hands the message to
+// the dead-letter worker (package deadletter), and remembers the message until it has left its queue.
+//
+//	the steps of a job                        tracker.go
+//	a client rejects messages                 reject.go
+//	jobs wait for memory or disk space        waiting.go
+//	a target refuses, and the leader retries  kept.go
+//	the worker reads messages, and reports    source.go
+package deaths
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// maxStartedDeaths is a soft limit on how many dead messages of a queue are logged and handed to the
+// worker at a time. Each such message costs 36 bytes on every replica. The other dead messages wait at
+// the leader, as id ranges.
+const maxStartedDeaths = 1 << 16
+
+// Worker dead-letters messages. deadletter.Worker implements it.
+type Worker interface {
+	// Take must not block.
+	Take(*deadletter.Job)
+	// IsTopologyReady reports whether the local topology has caught up since this broker started.
+	IsTopologyReady() bool
+}
+
+// Config holds the dependencies of a Tracker on the broker.
+type Config struct {
+	Worker Worker
+	Room   *room.Gate // may be nil
+	// IsEnding reports whether the broker has failed, or has ended its work. It may be nil.
+	IsEnding func() bool
+}
+
+// Tracker owns the jobs that dead-letter a group's messages. Unless noted otherwise, call it on the loop's goroutine.
+type Tracker struct {
+	Config
+	replica  *replica.Replica
+	recorder *counting.Recorder
+
+	queues map[entry.QueueID]*deadLetterJobs // the queues in which messages have died
+	due    []*deadLetterJobs                 // queues that may have jobs to start; duplicates are allowed
+	// unregistered holds the last records of the queues that the topology has dropped and the group
+	// still has. The worker needs a queue's record to route its dead letters.
+	unregistered map[entry.QueueID]*topology.Queue
+}
+
+// NewTracker returns a tracker that is idle until Lead is called.
+func NewTracker(r *replica.Replica, recorder *counting.Recorder, c Config) *Tracker {
+	return &Tracker{Config: c, replica: r, recorder: recorder}
+}
+
+// deadLetterJobs are the unfinished jobs of one queue, in order.
+type deadLetterJobs struct {
+	queue    entry.QueueID
+	jobs     []*deadLetterJob
+	started  int    // jobs[:started] are being logged, or are with the worker
+	messages uint64 // number of messages in the started jobs
+	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
+	// These two fields hold the id of the queue's stream, and the highest sequence number in it.
+	stream, last uint64
+	// finished is the sequence number up to which all jobs have ended.
+	finished uint64
+	// settled is the sequence number up to which all dead messages have left the queue.
+	// It doesn't rise while the queue has kept messages.
+	settled uint64
+	kept    keptMessages
+	answers []answer // in the order of their jobs
+}
+
+// jobsOf returns the unfinished jobs of a queue.
+func (d *Tracker) jobsOf(q entry.QueueID) []*deadLetterJob {
+	if l := d.queues[q]; l != nil {
+		return l.jobs
+	}
+	return nil
+}
+
+// Busy returns the ids of the queues that have unfinished jobs, in ascending order.
+func (d *Tracker) Busy() (queues []entry.QueueID) {
+	for q, l := range d.queues {
+		if len(l.jobs) > 0 {
+			queues = append(queues, q)
+		}
+	}
+	slices.Sort(queues)
+	return queues
+}
+
+// HasDue reports whether StartJobs may have work.
+func (d *Tracker) HasDue() bool { return len(d.due) > 0 }
+
+// deadLetterJob is a set of messages of one queue that died of the same cause.
+type deadLetterJob struct {
+	*deadletter.Job
+	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
+	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
+	isRetry bool            // the messages are among deadLetterJobs.kept
+	size    uint64          // the number of messages
+	// isHandled is set once the worker is done. The jobs of a queue finish in order, and then call their callbacks.
+	isHandled bool
+	retried   func() // only for a retry
+	after     []func()
+}
+
+func (j *deadLetterJob) runAfter() {
+	for _, f := range j.after {
+		f()
+	}
+	j.after = nil
+}
+
+// RemoveDead removes messages that expired, were requeued too often, or exceed their queue's length
+// limit. They are dead-lettered if the queue has a dead-letter exchange.
+func (d *Tracker) RemoveDead() {
+	d.replica.Dispatcher.Removable(func(q entry.QueueID, why queue.Cause, ranges []entry.Range) {
+		record := d.replica.Record(q)
+		deadLetters := true // If the local topology lacks the queue, the worker waits until the queue appears there.
+		if record != nil {
+			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
+		}
+		if deadLetters {
+			d.deadLetter(q, why, 0, ranges)
+			return
+		}
+		d.recorder.CountDropped(record, why, entry.Count(ranges))
+		d.replica.OwnOps = queue.AppendSettle(d.replica.OwnOps, q, ranges)
+	})
+}
+
+// deadLetter adds a job, which StartJobs starts later. REQUIRES: the dispatcher no longer
+// delivers the messages.
+func (d *Tracker) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range) *deadLetterJob {
+	j := &deadLetterJob{Job: &deadletter.Job{Source: d, Queue: q, Cause: why, Ranges: slices.Clone(ranges)}, channel: channel}
+	j.size = entry.Count(ranges)
+	j.Done = func() {
+		// The worker of an ending broker gives its jobs up, so nothing that waits for them may go on. The gateway
+		// that rejected the messages still holds them, and asks the next leader. The same holds if the loop has ended.
+		if d.IsEnding != nil && d.IsEnding() {
+			return
+		}
+		d.replica.Loop.Call(func() { d.deadLettered(j) })
+	}
+	l := d.queues[q]
+	if l == nil {
+		l = &deadLetterJobs{queue: q, stream: base.RandomID()}
+		d.queues[q] = l
+	}
+	l.jobs = append(l.jobs, j)
+	d.due = append(d.due, l)
+	return j
+}
+
+// Lead creates a new leader's first jobs from the deaths that earlier leaders
+// logged.
+func (d *Tracker) Lead() {
+	d.queues = make(map[entry.QueueID]*deadLetterJobs)
+	d.unregistered = make(map[entry.QueueID]*topology.Queue)
+	for _, run := range d.replica.Dispatcher.InheritDead() {
+		d.deadLetter(run.Queue, run.Cause, 0, run.Ranges).last = run.Last
+		d.queues[run.Queue].last = run.Last
+	}
+}
+
+// StartJobs logs the deaths of waiting jobs, and then hands the jobs to the worker.
+func (d *Tracker) StartJobs() {
+	// A broker that has just started may not have raised the format level yet.
+	if len(d.due) == 0 || !d.Worker.IsTopologyReady() {
+		return
+	}
+	var jobs []*deadLetterJob
+	var answers []answer
+	ops := raftgroup.TakeOps()
+	due := d.due
+	d.due = nil
+	for _, l := range due {
+		lacks := d.Room.Lacks(d.sourceOf(l.queue))
+		if l.mustHoldBack(lacks) {
+			ops = l.holdBack(ops)
+			answers, l.answers = append(answers, l.answers...), nil
+		}
+		for ; l.mayStartNext(lacks != figures.LacksNothing); l.started++ {
+			if len(ops) >= raftgroup.MaxBatchBytes {
+				d.handOverAfter(ops, jobs)
+				ops, jobs = raftgroup.TakeOps(), nil
+			}
+			j := l.jobs[l.started]
+			l.messages += j.size
+			ops, jobs = l.appendDeaths(ops, j), append(jobs, j)
+		}
+	}
+	d.handOverAfter(ops, jobs)
+	if len(answers) > 0 {
+		d.replica.Loop.After(func() { giveAnswers(answers) })
+	}
+}
+
+// appendDeaths appends the op that has to be committed before a job's dead letters are published.
+func (l *deadLetterJobs) appendDeaths(ops []byte, j *deadLetterJob) []byte {
+	if j.last > 0 {
+		return ops // These deaths are in the log already.
+	}
+	ops = queue.AppendDie(ops, j.Queue, j.Cause, l.stream, l.last+1, j.Ranges)
+	l.last += j.size
+	j.last = l.last
+	return ops
+}
+
+// handOverAfter hands jobs to the worker once the ops are applied, if this broker is still the leader.
+func (d *Tracker) handOverAfter(ops []byte, jobs []*deadLetterJob) {
+	term := d.replica.Loop.Term()
+	handOver := func() {
+		for _, j := range jobs {
+			if d.replica.Loop.Err() == nil && d.replica.Loop.Term() == term && !j.Cancelled() {
+				d.Worker.Take(j.Job)
+			}
+		}
+	}
+	if len(ops) == 0 {
+		raftgroup.GiveOps(ops)
+		handOver()
+		return
+	}
+	d.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){handOver}})
+}
+
+// deadLettered finishes a job after the worker has processed it.
+func (d *Tracker) deadLettered(j *deadLetterJob) {
+	if j.Cancelled() {
+		return
+	}
+	j.isHandled = true
+	d.finishJobs(j.Queue)
+}
+
+// remaining returns the messages of a job that are still in their queue, in the order of their deaths.
+func (d *Tracker) remaining(j *deadLetterJob) (left []keptMessage) {
+	for _, r := range j.Ranges {
+		d.replica.State.Each(j.Queue, r.First, func(m queue.Message) bool {
+			if m.ID <= r.Last {
+				left = append(left, keptMessage{m.ID, j.Cause})
+			}
+			return m.ID < r.Last
+		})
+	}
+	return left
+}
+
+// finishJobs finishes a queue's completed jobs, in order. The order matters because a
+// repeated rejection waits only for the last job, although the rejected messages may be in an
+// earlier job.
+func (d *Tracker) finishJobs(q entry.QueueID) {
+	l := d.queues[q]
+	for len(l.jobs) > 0 && l.jobs[0].isHandled {
+		j := l.jobs[0]
+		l.jobs[0] = nil
+		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-j.size
+		if j.isRetry {
+			j.retried()
+		} else {
+			l.finished = j.last
+			d.keepRemaining(l, j)
+		}
+		l.answerFor(j)
+		if len(l.kept.messages) == 0 {
+			l.settled = l.finished
+		}
+		j.runAfter()
+	}
+	if l.started < len(l.jobs) {
+		d.due = append(d.due, l)
+	}
+	d.Forget(q)
+}
+
+// Forget drops the dead-lettering state of a queue that is deleted and has no jobs.
+func (d *Tracker) Forget(q entry.QueueID) {
+	if _, there := d.replica.State.Queue(q); !there && !d.HasJobs(q) {
+		delete(d.queues, q)
+		delete(d.unregistered, q)
+	}
+}
+
+// CancelJobs cancels the group's jobs when this broker stops leading it.
+func (d *Tracker) CancelJobs() {
+	for _, q := range d.Busy() {
+		for _, j := range d.jobsOf(q) {
+			j.Cancel()
+			j.runAfter()
+		}
+		giveAnswers(d.queues[q].answers)
+	}
+	d.queues, d.due, d.unregistered = nil, nil, nil
+}
+
+// HasJobs reports whether a queue has unfinished jobs.
+func (d *Tracker) HasJobs(q entry.QueueID) bool { return len(d.jobsOf(q)) > 0 }
+
+// Settled returns the sequence number up to which all dead messages have left a queue.
+func (d *Tracker) Settled(q entry.QueueID) uint64 {
+	if l := d.queues[q]; l != nil {
+		return l.settled
+	}
+	return 0
+}
+
+// AfterJobs runs f once the queue's current jobs have finished. Deleting a queue waits for
+// these jobs, so that the queue's rejected messages are not deleted with the queue.
+func (d *Tracker) AfterJobs(q entry.QueueID, f func()) {
+	if jobs := d.jobsOf(q); len(jobs) > 0 {
+		j := jobs[len(jobs)-1]
+		j.after = append(j.after, f)
+		d.reconsider(q)
+		return
+	}
+	f()
+}
+
+// AwaitDeadLetters waits until the currently dead messages are dead-lettered or wait for room, this broker
+// no longer leads the group, or ctx ends. Safe from any goroutine.
+func (d *Tracker) AwaitDeadLetters(ctx context.Context) {
+	done := make(chan struct{})
+	waits, _ := raftgroup.AskReadOnly(ctx, d.replica.Loop, func() bool {
+		queues := d.Busy()
+		left := base.NewCountdown(len(queues), func() { close(done) })
+		for _, q := range queues {
+			d.answerLater(q, left.Done)
+		}
+		return len(queues) > 0
+	})
+	if waits {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// KeepRecord stores the last record of a queue that the topology has unregistered. REQUIRES: this broker leads.
+func (d *Tracker) KeepRecord(record *topology.Queue) { d.unregistered[record.ID] = record }
+
+// KeptRecord returns the record that KeepRecord has stored, or nil.
+func (d *Tracker) KeptRecord(q entry.QueueID) *topology.Queue { return d.unregistered[q] }
+
+// DiscardVhost gives up the unfinished dead letters of a deleted vhost's queues. They must not
+// reach a later vhost of the same name. Call it after queuegroup.Deletions.Discard. Safe from any goroutine.
+func (d *Tracker) DiscardVhost(vhost string) {
+	d.replica.Loop.Call(func() {
+		maps.DeleteFunc(d.unregistered, func(_ entry.QueueID, q *topology.Queue) bool { return q.Vhost == vhost })
+	})
+}

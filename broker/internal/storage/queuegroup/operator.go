@@ -1,0 +1,170 @@
+package queuegroup
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Operator owns operators' requests for single messages: see package backlog. Any goroutine may
+// call its methods. They fail with raftgroup.ErrNotLeader (if another broker leads),
+// raftgroup.ErrStopping or context.Cause(ctx).
+type Operator struct {
+	replica     *replica.Replica
+	early       *earlyEntries
+	relocations *relocations
+	server      *gateway.Server
+
+	deposed base.Signal // this broker has lost the lead, or the loop has ended
+}
+
+// Browse returns up to limit messages of a queue, starting behind the given id. It changes nothing.
+// The messages are in the order of their ids if byID is set, and otherwise in the order of delivery.
+func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int, byID bool) (list []queue.Browsed, err error) {
+	add := func(m queue.Browsed) bool {
+		list = append(list, m)
+		return len(list) < limit
+	}
+	err = o.leading(ctx, false, func() {
+		if byID {
+			o.replica.Dispatcher.Browse(q, after+1, add)
+		} else {
+			o.replica.Dispatcher.BrowseInOrder(q, after, add)
+		}
+	})
+	return list, err
+}
+
+// BrowseDelayed is like Browse, for delayed and paused messages. Their due times are on the wall clock.
+// BrowseDelayed also returns the bound from queue.Machine.LastDelayed.
+func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
+	list []queue.Browsed, last entry.MessageID, err error,
+) {
+	var refusal error
+	err = o.leading(ctx, false, func() {
+		if o.relocations.carriesDelayed(q) {
+			refusal = ErrInTransit
+			return
+		}
+		ahead := o.replica.Time() - o.replica.WallTime().UnixNano()
+		last = o.replica.State.LastDelayed(q)
+		o.replica.State.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
+			m.Due = min(m.Due, math.MaxInt64+min(ahead, 0)) - ahead // The latest due time must not overflow.
+			list = append(list, m)
+			return len(list) < limit
+		})
+	})
+	return list, last, cmp.Or(err, refusal)
+}
+
+// Last returns the highest message id that a queue has assigned.
+func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID, err error) {
+	err = o.leading(ctx, false, func() {
+		if info, ok := o.replica.State.Queue(q); ok {
+			last = info.Last
+			for _, l := range info.Lower {
+				last = max(last, l.Last)
+			}
+		}
+	})
+	return last, err
+}
+
+// Claim confirms leadership, and then reserves and returns the ready messages within the given
+// ranges. These messages are not delivered until Unclaim is called with the returned term. The
+// caller may settle them instead of calling Unclaim.
+func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
+	var refusal error
+	err = o.leading(ctx, true, func() {
+		if o.relocations.isSealed(q) {
+			refusal = errSealed // The ids of late publishes are not final: see queue.AppendSeal.
+			return
+		}
+		claimed, term = o.replica.Dispatcher.Claim(q, ranges), o.replica.Loop.Term()
+	})
+	return claimed, term, cmp.Or(err, refusal)
+}
+
+// Unclaim makes claimed messages ready again. It does nothing if the term has changed, because a
+// change of term ends all claims.
+func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
+	o.replica.Loop.Call(func() {
+		if o.replica.Dispatcher != nil && o.replica.Loop.Term() == term {
+			o.replica.Dispatcher.Unclaim(q, ranges)
+		}
+	})
+}
+
+// leading is a helper that runs f on the loop if this broker is the leader. It first waits until the
+// gateways have reported their unacked messages. If confirm is set, it also confirms this broker's
+// leadership before it runs f. Otherwise f sees only durable messages, so it may show their ids. If the
+// helper returns an error, f has not run.
+func (o *Operator) leading(ctx context.Context, confirm bool, f func()) error {
+	done := make(chan error, 1)
+	var term uint64          // the leader's term when the call began; owned by the loop
+	var answered atomic.Bool // set by the first answer, or when the caller gives up, so that f can't claim messages later
+	answer := func(err error) {
+		if !answered.CompareAndSwap(false, true) {
+			return
+		}
+		if err == nil {
+			f()
+		}
+		done <- err
+	}
+	stillLeads := func() bool {
+		leads := o.replica.Dispatcher != nil && o.replica.Loop.Term() == term
+		if !leads {
+			answer(raftgroup.ErrNotLeader)
+		}
+		return leads
+	}
+	run := func() {
+		if stillLeads() {
+			answer(nil)
+		}
+	}
+	call := o.replica.Loop.CallReadOnly // This doesn't wake a quiescent group.
+	if confirm {
+		call = o.replica.Loop.Call
+	}
+	deposed := o.deposed.Next()
+	called := call(func() {
+		term = o.replica.Loop.Term()
+		if !stillLeads() {
+			return
+		}
+		o.server.AfterRecovery(func() {
+			if confirm {
+				o.replica.Loop.AfterReadIndex(run)
+			} else {
+				o.early.afterDurable(run)
+			}
+		})
+	})
+	if !called {
+		return raftgroup.ErrStopping
+	}
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-deposed: // A leader that steps down drops its pending callbacks.
+			deposed = nil
+			answer(cmp.Or(o.replica.Loop.EndCause(), raftgroup.ErrNotLeader))
+		case <-ctx.Done():
+			if answered.CompareAndSwap(false, true) {
+				return context.Cause(ctx)
+			}
+			return <-done
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package queuegroup
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// purges owns the requests that empty a queue (queue.purge).
+type purges struct {
+	replica *replica.Replica
+	delays  *Delays
+	server  *gateway.Server
+}
+
+// servePurge answers a gateway.MsgPurge. A purge keeps unacked messages, and must miss no other one. So it waits:
+//
+//  1. for a new leader's recovery, in which the gateways report their unacked messages;
+//  2. until the earlier publishes are applied;
+//  3. until no delayed message is about to change its id.
+func (p *purges) servePurge(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	p.server.AfterRecovery(func() {
+		p.replica.Loop.After(func() {
+			p.delays.afterDue(func() { p.purge(from, m.Queue, reply) })
+		})
+	})
+}
+
+// purge removes the ready and delayed messages of a queue. It does nothing if, after the request arrived, the
+// gateway's link broke and the gateway resumed its session. In that case the gateway repeats the
+// request if its client is still waiting.
+func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
+	if p.replica.Dispatcher == nil || !from.Served() {
+		return
+	}
+	upto, except := p.replica.Dispatcher.PurgeArguments(q)
+	p.replica.Loop.SubmitInternal(&raftgroup.Submission{
+		Ops: queue.AppendPurge(raftgroup.TakeOps(), q, upto, except),
+		Done: func(o raftgroup.Outcome) {
+			switch {
+			case o.Err == raftgroup.ErrNotLeader: // The gateway asks the next leader.
+			case o.Err == nil && len(o.Ops) > 0:
+				reply(gateway.NewRemovedReply(o.Ops[0].N))
+			default:
+				reply(gateway.NewReply(o.Err))
+			}
+		},
+	})
+}

@@ -1,0 +1,64 @@
+package queuegroup
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// The former group of a moving queue answers these requests. The answers let the new group rebuild the queue.
+
+// adoptBytes is the size from which a reply to MsgAdopt takes no further queue. The ops become one
+// entry, which the publishers of all its queues wait for, and deduplication keys make the ops large.
+const adoptBytes = 1 << 20
+
+func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
+	reply(gateway.NewAdoptReply(rel.adoptOps(m)))
+}
+
+// adoptOps returns the ops that let another group take over queues. It also returns the queues that
+// it leaves out, because they no longer exist, don't fit, or can't move now.
+func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
+	appendOp, number := rel.replica.State.AppendAdopt, m.AdoptNumber()
+	if m.IsTakeOver() {
+		appendOp = rel.replica.State.AppendTakeOver
+	}
+	ops = raftgroup.TakeOps()
+	for _, q := range m.Queues() {
+		taken := len(ops) < adoptBytes
+		if taken {
+			ops, taken = appendOp(ops, q, number)
+		}
+		if !taken {
+			missing = append(missing, q)
+			continue
+		}
+		ops = rel.replica.State.AppendWindows(ops, q, number, rel.replica.Time())
+	}
+	return ops, missing
+}
+
+// expiries returns the messages' remaining times to live, for the reply to MsgExpiries. Each value is
+// the time in milliseconds plus 1; 0 means no expiry. It also returns the messages' retry states.
+func (rel *relocations) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64, retries []queue.RetryState) {
+	now := rel.replica.Time()
+	for _, r := range ranges {
+		for id := r.First; id <= r.Last; id++ {
+			n := uint64(0)
+			if at, expires := rel.replica.State.Expiry(q, id); expires {
+				n = uint64((max(time.Duration(at-now), 0)+time.Millisecond-1)/time.Millisecond) + 1
+			}
+			left, retries = append(left, n), append(retries, rel.replica.State.RetryState(q, id, now))
+		}
+	}
+	return left, retries
+}
+
+// delayedReply answers a MsgDelayed with the next delayed messages of a queue that has left this group.
+func (rel *relocations) delayedReply(m *gateway.Message) *gateway.Message {
+	number, first := m.Delayed()
+	return gateway.NewDelayedReply(rel.replica.Time(), rel.replica.State.DepartedDelayed(m.Queue, number, first, gateway.MaxDelayed))
+}

@@ -1,0 +1,77 @@
+package queuegroup
+
+import (
+	"errors"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// The other parts learn from this file how far a queue's move has come. The group's log and the topology each hold
+// a part of the answer, and the local topology may lag.
+
+var errSealed = errors.New("the queue is moving to another group: try again")
+
+// ErrInTransit is returned while a queue's delayed messages are on their way to another group.
+var ErrInTransit = errors.New("the queue is changing its group: try again")
+
+// isAtRest reports whether a queue is in this group, and no relocation is under way.
+func (rel *relocations) isAtRest(id entry.QueueID) (is bool) {
+	rel.replica.Topology.View(func(s *topology.State) {
+		q := s.QueueByID(id)
+		is = q != nil && q.Home() == topology.Home{Group: rel.replica.ID}
+	})
+	return is
+}
+
+// isMoving reports whether another group may have the queue too. Unlike isAtRest, it also has an answer for a
+// queue that is not registered yet.
+func (rel *relocations) isMoving(id entry.QueueID) bool {
+	info, _ := rel.replica.State.Queue(id)
+	record := rel.replica.Record(id)
+	return info.Sealed || info.Arriving || (record != nil && record.Home() != topology.Home{Group: rel.replica.ID})
+}
+
+// isElsewhere reports whether the queue belongs to another group. The local topology may lag. But
+// if the queue was relocated to this group, even a lagging topology names this group as the queue's
+// destination (the field Next).
+func (rel *relocations) isElsewhere(id entry.QueueID) (elsewhere bool) {
+	rel.replica.Topology.View(func(s *topology.State) {
+		q := s.QueueByID(id)
+		elsewhere = q != nil && q.Group != rel.replica.ID && q.Next != rel.replica.ID
+	})
+	return elsewhere
+}
+
+// isArriving reports whether messages may still come from the queue's former group.
+func (rel *relocations) isArriving(q entry.QueueID) bool {
+	info, _ := rel.replica.State.Queue(q)
+	return info.Arriving
+}
+
+// getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's
+// former group. It does not in a queue that is ordered by key. That queue's relocation waits for
+// unacked messages, and the client that is asking may hold one.
+func (rel *relocations) getAwaitsArrival(q entry.QueueID) bool {
+	info, _ := rel.replica.State.Queue(q)
+	return info.Arriving && info.Settings.GroupHeader == ""
+}
+
+// isSealed reports whether a queue has begun to leave this group: see queue.AppendSeal.
+func (rel *relocations) isSealed(q entry.QueueID) bool {
+	info, _ := rel.replica.State.Queue(q)
+	return info.Sealed
+}
+
+// hasDeparted reports whether a queue has left this group: see queue.Machine.Departed.
+func (rel *relocations) hasDeparted(q entry.QueueID) bool { return rel.replica.State.Departed(q) }
+
+// carriesDelayed reports whether a queue's delayed messages are on their way between two groups.
+func (rel *relocations) carriesDelayed(q entry.QueueID) bool {
+	return rel.replica.State.DelayedInTransit(q)
+}
+
+// staysIn reports whether a queue's record names the given group, and neither a next nor a former one.
+func staysIn(q *topology.Queue, group entry.GroupID) bool {
+	return q.Group == group && q.Next == 0 && q.Former == 0
+}

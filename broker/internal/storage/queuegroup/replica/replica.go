@@ -1,0 +1,76 @@
+// Package replica holds the state that all parts of a queue group work on: see package queuegroup.
+// It knows none of those parts.
+package replica
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Topology is the broker's copy of the topology. It may lag behind the group's log.
+type Topology interface {
+	// View runs f with the topology.
+	View(f func(*topology.State))
+	// FormatLevel never waits for the topology.
+	FormatLevel() uint64
+}
+
+// Replica owns this broker's copy of a group's queues, the group's clock, and the ops that the leader will propose next.
+//
+// A checkpoint replaces State, and each term has a new Dispatcher. So a part must not store either pointer.
+type Replica struct {
+	// Any goroutine may read these fields.
+	ID       entry.GroupID
+	InMemory bool // the group has neither a log on disk nor mirrors
+	Loop     *raftgroup.Loop
+	Bodies   Bodies
+	Topology Topology
+
+	// The remaining fields belong to the loop's goroutine.
+	State *queue.Machine
+	// Dispatcher is nil while another broker leads.
+	Dispatcher *queue.Dispatcher
+	// OwnOps holds the ops that the group itself will propose in the next entry.
+	OwnOps []byte
+	clock  clock
+}
+
+// StartClock must be called once, before the loop runs. If wall is nil, the loop's clock serves as the wall clock.
+func (r *Replica) StartClock(wall func() time.Time) {
+	if wall == nil {
+		wall = r.Loop.Now
+	}
+	r.clock = newClock(wall, r.Loop.Now)
+}
+
+// FollowClock sets a mirror's clock from the last applied entry. REQUIRES: that is the latest entry of the term's leader.
+func (r *Replica) FollowClock(term uint64) { r.clock.follow(term, r.State.Now()) }
+
+// WallTime reads the wall clock.
+func (r *Replica) WallTime() time.Time { return r.clock.wall() }
+
+// Time returns the group's time in Unix nanoseconds. Only the leader may call it.
+func (r *Replica) Time() int64 { return r.clock.now(r.State.Now()) }
+
+// ProposeOwn proposes the group's own ops now, ahead of other pending submissions.
+func (r *Replica) ProposeOwn() {
+	ops := append(raftgroup.TakeOps(), r.OwnOps...)
+	r.OwnOps = r.OwnOps[:0]
+	r.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops})
+}
+
+// Record returns a queue's record, or nil if the local topology lacks the queue.
+func (r *Replica) Record(q entry.QueueID) (record *topology.Queue) {
+	r.Topology.View(func(s *topology.State) { record = s.QueueByID(q) })
+	return record
+}
+
+// MayUseFormats reports whether the group may write on its own initiative. A starting broker can lead a group
+// before it has raised the cluster to topology.LowestLevel. Safe from any goroutine.
+func (r *Replica) MayUseFormats() bool {
+	return r.Topology.FormatLevel() >= topology.LowestLevel
+}
