@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -14,10 +15,8 @@ import (
 // Metadata gives access to the topology and the broker's queues. All methods are safe from any
 // goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
-	// View runs f with the topology under a read lock. The function f must not block. It must not keep
-	// anything that it reads, except *topology.Queue and *topology.Exchange records, which are
-	// immutable.
-	View(f func(*topology.State))
+	declare.Metadata
+
 	// Await waits until a condition holds, which it checks like View after each change.
 	Await(ctx context.Context, holds func(*topology.State) bool) error
 	// Version returns a number that changes with every change of the topology. A computed route
@@ -39,31 +38,9 @@ type Metadata interface {
 	Refresh(context.Context) error
 	// BeginProof is like BeginRefresh, but covers only the changes that were answered, and is faster.
 	BeginProof() *freshness.Proof
-	// Change proposes ops that were built with the topology.Append… functions. It returns their results
-	// once this broker has applied the ops.
-	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
 	// retried later.
 	DeleteOwned(ctx context.Context, owner string) error
-	// Add is like Change, for ops that create an object. It returns an *amqp.Error with code 406 if
-	// there is no room for the object.
-	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	// DeclareQueue creates the queue in a group and registers it. The backend fills in the fields ID,
-	// Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
-	// false. The caller then compares the existing queue with the requested one.
-	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
-	// DeleteQueue deletes q and returns how many messages it held. It returns an *amqp.Error with code
-	// 406 if ifUnused or ifEmpty forbids the deletion.
-	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
-	// PurgeQueue deletes the ready messages of q and returns their number.
-	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
-	// QueueCounts returns the numbers of ready messages and of consumers of q. The
-	// error is queue.ErrNoQueue when q is registered but its group does not have it.
-	QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error)
-	// UnregisterMissing removes q from the registry if q does not exist in its group.
-	UnregisterMissing(ctx context.Context, q *topology.Queue) error
-	// MemoryGroup returns this broker's group of in-memory queues.
-	MemoryGroup() entry.GroupID
 }
 
 // Group is a connection's handle to a queue group, whichever broker leads it. All methods return at

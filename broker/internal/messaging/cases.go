@@ -3,6 +3,7 @@ package messaging
 import (
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -22,7 +23,7 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 // each look takes a lock.
 func (ch *Channel) noteUnroutable(r *route) {
 	c := ch.conn
-	if r.counts == nil || c.isLink || ch.incoming.retained || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
+	if r.counts == nil || c.isLink || ch.incoming.retained || declare.IsReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
 		return
 	}
 	exchange, key, details := string(r.exchange), string(r.key), ch.details()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -39,6 +40,8 @@ const (
 // Such a request ends in one of three ways: the method returns an error, Sink.Failed gets an error, or
 // the callback runs. The callback may run on any goroutine. It must not block, and usually calls Send.
 type Channel struct {
+	Declarer declare.Declarer // takes the requests that declare, bind, purge and delete
+
 	conn   *Connection
 	sink   Sink
 	number uint16
@@ -50,7 +53,6 @@ type Channel struct {
 	mode        atomic.Uint32 // a channelMode
 	incoming    incoming
 	tx          *transaction
-	lastQueue   string      // the last declared queue, which an empty name stands for
 	replies     *consumer   // the last consumer of direct replies
 	pull        *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	uncommitted uncommitted
@@ -75,6 +77,13 @@ type Channel struct {
 
 	released bool          // guarded by the mutex of the connection's channelSet
 	out      channelOutput // guarded by the outbox's mutex
+}
+
+// newChannel wires a channel's parts.
+func newChannel(c *Connection, number uint16, id queue.ChannelID, sink Sink) *Channel {
+	ch := &Channel{conn: c, sink: sink, number: number, id: id}
+	ch.Declarer = declare.Declarer{Client: &c.declaring, Channel: declaringChannel{ch}}
+	return ch
 }
 
 // IsOpen reports whether the channel has neither failed nor been closed. Safe from any goroutine.
@@ -126,7 +135,7 @@ func (ch *Channel) Await() {
 }
 
 func (ch *Channel) awaitRequest() {
-	ch.conn.submitter.waitFor(func() { <-ch.busy })
+	ch.conn.submitter.WaitFor(func() { <-ch.busy })
 	ch.busy = nil
 }
 

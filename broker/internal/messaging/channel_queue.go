@@ -85,7 +85,7 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 			b.group.Limit(ch.id, n)
 		}
 	}
-	ch.warnOfTextTimeout(q.Name, arguments)
+	ch.Declarer.WarnOfTextTimeout(q.Name, arguments)
 	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
 	s.readDeduplication()
 	return s

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -73,7 +74,7 @@ type clientInfo struct {
 
 func newClientInfo(client *Client, peer Peer) clientInfo {
 	info := clientInfo{
-		log: client.Log, name: client.Name, id: generatedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
+		log: client.Log, name: client.Name, id: declare.GeneratedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
 		hidesClosing: client.HidesClosing, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),

@@ -38,7 +38,7 @@ func (c *Connection) Explain(request string, err error) *amqp.Error {
 
 // Fail changes the state to Closing, tells the client with Peer.AppendClose, and interrupts the reader.
 // Safe from any goroutine.
-func (c *Connection) Fail(e *amqp.Error) { c.life.fail(e) }
+func (c *Connection) Fail(e *amqp.Error) { c.life.Fail(e) }
 
 // GiveUp treats the client of a stalled or broken connection as if it had closed its socket. Unlike
 // Abort, GiveUp keeps the publishes and settlements that have arrived. Safe from any goroutine.
@@ -155,7 +155,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.router.forget()
 	c.life.end()
 	c.supervisor.stop()
-	c.access.stopExpiry()
+	c.access.StopExpiry()
 	beforeLastWrites()
 	c.outbox.drain()
 	c.outbox.count(&c.tally)

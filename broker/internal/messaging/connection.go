@@ -5,7 +5,10 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -14,23 +17,24 @@ import (
 // Each part owns its state, and points to the parts that it needs, never to the Connection.
 //
 // The protocol's goroutine that reads the client's input is called the reader. Only it may call the methods,
-// unless noted otherwise. The methods that end a connection are in closing.go, and plain questions in lookups.go.
+// unless noted otherwise. The methods that end a connection are in closing.go.
 type Connection struct {
 	// These fields never change.
 	service *Service
 	peer    Peer
 	clientInfo
+	declaring declare.Client // shared by the Declarers of all channels
 
 	// The reader owns these parts.
-	cpu       readerSlot // its CPU slot, and its waits
-	access    access     // what the user may do
-	router    router     // which queues a publish goes to
-	refresh   refresh    // whether the routes are up to date
-	proved    refresh    // like refresh, for proofs
-	publisher publisher  // producers' names, and rewritten properties
-	submitter submitter  // the ops that wait for the next flush
-	tally     tally      // the counts that are not in the shared counters yet
-	quota     quota      // the connection's place within the limits
+	cpu       readerSlot     // its CPU slot, and its waits
+	access    access.Checker // what the user may do
+	router    router         // which queues a publish goes to
+	refresh   refresh        // whether the routes are up to date
+	proved    refresh        // like refresh, for proofs
+	publisher publisher      // producers' names, and rewritten properties
+	submitter submitter      // the ops that wait for the next flush
+	tally     tally          // the counts that are not in the shared counters yet
+	quota     quota          // the connection's place within the limits
 
 	// All goroutines share these parts. Each has a lock of its own, or only atomic fields.
 	outbox     outbox          // the output, and all that must stay in order with it
@@ -60,9 +64,15 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.cpu = readerSlot{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
 	c.submitter = submitter{service: s, outbox: out, cpu: &c.cpu, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
 	c.publisher = publisher{service: s, client: info}
-	c.access = access{service: s, client: info, life: &c.life, submitter: &c.submitter}
-	c.access.setIdentity(client.Identity)
+	c.access = access.Checker{
+		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Log: info.log, User: info.user, Vhost: info.vhost, ClientID: info.clientID,
+	}
+	c.access.SetIdentity(client.Identity)
 	c.router = router{service: s, client: info, access: &c.access, submitter: &c.submitter}
+	c.declaring = declare.Client{
+		Broker: &s.declaring, Access: &c.access, Log: info.log, Vhost: info.vhost, ID: info.id,
+		IsLink: info.isLink, IsStrict: info.properties[entry.StrictDeclareProperty] == true,
+	}
 	return c
 }
 
@@ -70,7 +80,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 // The protocol then completes its handshake, and calls Start.
 func (s *Service) Connect(client Client, peer Peer) (*Connection, *amqp.Error) {
 	c := s.newConnection(client, peer)
-	if refusal := c.access.checkVhost(); refusal != nil {
+	if refusal := c.access.CheckVhost(); refusal != nil {
 		return nil, refusal
 	}
 	if refusal := c.quota.addConnection(); refusal != nil {
@@ -82,7 +92,7 @@ func (s *Service) Connect(client Client, peer Peer) (*Connection, *amqp.Error) {
 	}
 	// The user or the vhost may have been deleted since the first check, so check again. Any later
 	// deletion is handled by CloseOrphans, which can now find the connection.
-	if refusal := c.access.checkVhost(); refusal != nil {
+	if refusal := c.access.CheckVhost(); refusal != nil {
 		c.Withdraw()
 		return nil, refusal
 	}
@@ -99,7 +109,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	c.log.Info("connection opened", "user", c.user, "vhost", c.vhost, "client", name)
 	ctx = c.life.start(ctx)
 	c.outbox.startWriter(newWriter(ctx, c).run)
-	c.access.watchExpiry()
+	c.access.WatchExpiry()
 	c.announce(true)
 	return ctx
 }
@@ -109,7 +119,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	if refusal := c.quota.addChannel(); refusal != nil {
 		return nil, refusal
 	}
-	ch := &Channel{conn: c, sink: sink, number: number, id: c.service.newChannelID()}
+	ch := newChannel(c, number, c.service.newChannelID(), sink)
 	c.service.counts.channelsOpened.Add(1)
 	c.service.held.Consumers.Add(weightBytes)
 	c.channels.add(ch)
@@ -121,7 +131,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 // from queues that the new token may not read. After an error, the connection must fail. Renew does
 // nothing for a client that has logged in without a token.
 func (c *Connection) Renew(token string) *amqp.Error {
-	renewed, refusal := c.access.renew(token)
+	renewed, refusal := c.access.Renew(token)
 	if !renewed {
 		return refusal // It is nil for a login without a token.
 	}
@@ -129,10 +139,10 @@ func (c *Connection) Renew(token string) *amqp.Error {
 		ch.Await() // A consumer may be starting.
 	}
 	for _, s := range c.outbox.allConsumers() {
-		if isReplyQueue(s.queue.Name) {
+		if declare.IsReplyQueue(s.queue.Name) {
 			continue
 		}
-		if refusal, is := errors.AsType[*amqp.Error](c.May(s.queue.Name, topology.Read)); is {
+		if refusal, is := errors.AsType[*amqp.Error](c.access.May(s.queue.Name, topology.Read)); is {
 			s.channel.Fail(refusal)
 		}
 	}
@@ -148,6 +158,9 @@ func (c *Connection) ListedAs() (name, user string) { return c.name, c.user }
 // Stalled reports whether the connection waits for something inside this broker, and so doesn't read
 // its socket. Safe from any goroutine.
 func (c *Connection) Stalled() bool { return c.stalls.now() }
+
+// Access returns the checker of the user's rights.
+func (c *Connection) Access() *access.Checker { return &c.access }
 
 // CPUSlot returns the reader's slot.
 func (c *Connection) CPUSlot() CPUSlot { return CPUSlot{&c.cpu} }
@@ -198,7 +211,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 }
 
 // WaitFor flushes, and calls f, which may wait for another machine. Only this connection waits with it.
-func (c *Connection) WaitFor(f func()) { c.submitter.waitFor(f) }
+func (c *Connection) WaitFor(f func()) { c.submitter.WaitFor(f) }
 
 // AwaitStored flushes, and waits until all publishes and settlements so far are on the disks of a majority,
 // and the writer has taken their confirms. It returns false if some may be lost since the last call, or if the

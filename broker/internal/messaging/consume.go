@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -83,10 +84,10 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	if m.Puller != nil {
 		ch.pull = &pullCredit{Puller: m.Puller}
 	}
-	if m.Queue == replyTo {
+	if m.Queue == declare.ReplyTo {
 		return ch.consumeReplyTo(ctx, m, started)
 	}
-	q, err := ch.queueFor(m.Queue, topology.Read)
+	q, err := ch.Declarer.QueueFor(m.Queue, topology.Read)
 	if err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 	case out.countConsumers() >= maxConsumers:
 		return amqp.NotAllowed("reached maximum (%d) of consumers per connection", maxConsumers).OfKind(amqp.KindLimitReached)
 	case m.Tag == "":
-		m.Tag = generatedName("amq.ctag-")
+		m.Tag = declare.GeneratedName("amq.ctag-")
 	case out.consumerByTag(ch, m.Tag) != nil:
 		return amqp.NotAllowed("attempt to reuse consumer tag '%s'", m.Tag)
 	}
@@ -180,7 +181,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	if errors.Is(err, queue.ErrExclusiveUse) {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
 	}
-	return orNoSuchQueue(err, s.queue)
+	return declare.OrNoSuchQueue(err, s.queue)
 }
 
 // economize keeps a connection's further consumers small, while the broker has many consumers or much unread output.

@@ -28,7 +28,7 @@ func TestLargeArgumentsOfConsumersAreNotKept(t *testing.T) {
 }
 
 func TestConsumersOfAConnectionAreBounded(t *testing.T) {
-	ch := &Channel{conn: newClient(newTestService(nil, nil), nil)}
+	ch := testChannel(newClient(newTestService(nil, nil), nil))
 	ch.conn.outbox.mu.consumers = make(map[queue.ConsumerID]*consumer)
 	for i := range maxConsumers {
 		if err := ch.nameConsumer(&ConsumerSpec{}); err != nil {

@@ -3,6 +3,7 @@ package messaging
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -10,12 +11,12 @@ import (
 // Get takes one message from a queue. The answer is Sink.AppendDelivery or Sink.AppendEmpty. If the
 // request fails later, the protocol must close the channel, which requeues a message that is on its way.
 func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
-	q, err := ch.queueFor(name, topology.Read)
+	q, err := ch.Declarer.QueueFor(name, topology.Read)
 	if err != nil {
 		return err
 	}
 	if q.IsStream() {
-		return notForStreams("basic.get", q)
+		return declare.NotForStreams("basic.get", q)
 	}
 	ch.withoutAcks = ch.withoutAcks || noAck
 	ch.run(ctx, func(ctx context.Context) error { return ch.getFrom(ctx, q, noAck) })
@@ -51,5 +52,5 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 	if reply.Err == nil {
 		c.outbox.answerGet(s, reply)
 	}
-	return orNoSuchQueue(reply.Err, q)
+	return declare.OrNoSuchQueue(reply.Err, q)
 }

@@ -29,7 +29,7 @@ func (u *movingQueue) step(to topology.Home) {
 func (u *movingQueue) hold(refresh func() error) {
 	u.step(topology.Home{Group: 1, Next: 2})
 	s := u.ch.conn.service
-	s.metadata = lateTopology{s.metadata, refresh}
+	s.useMetadata(lateTopology{s.metadata, refresh})
 }
 
 func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {

@@ -67,3 +67,12 @@ func (textPeer) AppendCancelled(dst []byte, _ string) []byte       { return word
 func newClient(s *Service, to io.Writer) *Connection {
 	return s.newConnection(Client{User: "guest", Vhost: "/", Log: slog.New(slog.DiscardHandler)}, textPeer{to})
 }
+
+// useMetadata replaces the Metadata of the service and its parts.
+func (s *Service) useMetadata(m Metadata) {
+	s.metadata = m
+	s.declaring.Metadata = m
+}
+
+// testChannel returns a channel that its connection neither lists nor counts.
+func testChannel(c *Connection) *Channel { return newChannel(c, 1, 1, textPeer{}) }

@@ -60,8 +60,8 @@ func (l *lifecycle) isRunning() bool { return l.state.Load() == Running }
 // takesLatePublishes reports whether the client may have published without knowing that the connection ends.
 func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now() == Abandoned }
 
-// fail implements Connection.Fail.
-func (l *lifecycle) fail(e *amqp.Error) {
+// Fail implements Connection.Fail.
+func (l *lifecycle) Fail(e *amqp.Error) {
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}
@@ -82,7 +82,7 @@ func (l *lifecycle) forceClosed(e *amqp.Error) {
 // closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left.
 func (l *lifecycle) closeForOperator(e *amqp.Error) {
 	l.forced.Store(true)
-	l.fail(e)
+	l.Fail(e)
 }
 
 // noticeHangup reports whether the client has closed its socket. If so, it ends all waits on the client's behalf.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -42,7 +43,7 @@ func (o *outbox) countUnreadConsumer() {
 func (o *outbox) announceConsumer(s *consumer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s.channel.out.tags[s.tag] == s && !isReplyQueue(s.queue.Name) {
+	if s.channel.out.tags[s.tag] == s && !declare.IsReplyQueue(s.queue.Name) {
 		s.isAnnounced = true
 		s.channel.conn.service.config.Clients.OnConsumer(s.describe(), true)
 	}
@@ -141,7 +142,7 @@ func (o *outbox) answerGet(s *consumer, r gateway.GetReply) {
 	d := r.Delivery
 	o.putDelivery(delivery{
 		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
-		remaining: count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
+		remaining: declare.Count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
 	})
 }
 
@@ -204,7 +205,7 @@ func (o *outbox) endTimedOut(s *consumer, why *amqp.Error) {
 
 // endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
 func (o *outbox) endWithoutQueue(s *consumer, unseen bool) {
-	s.lostBodies.Store(s.channel.conn.service.isElsewhere(s.queue))
+	s.lostBodies.Store(s.channel.conn.service.declaring.IsElsewhere(s.queue))
 	lost := s.whyLost(unseen)
 	o.mu.Lock()
 	defer o.mu.Unlock()

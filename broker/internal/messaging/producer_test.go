@@ -14,7 +14,7 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 	for _, isHeld := range []bool{false, true} {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), io.Discard)
-		ch := &Channel{conn: c}
+		ch := testChannel(c)
 		ch.incoming.options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
 		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
 		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {

@@ -14,7 +14,7 @@ func (ch *Channel) checkProperties(properties amqp.RawProperties) error {
 		return nil
 	}
 	c := ch.conn
-	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.isImpersonator() {
+	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.IsImpersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}
 	if expiration, ok := properties.Expiration(); ok {

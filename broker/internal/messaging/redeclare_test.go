@@ -5,7 +5,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // In a script, d declares, a declares passively, p publishes, w publishes with a confirm, c commits, and e commits early.
@@ -16,13 +15,12 @@ func TestAPublishLingersOnlyIfItsClientWaitsForDeclarationsAlone(t *testing.T) {
 	} {
 		state, g := fakes.WithQueue(t, "q"), &recordingGroup{}
 		q, s := state.Queue("/", "q"), newTestService(state, g)
-		s.metadata = &countingBackend{Metadata: s.metadata}
-		ch := &Channel{conn: newClient(s, nil)}
+		ch := testChannel(newClient(s, nil))
 		b := ch.conn.submitter.buffer(q.Group)
 		for _, step := range script {
 			switch step {
 			case 'd', 'a':
-				testsupport.Must(t, ch.queueDeclared(t.Context(), q, false, QueueSpec{Passive: step == 'a'}, func(QueueInfo) {}))
+				redeclare(t, ch, step == 'a')
 			case 'p', 'w':
 				b.ops, b.published = []byte("a publish"), 1
 				if step == 'w' {

@@ -143,7 +143,7 @@ func (c *Connection) coverByProof() *refresh {
 // awaitRefresh makes the reader wait for r, and reports whether r has succeeded.
 func (c *Connection) awaitRefresh(r *refresh, evenIfPartitioned bool) bool {
 	if !base.IsClosed(r.done) {
-		c.submitter.waitFor(func() { c.submitter.awaitDone(r, evenIfPartitioned) })
+		c.submitter.WaitFor(func() { c.submitter.awaitDone(r, evenIfPartitioned) })
 	}
 	return base.IsClosed(r.done)
 }

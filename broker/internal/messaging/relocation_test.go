@@ -63,7 +63,7 @@ func newMovingQueue(t *testing.T) *movingQueue {
 	u := &movingQueue{t: t, state: fakes.WithQueue(t, "q")}
 	u.change(topology.AppendRaiseFormatLevel(nil, topology.FormatLevel))
 	s := newTestService(nil, nil)
-	s.metadata = changingTopology{&fakes.Backend{Topology: u.state}}
+	s.useMetadata(changingTopology{&fakes.Backend{Topology: u.state}})
 	s.config.Group = func(id entry.GroupID) Group { return &u.groups[id] }
 	s.config.SyncsAlways = true
 	s.SetReplicas(5)

@@ -3,15 +3,15 @@ package messaging
 import (
 	"context"
 	"slices"
-	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Direct reply-to (docs/contributing/behaviours.md, behaviour 22) works as follows:
 //
-//  1. A requester consumes from the pseudo-queue replyTo.
+//  1. A requester consumes from the pseudo-queue declare.ReplyTo.
 //  2. It publishes requests whose reply_to property names the pseudo-queue. The broker replaces
 //     that name by one that is unique to the consumer.
 //  3. The responder publishes to that name through the default exchange.
@@ -21,22 +21,12 @@ import (
 // channel. RabbitMQ has no such queue, so the reply queue is hidden from clients: they can only
 // declare it passively and publish to it.
 
-const (
-	// replyTo is the pseudo-queue that requesters consume from.
-	replyTo = "amq.rabbitmq.reply-to"
-	// replyQueuePrefix begins the name of every reply queue.
-	replyQueuePrefix = topology.ReplyQueuePrefix
-)
-
-// isReplyQueue reports whether queue is the name of a reply queue.
-func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
-
 // WithoutHiddenQueues removes the reply queues and the history queues from a list. The result reuses the slice.
 func WithoutHiddenQueues(queues []*topology.Queue) []*topology.Queue {
-	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) || q.IsHidden() })
+	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return declare.IsReplyQueue(q.Name) || q.IsHidden() })
 }
 
-// consumeReplyTo starts a consumer of replyTo. The checks and their order are
+// consumeReplyTo starts a consumer of declare.ReplyTo. The checks and their order are
 // RabbitMQ's. No permission is needed.
 func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started func(tag string)) error {
 	if err := ch.nameConsumer(&m); err != nil {
@@ -51,7 +41,7 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 	c := ch.conn
 	metadata := c.service.metadata
 	wanted := topology.Queue{
-		Vhost: c.vhost, Name: generatedName(replyQueuePrefix), Exclusive: true, AutoDelete: true, Owner: c.id, Type: topology.QueueType(nil),
+		Vhost: c.vhost, Name: declare.GeneratedName(topology.ReplyQueuePrefix), Exclusive: true, AutoDelete: true, Owner: c.id, Type: topology.QueueType(nil),
 	}
 	b := c.submitter.buffer(metadata.MemoryGroup())
 	c.exclusive.willDeclare() // If the queue outlives the channel, it is deleted with the connection.
@@ -81,28 +71,13 @@ func (ch *Channel) ReplyQueue() string {
 	return s.queue.Name
 }
 
-// declareReplyTo handles a declaration, passive or not, of replyTo or of a reply queue. A
-// responder uses such a declare to ask whether the requester still waits for its answer.
-func (ch *Channel) declareReplyTo(name string, answer func(QueueInfo)) error {
-	exists := name == replyTo
-	if isReplyQueue(name) {
-		ch.conn.service.metadata.View(func(s *topology.State) { exists = s.Queue(ch.conn.vhost, name) != nil })
-	}
-	if !exists {
-		return topology.NoSuchQueue(ch.conn.vhost, name)
-	}
-	ch.lastQueue = name
-	answer(QueueInfo{Name: name, Consumers: 1})
-	return nil
-}
-
-// withReplyQueue replaces replyTo in a request's properties by the name of the channel's
+// withReplyQueue replaces declare.ReplyTo in a request's properties by the name of the channel's
 // reply queue. The result is valid until the channel receives its next message.
 func (ch *Channel) withReplyQueue(properties amqp.RawProperties) (amqp.RawProperties, error) {
 	if properties.Flags()&amqp.FlagReplyTo == 0 {
 		return properties, nil
 	}
-	if name, _ := properties.ReplyTo(); string(name) != replyTo {
+	if name, _ := properties.ReplyTo(); string(name) != declare.ReplyTo {
 		return properties, nil
 	}
 	to := ch.ReplyQueue()

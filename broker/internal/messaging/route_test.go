@@ -67,7 +67,7 @@ func newPublisher(s *Service) *Connection { return newClient(s, nil) }
 // BenchmarkRouteAfterChange measures the first publish after a change of the topology that spares its route.
 func BenchmarkRouteAfterChange(b *testing.B) {
 	s := newTestService(nil, nil)
-	s.metadata = &changingBackend{Backend: fakes.Backend{Topology: topology.New()}}
+	s.useMetadata(&changingBackend{Backend: fakes.Backend{Topology: topology.New()}})
 	c := newPublisher(s)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -80,7 +80,7 @@ func BenchmarkRouteAfterChange(b *testing.B) {
 // Clients that declare temporary queues change the topology thousands of times a minute.
 func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	s := newTestService(nil, nil)
-	s.metadata = &changingBackend{Backend: fakes.Backend{Topology: topology.New()}}
+	s.useMetadata(&changingBackend{Backend: fakes.Backend{Topology: topology.New()}})
 	c := newPublisher(s)
 	s.connections.mu.Lock() // A publish that needs this lock would deadlock.
 	defer s.connections.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -24,11 +25,11 @@ const fewRoutes, routeBytes = 64, 400
 type router struct {
 	service   *Service
 	client    *clientInfo
-	access    *access
+	access    *access.Checker
 	submitter *submitter
 
 	version uint64 // of the topology, at the last publish
-	rights  uint64 // access.version when the cache was last emptied
+	rights  uint64 // access.Version when the cache was last emptied
 	last    *route
 	routes  map[string]*route // keyed by exchange, a zero byte and routing key
 	weight  int               // number of routes plus number of their queues
@@ -44,10 +45,10 @@ func (rt *router) find(exchange, key []byte) (*route, error) {
 		rt.submitter.adoptRelocations()
 		rt.version = version
 	}
-	if rt.access.hasOwnRights() {
-		rt.access.ageGrants()
+	if rt.access.HasOwnRights() {
+		rt.access.AgeGrants()
 	}
-	if rt.weight > maxRoutes || rt.rights != rt.access.version() {
+	if rt.weight > maxRoutes || rt.rights != rt.access.Version() {
 		rt.empty()
 	}
 	if r := rt.last; r != nil && string(r.exchange) == string(exchange) && string(r.key) == string(key) && r.basis.Holds(rt.version) {
@@ -89,7 +90,7 @@ func (rt *router) empty() {
 	rt.forget()
 	rt.routes, rt.last = nil, nil
 	rt.weight = 0
-	rt.rights = rt.access.version()
+	rt.rights = rt.access.Version()
 }
 
 // dropSoon makes the next publish clear the cache.
@@ -155,12 +156,12 @@ func (rt *router) make(exchange []byte, m topology.Message) (*route, error) {
 	var varies bool
 	rt.passed, m.Deduplicated = nil, &rt.passed
 	var routing error
-	err := rt.access.firstRefusal(rt.access.may(topology.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
+	err := rt.access.FirstRefusal(rt.access.Needs(topology.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
 		x := s.Exchange(rt.client.vhost, name)
 		if x == nil {
 			return topology.NoSuchExchange(rt.client.vhost, name)
 		}
-		refusal := cmp.Or(topology.CheckPublish(x), rt.access.checkTopics(s, topology.Write, x, string(m.Key), m.More...))
+		refusal := cmp.Or(topology.CheckPublish(x), rt.access.CheckTopics(s, topology.Write, x, string(m.Key), m.More...))
 		if refusal != nil {
 			return refusal
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -70,13 +71,10 @@ type Config struct {
 	CallContext boundContext
 }
 
-// churn counts the connections and channels that were opened and closed, and the queues that were
-// declared, since the broker started.
+// churn counts the connections and channels that were opened and closed since the broker started, and the slow subscribers.
 type churn struct {
 	opened, closed                 atomic.Uint64 // connections
 	channelsOpened, channelsClosed atomic.Uint64
-	queuesDeclared                 atomic.Uint64
-	replayed                       atomic.Uint64 // messages of recent histories
 	slowSubscribers, slowMessages  atomic.Uint64 // see subscriber.go
 	types                          exchangeTypeCounts
 }
@@ -98,7 +96,7 @@ type Service struct {
 	held        heldMemory
 	exchanges   countedExchanges
 	incidents   incidents.Log
-	ignored     ignoredArguments
+	declaring   declare.Broker
 	deletions   deletionWatches
 	// hadStreamReader saves a broker without streams the search for their readers.
 	hadStreamReader atomic.Bool
@@ -117,6 +115,10 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetReplicas(config.Replicas)
+	s.declaring = declare.Broker{
+		Metadata: metadata, Quorums: &s.quorums, DefaultQueueType: config.DefaultQueueType, Replay: config.Replay, AwaitAlarm: config.AwaitAlarm,
+		IsConnected: func(id string) bool { return s.connections.owner(id) != nil },
+	}
 	s.replays = streams.Replays{Rate: config.ReplayRate, Enqueues: config.Enqueues}
 	s.held.SetLimits(cmp.Or(config.MaxHeld, defaultMaxHeld))
 	s.held.bodies.Budget = &s.held.Outgoing

@@ -45,7 +45,7 @@ func newWriterUnderTest(t *testing.T) *writerUnderTest {
 	u := &writerUnderTest{t: t, now: time.Unix(1000, 0), owner: gateway.Owned}
 	c := newClient(newTestService(nil, nil), &u.socket)
 	c.service.config.Pause = pause.New(func() time.Time { return u.now })
-	ch := &Channel{conn: c, sink: textPeer{}, number: 1, id: 1}
+	ch := testChannel(c)
 	ch.state.Store(channelOpen)
 	q := &topology.Queue{ID: 7, Name: "q"}
 	from := &channelQueue{buffer: &groupBuffer{submitter: &c.submitter, id: 1, group: owningGroup{u: u}}, channel: ch, queue: q}

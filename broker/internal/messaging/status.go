@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -123,7 +124,7 @@ func (s *Service) HoldersOf(q entry.QueueID) (list []apitypes.Holder) {
 
 // ListConsumers returns all consumers connected to this broker, except direct reply-to consumers.
 func (s *Service) ListConsumers() []apitypes.Consumer {
-	return s.listConsumers(func(s *consumer) bool { return !isReplyQueue(s.queue.Name) })
+	return s.listConsumers(func(s *consumer) bool { return !declare.IsReplyQueue(s.queue.Name) })
 }
 
 func (s *Service) listConsumers(wanted func(*consumer) bool) (list []apitypes.Consumer) {
@@ -156,8 +157,8 @@ func (s *Service) Count(t *figures.Totals) {
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.Budgets = s.held.Figures()
-	t.QueuesDeclared = n.queuesDeclared.Load()
-	t.ExchangeTypes, t.Replayed = n.types.read(), n.replayed.Load()
+	t.QueuesDeclared = s.declaring.QueuesDeclared.Load()
+	t.ExchangeTypes, t.Replayed = n.types.read(), s.declaring.Replayed.Load()
 	t.ReplayPauses = s.replays.Paused().Seconds()
 	t.SlowSubscribers, t.SlowMessages = n.slowSubscribers.Load(), n.slowMessages.Load()
 	// If a connection ends after the next line, it is still counted only once, as an open connection.

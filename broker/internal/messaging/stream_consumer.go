@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"weak"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -129,7 +130,7 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 		}
 		if err != nil {
 			r.end()
-			return orNoSuchQueue(err, s.queue)
+			return declare.OrNoSuchQueue(err, s.queue)
 		}
 		r.start = &start
 	}

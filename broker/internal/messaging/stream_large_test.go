@@ -38,7 +38,7 @@ func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []de
 	r := &streamConsumer{Selection: streams.Selection{WholeChunks: wantsChunks}}
 	r.credit.Store(10)
 	chunk, _ := largeChunk(0)
-	p := (&consumer{channel: &Channel{conn: c}, queue: &topology.Queue{}, stream: r}).pumpFrom(&oneChunk{chunk: chunk}, 0)
+	p := (&consumer{channel: testChannel(c), queue: &topology.Queue{}, stream: r}).pumpFrom(&oneChunk{chunk: chunk}, 0)
 	queued, err := p.deliverBatch(t.Context())
 	testsupport.Must(t, err)
 	runtime.GC()
@@ -89,7 +89,7 @@ func TestBatchesShrinkOnceTheBrokersBatchesHaveUsedTheirBudget(t *testing.T) {
 		s.held.ReadAhead.Add(held - s.held.ReadAhead.Used())
 		r := new(streamConsumer)
 		r.credit.Store(messages)
-		to := &consumer{channel: &Channel{conn: newClient(s, nil)}, queue: &topology.Queue{}, stream: r}
+		to := &consumer{channel: testChannel(newClient(s, nil)), queue: &topology.Queue{}, stream: r}
 		queued, err := to.pumpFrom(&oneChunk{chunk: chunk}, 0).deliverBatch(t.Context())
 		testsupport.Must(t, err)
 		if got := len(queued.Items); got != want || (want < messages && queued.Size() > want*size) {

@@ -121,3 +121,8 @@ func (s *consumer) awaitTurn(ctx context.Context) bool {
 	isSure := func() bool { return s.channelQueue.buffer.group.InSession() && !c.LacksMajority(s.queue.Group) }
 	return base.Await(ctx, c.service.config.Cluster.NextChange, isSure) == nil
 }
+
+// LacksMajority reports whether this broker can't reach a majority of a group's voters.
+func (c *Connection) LacksMajority(g entry.GroupID) bool {
+	return c.service.config.Cluster.LacksMajority(g)
+}

@@ -86,3 +86,13 @@ func (s *Service) QueuesDeleted(queues []*topology.Queue) {
 		}
 	}
 }
+
+// AfterDeletion calls f, at least once, when q has left the topology. f must neither block nor call this
+// package.
+func (c *Connection) AfterDeletion(q *topology.Queue, f func()) (stop func()) {
+	stop = c.service.deletions.add(q.ID, f)
+	if now := c.Catalog().Queue(q.Name); now == nil || now.ID != q.ID {
+		f()
+	}
+	return stop
+}

@@ -44,7 +44,7 @@ func startPumpOf(t *testing.T, entries ...chunks.Entry) (*Connection, *streamCon
 	r := &streamConsumer{written: make(chan struct{}, 1)}
 	r.context, r.end = context.WithCancel(t.Context())
 	r.credit.Store(1000)
-	p := (&consumer{channel: &Channel{conn: c}, stream: r}).pumpFrom(&oneChunk{chunk: b.Seal(0, 0)}, 0)
+	p := (&consumer{channel: testChannel(c), stream: r}).pumpFrom(&oneChunk{chunk: b.Seal(0, 0)}, 0)
 	go p.run(r.context, 0)
 	synctest.Wait()
 	return c, r

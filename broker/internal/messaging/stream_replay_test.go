@@ -58,7 +58,7 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 			signal(r.written)
 		}
 	})
-	(&consumer{channel: &Channel{conn: c}, stream: r}).pumpFrom(s, 0).run(t.Context(), until)
+	(&consumer{channel: testChannel(c), stream: r}).pumpFrom(s, 0).run(t.Context(), until)
 	c.outbox.kill()
 	writing.Wait()
 	if next != until {

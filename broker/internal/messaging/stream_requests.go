@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -19,7 +20,7 @@ import (
 // FindStream returns a stream on which the user has the given permission. Another kind of queue counts as
 // missing. Call it again when the permission must be checked again.
 func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Queue, error) {
-	q, err := ch.queueFor(name, action)
+	q, err := ch.Declarer.QueueFor(name, action)
 	switch {
 	case err != nil:
 		return nil, err
@@ -140,12 +141,6 @@ func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string
 		if err == nil {
 			answer(info)
 		}
-		return orNoSuchQueue(err, q)
+		return declare.OrNoSuchQueue(err, q)
 	})
-}
-
-// notForStreams returns RabbitMQ's error for a request that a stream can't serve.
-func notForStreams(request string, q *topology.Queue) *amqp.Error {
-	return amqp.NotImplemented("%s not supported by stream queues queue '%s' in vhost '%s'", request, q.Name, q.Vhost).
-		OfKind(amqp.KindIsStream)
 }

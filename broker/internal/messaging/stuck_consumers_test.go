@@ -95,7 +95,7 @@ func TestAStuckConsumerIsNamedUnlessItMayHoldMessages(t *testing.T) {
 		s, now := newTestService(topology.New(), nil), time.Unix(1000, 0)
 		conn := newClient(s, nil)
 		conn.name = "mailer"
-		ch := &Channel{conn: conn, number: 1}
+		ch := testChannel(conn)
 		from := &channelQueue{channel: ch, queue: &topology.Queue{Name: "q"}}
 		ch.out.tags = map[string]*consumer{"worker": {tag: "worker", channelQueue: from}}
 		conn.channels.add(ch)

@@ -10,6 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -101,8 +103,8 @@ func (s *submitter) flushFreedKeys() {
 	}
 }
 
-// waitFor flushes, and calls f, which blocks.
-func (s *submitter) waitFor(f func()) {
+// WaitFor flushes, and calls f, which blocks.
+func (s *submitter) WaitFor(f func()) {
 	s.flush()
 	s.cpu.waitIdle(f)
 }
@@ -110,7 +112,7 @@ func (s *submitter) waitFor(f func()) {
 // awaitConfirms implements Connection.AwaitConfirms.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()
-	s.waitFor(func() { done = s.outbox.awaitCompleted() })
+	s.WaitFor(func() { done = s.outbox.awaitCompleted() })
 	return done
 }
 
@@ -126,7 +128,7 @@ func (s *submitter) awaitStored() (all bool) {
 		barrier := gateway.Submission{Ops: raftgroup.TakeOps(), WantsConfirm: true}
 		b.submitAsReader(&submission{Submission: barrier})
 	}
-	s.waitFor(func() { all = s.outbox.awaitStored() })
+	s.WaitFor(func() { all = s.outbox.awaitStored() })
 	return all
 }
 
@@ -152,7 +154,7 @@ func (s *submitter) adoptRelocations() {
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
 // false if the caller must stop waiting: see outbox.mustNotWait.
 func (s *submitter) awaitRelocation(since uint64) bool {
-	s.waitFor(func() {
+	s.WaitFor(func() {
 		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.closing.Next()
 		if s.service.metadata.Relocations() != since || s.outbox.isClosing() {
 			return
@@ -179,4 +181,9 @@ func (s *submitter) endCommit() {
 // Metadata.Relocations was below the given value. Safe from any goroutine.
 func (s *submitter) isSettled(count uint64) bool {
 	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
+}
+
+// notHere returns the error for a queue whose group this broker can't reach.
+func notHere(q *topology.Queue) error {
+	return amqp.InternalError("queue '%s' in vhost '%s': its group is not on this broker", q.Name, q.Vhost)
 }

@@ -16,7 +16,7 @@ func TestATransactionWaitsForTheStrongestQuorumOfItsPublishes(t *testing.T) {
 		conn := newClient(newTestService(nil, &recordingGroup{}), nil)
 		conn.service.held.SetLimits(1 << 30)
 		conn.service.SetReplicas(5)
-		tx, ch := &transaction{}, &Channel{conn: conn}
+		tx, ch := &transaction{}, testChannel(conn)
 		ch.incoming.options.MinQuorum = leader // No header asks for more.
 		for _, quorum := range []replicate.Quorum{c.first, c.second} {
 			r := &route{targets: []target{{buffer: conn.submitter.buffer(1), queues: []entry.QueueID{1}, quorum: quorum}}}

@@ -41,7 +41,7 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	s := newTestService(nil, nil)
 	s.held.SetLimits(1 << 40)
 	c := newClient(s, nil)
-	ch, tx := &Channel{conn: c}, &transaction{}
+	ch, tx := testChannel(c), &transaction{}
 	r := &route{targets: []target{{buffer: &groupBuffer{submitter: &c.submitter}, queues: make([]entry.QueueID, 3000)}}}
 	for n := range 60_000 {
 		if err := tx.publish(ch, r, []byte{0, 0}, nil); err != nil {

@@ -22,7 +22,7 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 		s := newTestService(nil, nil)
 		s.SetMemoryAlarm(c.memoryAlarm)
 		with := func(consumers int) *Connection {
-			ch := &Channel{conn: newClient(s, nil)}
+			ch := testChannel(newClient(s, nil))
 			for i := range consumers {
 				ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, queue: new(topology.Queue)})
 			}
@@ -40,7 +40,7 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 func TestConsumersOfStreamsCrowdABrokerSooner(t *testing.T) {
 	s := newTestService(nil, nil)
 	s.SetMemoryAlarm(true)
-	ch := &Channel{conn: newClient(s, nil)}
+	ch := testChannel(newClient(s, nil))
 	for i := range 4096 {
 		if refusal := ch.conn.quota.checkCrowded(); refusal != nil {
 			t.Fatalf("consumer %d is refused: %v", i, refusal)

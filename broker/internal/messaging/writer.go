@@ -291,7 +291,7 @@ func (w *writer) unreadable(d *delivery, err error) error {
 	}
 	if durable && !errors.Is(err, log.ErrNotFound) {
 		w.client.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
-		w.life.fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
+		w.life.Fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
 		return nil
 	}
 	if d.to.get {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -46,7 +46,7 @@ func (s *declareHandlers) putQueue(w http.ResponseWriter, r *http.Request, args 
 	table := amqp.Table(d.Arguments)
 	_, _, missing := s.source.Queue(args[0], args[1])
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
-		return c.DeclareQueue(messaging.QueueSpec{Name: args[1], Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Arguments: table})
+		return c.DeclareQueue(declare.QueueSpec{Name: args[1], Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Arguments: table})
 	}) {
 		created(w, missing == nil)
 	}
@@ -102,7 +102,7 @@ func (s *declareHandlers) putExchange(w http.ResponseWriter, r *http.Request, ar
 	}
 	_, existed := s.exchangeAPI.findExchange(args[0], args[1])
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
-		return c.DeclareExchange(messaging.ExchangeSpec{
+		return c.DeclareExchange(declare.ExchangeSpec{
 			Name: exchangeIn(args[1]), Type: d.Type, Durable: d.durable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal),
 			Arguments: amqp.Table(d.Arguments),
 		})

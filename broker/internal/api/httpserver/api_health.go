@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -230,7 +230,7 @@ const aliveQueue = "aliveness-test"
 
 func (s *healthHandlers) alive(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) error {
-		if err := c.DeclareQueue(messaging.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
+		if err := c.DeclareQueue(declare.QueueSpec{Name: aliveQueue, Durable: true}); err != nil {
 			return err
 		}
 		stored, err := c.Publish("", aliveQueue, amqp.Properties{}, []byte("test"))

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -99,38 +100,38 @@ func (ch *channel) topologyMethod(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ExchangeDeclare:
 		if m.Passive {
-			return ch.replyOrFail(ch.FindExchange(m.Exchange), m.NoWait, &amqp.ExchangeDeclareOk{})
+			return ch.replyOrFail(ch.Declarer.FindExchange(m.Exchange), m.NoWait, &amqp.ExchangeDeclareOk{})
 		}
-		return ch.DeclareExchange(ctx, messaging.ExchangeSpec{
+		return ch.Declarer.DeclareExchange(ctx, declare.ExchangeSpec{
 			Name: m.Exchange, Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 		}, ch.later(m.NoWait, &amqp.ExchangeDeclareOk{}))
 	case *amqp.ExchangeDelete:
-		return ch.DeleteExchange(ctx, m.Exchange, m.IfUnused, ch.later(m.NoWait, &amqp.ExchangeDeleteOk{}))
+		return ch.Declarer.DeleteExchange(ctx, m.Exchange, m.IfUnused, ch.later(m.NoWait, &amqp.ExchangeDeleteOk{}))
 	case *amqp.ExchangeBind:
-		return ch.Bind(ctx, topology.Binding{
+		return ch.Declarer.Bind(ctx, topology.Binding{
 			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 		}, ch.later(m.NoWait, &amqp.ExchangeBindOk{}))
 	case *amqp.ExchangeUnbind:
-		return ch.Unbind(ctx, topology.Binding{
+		return ch.Declarer.Unbind(ctx, topology.Binding{
 			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 		}, ch.later(m.NoWait, &amqp.ExchangeUnbindOk{}))
 	case *amqp.QueueDeclare:
-		return ch.DeclareQueue(ctx, messaging.QueueSpec{
+		return ch.Declarer.DeclareQueue(ctx, declare.QueueSpec{
 			Name: m.Queue, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: m.Arguments,
 			Passive: m.Passive, SkipCounts: m.NoWait,
-		}, func(q messaging.QueueInfo) {
+		}, func(q declare.QueueInfo) {
 			ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{Queue: q.Name, MessageCount: q.Messages, ConsumerCount: q.Consumers})
 		})
 	case *amqp.QueueBind:
 		b := topology.Binding{Source: m.Exchange, Destination: m.Queue, RoutingKey: m.RoutingKey, Arguments: m.Arguments}
-		return ch.Bind(ctx, b, ch.later(m.NoWait, &amqp.QueueBindOk{}))
+		return ch.Declarer.Bind(ctx, b, ch.later(m.NoWait, &amqp.QueueBindOk{}))
 	case *amqp.QueueUnbind:
 		b := topology.Binding{Source: m.Exchange, Destination: m.Queue, RoutingKey: m.RoutingKey, Arguments: m.Arguments}
-		return ch.Unbind(ctx, b, ch.later(false, &amqp.QueueUnbindOk{}))
+		return ch.Declarer.Unbind(ctx, b, ch.later(false, &amqp.QueueUnbindOk{}))
 	case *amqp.QueuePurge:
-		return ch.PurgeQueue(ctx, m.Queue, func(n uint32) { ch.replyUnless(m.NoWait, &amqp.QueuePurgeOk{MessageCount: n}) })
+		return ch.Declarer.PurgeQueue(ctx, m.Queue, func(n uint32) { ch.replyUnless(m.NoWait, &amqp.QueuePurgeOk{MessageCount: n}) })
 	case *amqp.QueueDelete:
-		return ch.DeleteQueue(ctx, m.Queue, m.IfUnused, m.IfEmpty, func(n uint32) {
+		return ch.Declarer.DeleteQueue(ctx, m.Queue, m.IfUnused, m.IfEmpty, func(n uint32) {
 			ch.replyUnless(m.NoWait, &amqp.QueueDeleteOk{MessageCount: n})
 		})
 	}

@@ -48,9 +48,9 @@ func (c *connection) resolve(a *address) bool {
 	if a.former == nil {
 		return false
 	}
-	exists := c.HasExchange
+	exists := c.Catalog().HasExchange
 	if a.isQueue {
-		exists = c.HasQueue
+		exists = c.Catalog().HasQueue
 	}
 	if exists(string(*a.name())) && !exists(string(a.former)) {
 		return false

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -169,7 +170,7 @@ func (s *session) release(ctx context.Context, links ...*link) {
 		l.Forget()
 		delete(s.conn.numbers, l.number)
 		if l.own != "" { // If this fails, the queue goes with the connection.
-			_ = s.conn.Plain.DeleteQueue(ctx, l.own, false, false, func(uint32) {})
+			_ = s.conn.Plain.Declarer.DeleteQueue(ctx, l.own, false, false, func(uint32) {})
 			s.conn.Plain.Await()
 		}
 	}
@@ -201,7 +202,7 @@ func (l *link) checkRights() (err error) {
 	switch {
 	case l.detached:
 	case l.source != "":
-		err = l.conn.May(l.source, topology.Read)
+		err = l.conn.Access().May(l.source, topology.Read)
 	case l.target != nil && !l.target.bySubject:
 		_, err = l.IsRouted(l.target.exchange, l.target.key)
 	}
@@ -220,25 +221,25 @@ func (l *link) dynamicPrefix() string {
 
 // declareOwn declares a queue with a generated name, which lasts as long as the link.
 func (l *link) declareOwn(ctx context.Context, otherPrefix string) error {
-	spec := messaging.QueueSpec{Exclusive: true, SkipCounts: true, Arguments: amqp.Table{"x-queue-type": "classic"}}
+	spec := declare.QueueSpec{Exclusive: true, SkipCounts: true, Arguments: amqp.Table{"x-queue-type": "classic"}}
 	spec.ForSubscriber = l.consumes
 	spec.OtherPrefix = otherPrefix
-	return l.finish(l.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { l.own = q.Name }))
+	return l.finish(l.Declarer.DeclareQueue(ctx, spec, func(q declare.QueueInfo) { l.own = q.Name }))
 }
 
 // declareMissing declares the queue of an address of version 1, unless it exists with any settings.
 func (l *link) declareMissing(ctx context.Context, name string, terminus *amqp10.Fields) error {
-	spec := messaging.QueueSpec{Name: name, Passive: true, SkipCounts: true}
-	err := l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
+	spec := declare.QueueSpec{Name: name, Passive: true, SkipCounts: true}
+	err := l.finish(l.Declarer.DeclareQueue(ctx, spec, func(declare.QueueInfo) {}))
 	if hasCode(err, amqp.CodeResourceLocked) { // Anybody may send to an exclusive queue. A consumer is refused later.
 		return nil
 	}
 	if hasCode(err, amqp.CodeNotFound) {
 		spec.Passive = false
 		spec.Durable = terminus[terminusDurable].Or(0) > 0
-		err = l.finish(l.DeclareQueue(ctx, spec, func(messaging.QueueInfo) {}))
+		err = l.finish(l.Declarer.DeclareQueue(ctx, spec, func(declare.QueueInfo) {}))
 	}
-	if hasCode(err, amqp.CodePreconditionFailed) && l.conn.HasQueue(name) { // Another client was faster.
+	if hasCode(err, amqp.CodePreconditionFailed) && l.conn.Catalog().HasQueue(name) { // Another client was faster.
 		return nil
 	}
 	return err

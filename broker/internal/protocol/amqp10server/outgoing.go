@@ -105,7 +105,7 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 		return "", false, faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[terminusAddress].Bytes)
 	}
 	b := topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), RoutingKey: string(a.key)}
-	if err := l.conn.MayBind(b.Source, b.RoutingKey); err != nil {
+	if err := l.conn.Access().MayBind(b.Source, b.RoutingKey); err != nil {
 		return "", false, err
 	}
 	if err := l.declareOwn(ctx, ""); err != nil {
@@ -116,7 +116,7 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 			"link", l.name, "address", string(source[terminusAddress].Bytes))
 	}
 	b.Destination = l.own
-	return l.own, false, l.finish(l.Bind(ctx, b, func() {}))
+	return l.own, false, l.finish(l.Declarer.Bind(ctx, b, func() {}))
 }
 
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
@@ -128,7 +128,7 @@ func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpe
 		mode = "copy"
 		applied = l.applyFilters(source[sourceFilter], spec)
 		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
-	case l.browses(source) && l.conn.HasQueue(spec.Queue):
+	case l.browses(source) && l.conn.Catalog().HasQueue(spec.Queue):
 		return nil, faultf(ofLink, "not-implemented",
 			"only a stream has the distribution mode copy: this link would remove the queue's messages")
 	default:

@@ -51,7 +51,7 @@ func (l *link) findTarget(ctx context.Context, target *amqp10.Fields) error {
 		return bad
 	}
 	if a.bySubject && len(a.exchange) > 0 {
-		return l.FindExchange(string(a.exchange))
+		return l.Declarer.FindExchange(string(a.exchange))
 	}
 	if a.declares {
 		if err := l.declareMissing(ctx, string(a.key), target); err != nil {
@@ -121,7 +121,7 @@ func (l *link) finishPublish(sections *amqp10.Message) error {
 // takesDelays reports whether the broker delays the messages that the client sends on the link, if they ask for it.
 func (l *link) takesDelays() bool {
 	if l.sendsToQueue() {
-		q := l.conn.Queue(string(l.target.key))
+		q := l.conn.Catalog().Queue(string(l.target.key))
 		return q != nil && !q.IsStream()
 	}
 	return !l.consumes && !l.manages

@@ -45,7 +45,7 @@ func (c *connection) isJavaClient() bool {
 
 // awaitMajority fails if this broker can't soon reach a majority of a queue's replicas. The queue need not exist.
 func (c *connection) awaitMajority(ctx context.Context, queue string) error {
-	q := c.Queue(queue)
+	q := c.Catalog().Queue(queue)
 	if q == nil || !c.LacksMajority(q.Group) {
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -56,9 +56,9 @@ func (r *request) serve(ctx context.Context, target string) (status int, value [
 	count := func(n uint32) { value = object{"message_count": amqp10.AppendUlong(nil, uint64(n))}.encoded() }
 	switch route {
 	case "GET /queues/*":
-		return r.declareQueue(ctx, messaging.QueueSpec{Name: name, Passive: true})
+		return r.declareQueue(ctx, declare.QueueSpec{Name: name, Passive: true})
 	case "PUT /queues/*":
-		return r.declareQueue(ctx, messaging.QueueSpec{
+		return r.declareQueue(ctx, declare.QueueSpec{
 			Name:       name,
 			Durable:    r.flag("durable", true),
 			Exclusive:  r.flag("exclusive", false),
@@ -66,15 +66,15 @@ func (r *request) serve(ctx context.Context, target string) (status int, value [
 			Arguments:  r.arguments(),
 		})
 	case "DELETE /queues/*":
-		err = r.finish(r.DeleteQueue(ctx, name, false, false, count))
+		err = r.finish(r.Declarer.DeleteQueue(ctx, name, false, false, count))
 		return http.StatusOK, value, err
 	case "DELETE /queues/*/messages":
-		err = r.finish(r.PurgeQueue(ctx, name, count))
+		err = r.finish(r.Declarer.PurgeQueue(ctx, name, count))
 		return http.StatusOK, value, err
 	case "PUT /exchanges/*":
 		return http.StatusNoContent, nil, r.declareExchange(ctx, name)
 	case "DELETE /exchanges/*":
-		return http.StatusNoContent, nil, r.finish(r.DeleteExchange(ctx, name, false, func() {}))
+		return http.StatusNoContent, nil, r.finish(r.Declarer.DeleteExchange(ctx, name, false, func() {}))
 	}
 	return 0, nil, badRequest("there is no request %.200q", route)
 }
@@ -151,12 +151,12 @@ func (r *request) renew() error {
 	}
 }
 
-func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (status int, value []byte, err error) {
+func (r *request) declareQueue(ctx context.Context, spec declare.QueueSpec) (status int, value []byte, err error) {
 	if r.bad != nil {
 		return 0, nil, r.bad
 	}
-	var info messaging.QueueInfo
-	err = r.finish(r.DeclareQueue(ctx, spec, func(answer messaging.QueueInfo) { info = answer }))
+	var info declare.QueueInfo
+	err = r.finish(r.Declarer.DeclareQueue(ctx, spec, func(answer declare.QueueInfo) { info = answer }))
 	if err != nil {
 		return 0, nil, err
 	}
@@ -194,7 +194,7 @@ func (r *request) declareQueue(ctx context.Context, spec messaging.QueueSpec) (s
 }
 
 func (r *request) declareExchange(ctx context.Context, name string) error {
-	spec := messaging.ExchangeSpec{
+	spec := declare.ExchangeSpec{
 		Name:       name,
 		Type:       cmp.Or(r.text("type"), "direct"),
 		Durable:    r.flag("durable", true),
@@ -206,7 +206,7 @@ func (r *request) declareExchange(ctx context.Context, name string) error {
 	if r.bad != nil {
 		return r.bad
 	}
-	return r.finish(r.DeclareExchange(ctx, spec, func() {}))
+	return r.finish(r.Declarer.DeclareExchange(ctx, spec, func() {}))
 }
 
 // serveBindings serves the requests about bindings. The selector comes from a query or a binding's location:
@@ -242,18 +242,18 @@ func (r *request) serveBindings(ctx context.Context, route, selector string) (st
 	}
 	switch route {
 	case "POST /bindings":
-		return http.StatusNoContent, nil, r.finish(r.Bind(ctx, b, func() {}))
+		return http.StatusNoContent, nil, r.finish(r.Declarer.Bind(ctx, b, func() {}))
 	case "GET /bindings":
 		list, start := amqp10.BeginCompound(nil)
-		found := r.conn.BindingsLike(b)
+		found := r.conn.Catalog().BindingsLike(b)
 		for _, b := range found {
 			list = append(list, describeBinding(b)...)
 		}
 		return http.StatusOK, amqp10.EndList(list, start, len(found)), nil
 	case "DELETE /bindings/*":
-		for _, found := range append(r.conn.BindingsLike(b), b) { // The last one lets Unbind check the permissions.
+		for _, found := range append(r.conn.Catalog().BindingsLike(b), b) { // The last one lets Unbind check the permissions.
 			if digest(found.Arguments) == named.Get("args") {
-				return http.StatusNoContent, nil, r.finish(r.Unbind(ctx, found, func() {}))
+				return http.StatusNoContent, nil, r.finish(r.Declarer.Unbind(ctx, found, func() {}))
 			}
 		}
 		return http.StatusNoContent, nil, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -163,35 +164,37 @@ func (c *Client) ask(invalid error, request func() error) (answer byte, err erro
 	}
 }
 
-// DeclareQueue is the blocking form of the method of messaging.Channel, as are the next methods.
-func (c *Client) DeclareQueue(q messaging.QueueSpec) error {
-	return c.do(check(q.Arguments, q.Name), func() error { return c.channel.DeclareQueue(c.requests, q, func(messaging.QueueInfo) {}) })
+// DeclareQueue is the blocking form of the method of declare.Declarer, as are the next methods.
+func (c *Client) DeclareQueue(q declare.QueueSpec) error {
+	return c.do(check(q.Arguments, q.Name), func() error { return c.channel.Declarer.DeclareQueue(c.requests, q, func(declare.QueueInfo) {}) })
 }
 
 func (c *Client) DeleteQueue(name string, ifUnused, ifEmpty bool) error {
-	return c.do(check(nil, name), func() error { return c.channel.DeleteQueue(c.requests, name, ifUnused, ifEmpty, func(uint32) {}) })
+	return c.do(check(nil, name), func() error {
+		return c.channel.Declarer.DeleteQueue(c.requests, name, ifUnused, ifEmpty, func(uint32) {})
+	})
 }
 
 func (c *Client) PurgeQueue(name string) error {
-	return c.do(check(nil, name), func() error { return c.channel.PurgeQueue(c.requests, name, func(uint32) {}) })
+	return c.do(check(nil, name), func() error { return c.channel.Declarer.PurgeQueue(c.requests, name, func(uint32) {}) })
 }
 
-func (c *Client) DeclareExchange(x messaging.ExchangeSpec) error {
-	return c.do(check(x.Arguments, x.Name, x.Type), func() error { return c.channel.DeclareExchange(c.requests, x, func() {}) })
+func (c *Client) DeclareExchange(x declare.ExchangeSpec) error {
+	return c.do(check(x.Arguments, x.Name, x.Type), func() error { return c.channel.Declarer.DeclareExchange(c.requests, x, func() {}) })
 }
 
 func (c *Client) DeleteExchange(name string, ifUnused bool) error {
-	return c.do(check(nil, name), func() error { return c.channel.DeleteExchange(c.requests, name, ifUnused, func() {}) })
+	return c.do(check(nil, name), func() error { return c.channel.Declarer.DeleteExchange(c.requests, name, ifUnused, func() {}) })
 }
 
 func (c *Client) Bind(b topology.Binding) error {
 	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
-	return c.do(invalid, func() error { return c.channel.Bind(c.requests, b, func() {}) })
+	return c.do(invalid, func() error { return c.channel.Declarer.Bind(c.requests, b, func() {}) })
 }
 
 func (c *Client) Unbind(b topology.Binding) error {
 	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
-	return c.do(invalid, func() error { return c.channel.Unbind(c.requests, b, func() {}) })
+	return c.do(invalid, func() error { return c.channel.Declarer.Unbind(c.requests, b, func() {}) })
 }
 
 // Publish publishes a mandatory message, and reports whether a queue has stored it. It waits during an alarm.

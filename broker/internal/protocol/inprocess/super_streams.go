@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -21,9 +22,9 @@ func (c *Client) CreateSuperStream(name string, keys []string, arguments amqp.Ta
 	if err := c.do(nil, func() error { return c.checkNewSuperStream(name, bindings) }); err != nil {
 		return err
 	}
-	exchange := messaging.ExchangeSpec{Name: name, Type: "direct", Durable: true, Arguments: amqp.Table{messaging.SuperStream: true}}
+	exchange := declare.ExchangeSpec{Name: name, Type: "direct", Durable: true, Arguments: amqp.Table{messaging.SuperStream: true}}
 	for i, b := range bindings {
-		err := c.DeclareQueue(messaging.QueueSpec{Name: b.Destination, Durable: true, Arguments: arguments, SkipCounts: true})
+		err := c.DeclareQueue(declare.QueueSpec{Name: b.Destination, Durable: true, Arguments: arguments, SkipCounts: true})
 		if err == nil && i == 0 { // With wrong arguments, no exchange stays behind.
 			err = c.DeclareExchange(exchange)
 		}
@@ -31,25 +32,25 @@ func (c *Client) CreateSuperStream(name string, keys []string, arguments amqp.Ta
 			return err
 		}
 	}
-	return c.do(nil, func() error { return c.channel.BindAll(c.requests, bindings, func() {}) })
+	return c.do(nil, func() error { return c.channel.Declarer.BindAll(c.requests, bindings, func() {}) })
 }
 
 func (c *Client) checkNewSuperStream(name string, bindings []topology.Binding) error {
-	if err := c.conn.MayConfigureExchange(name); err != nil {
+	if err := c.conn.Access().MayConfigureExchange(name); err != nil {
 		return err
 	}
-	isNew := !c.conn.IsUnfinished(name)
-	if isNew && c.conn.HasExchange(name) {
+	isNew := !c.conn.Catalog().IsUnfinished(name)
+	if isNew && c.conn.Catalog().HasExchange(name) {
 		return amqp.PreconditionFailed("there is already an exchange named '%s'", name)
 	}
 	for _, b := range bindings {
 		if check(nil, b.Destination) != nil || b.Destination != topology.StripName(b.Destination) {
 			return amqp.PreconditionFailed("the name of partition %.40q is too long, or has a line break", b.Destination)
 		}
-		if err := c.conn.May(b.Destination, topology.Configure, topology.Write); err != nil {
+		if err := c.conn.Access().May(b.Destination, topology.Configure, topology.Write); err != nil {
 			return err
 		}
-		if isNew && c.conn.HasQueue(b.Destination) {
+		if isNew && c.conn.Catalog().HasQueue(b.Destination) {
 			return amqp.PreconditionFailed("there is already a queue named '%s'", b.Destination)
 		}
 	}
@@ -59,18 +60,18 @@ func (c *Client) checkNewSuperStream(name string, bindings []topology.Binding) e
 // DeleteSuperStream deletes a super stream's partitions, and then its exchange. A stream that is bound without
 // messaging.PartitionOrder is no partition, and stays.
 func (c *Client) DeleteSuperStream(name string) error {
-	bindings, _ := c.conn.Partitions(name)
+	bindings, _ := c.conn.Catalog().Partitions(name)
 	bindings = slices.DeleteFunc(bindings, func(b topology.Binding) bool { return b.Arguments[messaging.PartitionOrder] == nil })
-	if len(bindings) == 0 && !c.conn.IsUnfinished(name) {
+	if len(bindings) == 0 && !c.conn.Catalog().IsUnfinished(name) {
 		return apitypes.NotFound("there is no super stream '%s'", name)
 	}
 	err := c.do(nil, func() error {
 		for _, b := range bindings {
-			if err := c.conn.May(b.Destination, topology.Configure); err != nil {
+			if err := c.conn.Access().May(b.Destination, topology.Configure); err != nil {
 				return err
 			}
 		}
-		return c.conn.MayConfigureExchange(name)
+		return c.conn.Access().MayConfigureExchange(name)
 	})
 	if err != nil {
 		return err

@@ -104,7 +104,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 // because it sets the session's expiry.
 func (c *connection) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
-		if err := c.May(q.Name, topology.Configure, topology.Read); err != nil {
+		if err := c.Access().May(q.Name, topology.Configure, topology.Read); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ func retainAs(dst []byte, vhost, client string, holder uint64, r *mqttstate.Reta
 // changeBinding adds or removes a binding, unless the connection has lost its session by then.
 func (c *connection) changeBinding(ctx context.Context, ch *channel, b topology.Binding, add bool) error {
 	fence := topology.AppendIfHolder(nil, c.vhost, c.client, c.holder)
-	err := ch.finish(ch.ChangeBindingIf(ctx, fence, b, add, func() {}))
+	err := ch.finish(ch.Declarer.ChangeBindingIf(ctx, fence, b, add, func() {}))
 	if err != nil && !c.holdsSession() {
 		return errTakenOver
 	}

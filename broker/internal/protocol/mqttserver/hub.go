@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
@@ -135,7 +136,7 @@ func (h *hub) run() {
 }
 
 func (h *hub) consume(client *inprocess.Client) error {
-	if err := client.DeclareQueue(messaging.QueueSpec{Name: h.queue, Exclusive: true}); err != nil {
+	if err := client.DeclareQueue(declare.QueueSpec{Name: h.queue, Exclusive: true}); err != nil {
 		return err
 	}
 	return client.Consume(h.queue)

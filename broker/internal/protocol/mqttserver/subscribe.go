@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -113,10 +114,10 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 
 // replace starts a subscription, and ends the former one with its filter, which may be nil.
 func (c *connection) replace(ctx context.Context, old, s *subscription) error {
-	if err := c.May(s.queue(), topology.Configure, topology.Write, topology.Read); err != nil {
+	if err := c.Access().May(s.queue(), topology.Configure, topology.Write, topology.Read); err != nil {
 		return err
 	}
-	if err := c.MayBind(c.server.Exchange, s.key); err != nil {
+	if err := c.Access().MayBind(c.server.Exchange, s.key); err != nil {
 		return err
 	}
 	c.list(s)
@@ -282,10 +283,10 @@ func (c *connection) declare(ctx context.Context, ch *channel, name string) erro
 	if exists {
 		return nil
 	}
-	q := messaging.QueueSpec{Name: name, Durable: true, SkipCounts: true}
+	q := declare.QueueSpec{Name: name, Durable: true, SkipCounts: true}
 	const margin, tenYears = 60, 315_360_000
 	if seconds := int64(c.server.MaxExpiry) + margin; c.server.MaxExpiry != math.MaxUint32 && seconds < tenYears {
 		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}
 	}
-	return ch.finish(ch.DeclareQueue(ctx, q, func(messaging.QueueInfo) {}))
+	return ch.finish(ch.Declarer.DeclareQueue(ctx, q, func(declare.QueueInfo) {}))
 }

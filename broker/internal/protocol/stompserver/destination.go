@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/stomp"
 )
@@ -135,7 +135,7 @@ func wantsDurable(f *stomp.Frame, missing bool) bool {
 
 // declare declares the queue of a destination as the frame's headers describe it, and returns its name.
 func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (string, error) {
-	q := messaging.QueueSpec{Name: d.key, Durable: wantsDurable(f, d.kind == declaredQueue), Arguments: amqp.Table{}}
+	q := declare.QueueSpec{Name: d.key, Durable: wantsDurable(f, d.kind == declaredQueue), Arguments: amqp.Table{}}
 	q.AutoDelete = flag(f, "auto-delete", d.kind != declaredQueue || !q.Durable)
 	q.Exclusive = flag(f, "exclusive", d.kind == exchangeKey || (d.kind == declaredQueue && !q.Durable))
 	if d.kind != declaredQueue {
@@ -159,7 +159,7 @@ func (ch *channel) declare(ctx context.Context, f *stomp.Frame, d destination) (
 	}
 	q.ForSubscriber = d.kind != declaredQueue && !q.Durable
 	q.SkipCounts = !q.AutoDelete // The counts come from the queue's group, which is the first to know of a deletion.
-	return q.Name, ch.finish(ch.DeclareQueue(ctx, q, func(messaging.QueueInfo) {}))
+	return q.Name, ch.finish(ch.Declarer.DeclareQueue(ctx, q, func(declare.QueueInfo) {}))
 }
 
 // addNumbers copies those of the named headers that the frame has.

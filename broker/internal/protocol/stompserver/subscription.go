@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -90,7 +91,7 @@ func (ch *channel) start(ctx context.Context, f *stomp.Frame, d destination, spe
 		ch.queue, err = ch.declare(ctx, f, d)
 	}
 	if err == nil && d.exchange != "" {
-		err = ch.finish(ch.Bind(ctx, topology.Binding{Source: d.exchange, Destination: ch.queue, RoutingKey: d.key}, func() {}))
+		err = ch.finish(ch.Declarer.Bind(ctx, topology.Binding{Source: d.exchange, Destination: ch.queue, RoutingKey: d.key}, func() {}))
 	}
 	spec.Queue = ch.queue
 	if err == nil {
@@ -131,8 +132,8 @@ func (c *connection) replyQueue(ctx context.Context, destination string) (_ stri
 		return "", err
 	}
 	ctx = context.WithoutCancel(ctx) // The request must go out, even if its sender has left.
-	spec := messaging.QueueSpec{Exclusive: true, AutoDelete: true, ForSubscriber: true}
-	err = ch.finish(ch.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { ch.queue = q.Name }))
+	spec := declare.QueueSpec{Exclusive: true, AutoDelete: true, ForSubscriber: true}
+	err = ch.finish(ch.Declarer.DeclareQueue(ctx, spec, func(q declare.QueueInfo) { ch.queue = q.Name }))
 	if err == nil {
 		err = ch.finish(ch.Consume(ctx, messaging.ConsumerSpec{Queue: ch.queue, Tag: tag, NoAck: true}, func(string) {}))
 	}
@@ -152,7 +153,7 @@ func (c *connection) unsubscribe(ctx context.Context, f *stomp.Frame, r receipt)
 	case ch.isTopic && wantsDurable(f, false):
 		ch.Cancel(tag, false)
 		ch.Await()
-		if err := ch.finish(ch.DeleteQueue(ctx, ch.queue, false, false, func(uint32) {})); err != nil {
+		if err := ch.finish(ch.Declarer.DeleteQueue(ctx, ch.queue, false, false, func(uint32) {})); err != nil {
 			return err
 		}
 	}

@@ -63,7 +63,7 @@ func (ch *channel) lost() {
 }
 
 func (ch *channel) endIfRefused(action topology.Action) {
-	if codeOf(ch.conn.May(ch.stream.Name, action)) == proto.AccessRefused {
+	if codeOf(ch.conn.Access().May(ch.stream.Name, action)) == proto.AccessRefused {
 		ch.lost()
 	}
 }

@@ -93,7 +93,7 @@ func (c *connection) mustWait(r *proto.Request) bool {
 	if slices.ContainsFunc(c.postponed.requests, func(w waitingRequest) bool { return w.Stream == r.Stream }) {
 		return true
 	}
-	q := c.Queue(r.Stream)
+	q := c.Catalog().Queue(r.Stream)
 	return q != nil && q.IsStream() && c.AwaitsLeader(q.Group)
 }
 
@@ -101,7 +101,7 @@ func (c *connection) postpone(ctx context.Context, w waitingRequest) {
 	p := &c.postponed
 	p.requests = append(p.requests, w)
 	p.bytes += w.bytes
-	q := c.Queue(w.Stream)
+	q := c.Catalog().Queue(w.Stream)
 	if q == nil { // The stream was deleted just now.
 		c.later(func() { c.resume(ctx) })
 		return

@@ -46,7 +46,7 @@ func (c *connection) ask(ctx context.Context, q *topology.Queue, name string) (i
 // findToTrack returns a stream that the user may read or write.
 func (c *connection) findToTrack(ctx context.Context, name string) (*topology.Queue, error) {
 	q, err := c.find(ctx, name, topology.Read)
-	if codeOf(err) == proto.AccessRefused && c.May(name, topology.Write) == nil {
+	if codeOf(err) == proto.AccessRefused && c.Access().May(name, topology.Write) == nil {
 		return c.find(ctx, name, topology.Write)
 	}
 	return q, err

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
@@ -48,14 +48,14 @@ func (c *connection) create(ctx context.Context, name string, given map[string]s
 	if err != nil {
 		return err
 	}
-	if c.Queue(name) != nil { // It may be deleted by now.
+	if c.Catalog().Queue(name) != nil { // It may be deleted by now.
 		if err := c.catchUp(ctx); err != nil {
 			return err
 		}
 	}
 	created := false
-	spec := messaging.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
-	err = c.control.finish(c.control.DeclareQueue(ctx, spec, func(q messaging.QueueInfo) { created = q.Created }))
+	spec := declare.QueueSpec{Name: name, Durable: true, Arguments: table, SkipCounts: true}
+	err = c.control.finish(c.control.Declarer.DeclareQueue(ctx, spec, func(q declare.QueueInfo) { created = q.Created }))
 	if err == nil && !created {
 		return proto.StreamExists
 	}
@@ -66,7 +66,7 @@ func (c *connection) delete(ctx context.Context, name string) error {
 	if _, err := c.find(ctx, name, topology.Configure); err != nil {
 		return err
 	}
-	return c.control.finish(c.control.DeleteQueue(ctx, name, false, false, func(uint32) {}))
+	return c.control.finish(c.control.Declarer.DeleteQueue(ctx, name, false, false, func(uint32) {}))
 }
 
 // metadata says at which brokers clients should use streams. Any broker would do, but the leader saves a
@@ -76,7 +76,7 @@ func (c *connection) delete(ctx context.Context, name string) error {
 func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 	const noLeader = ^uint16(0)
 	s, missing := c.server, proto.NoStream
-	if slices.ContainsFunc(r.Streams, func(name string) bool { return c.Queue(name) == nil }) && c.catchUp(ctx) != nil {
+	if slices.ContainsFunc(r.Streams, func(name string) bool { return c.Catalog().Queue(name) == nil }) && c.catchUp(ctx) != nil {
 		missing = proto.StreamUnavailable
 	}
 	addresses := s.serving()
@@ -89,7 +89,7 @@ func (c *connection) metadata(ctx context.Context, r *proto.Request) {
 	}
 	fields = proto.Append(fields, len(r.Streams))
 	for _, name := range r.Streams {
-		q := c.Queue(name)
+		q := c.Catalog().Queue(name)
 		if q == nil || !q.IsStream() {
 			fields = proto.Append(fields, name, missing, noLeader, 0)
 			continue
@@ -156,7 +156,7 @@ func (c *connection) findHere(name string, action topology.Action) (*topology.Qu
 // onCurrentStream runs a handler that asks the stream's leader. If the leader lacks the stream that this broker
 // knows, a new one may have its name. So the handler runs once more, after this broker has caught up.
 func (c *connection) onCurrentStream(ctx context.Context, r *proto.Request, handler func(context.Context, *proto.Request) error) error {
-	wasKnown := c.Queue(r.Stream) != nil
+	wasKnown := c.Catalog().Queue(r.Stream) != nil
 	err := handler(ctx, r)
 	if !wasKnown || codeOf(err) != proto.NoStream {
 		return err

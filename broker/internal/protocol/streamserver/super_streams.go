@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
@@ -26,18 +27,18 @@ func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) er
 		return proto.PreconditionFailed
 	}
 	ch := c.control
-	if err := c.MayConfigureExchange(r.Stream); err != nil {
+	if err := c.Access().MayConfigureExchange(r.Stream); err != nil {
 		return err
 	}
-	if c.HasExchange(r.Stream) {
+	if c.Catalog().HasExchange(r.Stream) {
 		return c.finishExisting(ctx, r)
 	}
-	if slices.ContainsFunc(r.Streams, c.HasQueue) && !c.HasExchange(r.Stream) { // Another client may have begun meanwhile.
+	if slices.ContainsFunc(r.Streams, c.Catalog().HasQueue) && !c.Catalog().HasExchange(r.Stream) { // Another client may have begun meanwhile.
 		return proto.StreamExists
 	}
-	spec := messaging.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{messaging.SuperStream: true}, OnlyNew: true}
-	err := ch.finish(ch.DeclareExchange(ctx, spec, func() {}))
-	if errors.Is(err, messaging.ErrExchangeExists) {
+	spec := declare.ExchangeSpec{Name: r.Stream, Type: "direct", Durable: true, Arguments: amqp.Table{messaging.SuperStream: true}, OnlyNew: true}
+	err := ch.finish(ch.Declarer.DeclareExchange(ctx, spec, func() {}))
+	if errors.Is(err, declare.ErrExchangeExists) {
 		return c.finishExisting(ctx, r)
 	}
 	if err != nil {
@@ -45,7 +46,7 @@ func (c *connection) createSuperStream(ctx context.Context, r *proto.Request) er
 	}
 	created, err := c.createPartitions(ctx, r)
 	// After other errors the bindings may still come, and the client's next attempt finishes the work.
-	if err != nil && codeOf(err) != proto.InternalError && c.IsUnfinished(r.Stream) {
+	if err != nil && codeOf(err) != proto.InternalError && c.Catalog().IsUnfinished(r.Stream) {
 		_ = c.deleteAll(ctx, r.Stream, created, true) // The first error says more.
 	}
 	return err
@@ -64,7 +65,7 @@ func (c *connection) createPartitions(ctx context.Context, r *proto.Request) (cr
 		order := amqp.Table{messaging.PartitionOrder: int32(i)}
 		bindings = append(bindings, topology.Binding{Source: r.Stream, Destination: name, RoutingKey: r.Keys[i], Arguments: order})
 	}
-	return created, c.control.finish(c.control.BindAll(ctx, bindings, func() {}))
+	return created, c.control.finish(c.control.Declarer.BindAll(ctx, bindings, func() {}))
 }
 
 // finishExisting returns StreamExists once a super stream has its partitions, because a client asks for them
@@ -77,14 +78,14 @@ func (c *connection) finishExisting(ctx context.Context, r *proto.Request) (err 
 		_, err = c.createPartitions(ctx, r)
 		return cmp.Or(err, error(proto.StreamExists))
 	}
-	if err == nil && !c.HasExchange(r.Stream) { // Its creator was refused.
+	if err == nil && !c.Catalog().HasExchange(r.Stream) { // Its creator was refused.
 		return c.createSuperStream(ctx, r)
 	}
 	return cmp.Or(err, error(proto.StreamExists))
 }
 
 func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
-	if err := c.MayConfigureExchange(name); err != nil {
+	if err := c.Access().MayConfigureExchange(name); err != nil {
 		return err
 	}
 	if err := c.catchUp(ctx); err != nil {
@@ -95,7 +96,7 @@ func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
 		return proto.NoStream
 	}
 	for _, stream := range streams {
-		if err := c.May(stream, topology.Configure); err != nil {
+		if err := c.Access().May(stream, topology.Configure); err != nil {
 			return err
 		}
 	}
@@ -106,16 +107,16 @@ func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
 func (c *connection) deleteAll(ctx context.Context, exchange string, streams []string, ifEmpty bool) error {
 	ch := c.control
 	for _, name := range streams {
-		if err := ch.finish(ch.DeleteQueue(ctx, name, false, ifEmpty, func(uint32) {})); err != nil {
+		if err := ch.finish(ch.Declarer.DeleteQueue(ctx, name, false, ifEmpty, func(uint32) {})); err != nil {
 			return err
 		}
 	}
-	return ch.finish(ch.DeleteExchange(ctx, exchange, false, func() {}))
+	return ch.finish(ch.Declarer.DeleteExchange(ctx, exchange, false, func() {}))
 }
 
 // streamsOf returns a super stream's partitions in order.
 func (c *connection) streamsOf(super string) (streams []string, exists bool) {
-	bindings, exists := c.Partitions(super)
+	bindings, exists := c.Catalog().Partitions(super)
 	for _, b := range bindings {
 		streams = append(streams, b.Destination)
 	}
@@ -130,7 +131,7 @@ func (c *connection) partitions(ctx context.Context, r *proto.Request) error {
 	}
 	lookUp := func() ([]string, bool) {
 		if r.Key == proto.Route {
-			return c.StreamsFor(r.Stream, r.Text)
+			return c.Catalog().StreamsFor(r.Stream, r.Text)
 		}
 		return c.streamsOf(r.Stream)
 	}

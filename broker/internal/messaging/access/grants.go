@@ -1,4 +1,4 @@
-package messaging
+package access
 
 import (
 	"context"
@@ -26,8 +26,8 @@ type grants struct {
 // under the topology's lock, so it can't wait.
 var errMustAsk = new(amqp.Error)
 
-// check is the check for a user with own rights. A backend may revoke the vhost and leave the
-// rights on its resources, so each check needs both.
+// check decides a question for a user with own rights, or returns errMustAsk. A backend may revoke the vhost and leave the
+// rights on its resources. So check demands the right to the vhost first, and then the right in the question.
 func (g *grants) check(id *login.Identity, vhost string, q login.Question) *amqp.Error {
 	if enter := (login.Question{Vhost: vhost}); id.Waits(enter) && !g.given[enter] {
 		g.wanted = enter

@@ -1,10 +1,9 @@
-package messaging
+package declare
 
 import (
 	"fmt"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -15,7 +14,7 @@ const maxIgnoredArguments = 1000
 // ignoredArgument is an argument that a client tried to add to an existing object, or to change.
 type ignoredArgument struct{ kind, vhost, name, argument string }
 
-// ignoredArguments holds the arguments that the service has warned about. It warns only once about
+// ignoredArguments holds the arguments that the broker has warned about. It warns only once about
 // each, because many programs repeat their declarations for each message.
 type ignoredArguments struct {
 	sync.Mutex
@@ -39,25 +38,25 @@ func (s *ignoredArguments) add(a ignoredArgument) bool {
 // checkIgnored logs the arguments that have no effect in the declaration of an existing queue or
 // exchange. The client believes that it has turned a feature on. A client that has asked for strict
 // declarations gets an error instead.
-func (ch *Channel) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
-	c := ch.conn
+func (d *Declarer) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
+	c := d.Client
 	for _, argument := range topology.IgnoredArguments(existing, wanted) {
-		if c.properties[entry.StrictDeclareProperty] == true {
-			return topology.CheckArgument(argument, fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, c.vhost), existing, wanted)
+		if c.IsStrict {
+			return topology.CheckArgument(argument, fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, c.Vhost), existing, wanted)
 		}
-		if c.service.ignored.add(ignoredArgument{kind, c.vhost, name, argument}) {
-			c.log.Warn("a declare can't add or change an argument: the existing "+kind+" keeps its arguments",
-				kind, name, "vhost", c.vhost, "argument", argument)
+		if c.Broker.ignored.add(ignoredArgument{kind, c.Vhost, name, argument}) {
+			c.Log.Warn("a declare can't add or change an argument: the existing "+kind+" keeps its arguments",
+				kind, name, "vhost", c.Vhost, "argument", argument)
 		}
 	}
 	return nil
 }
 
-// warnOfTextTimeout logs that a queue's or a consumer's x-consumer-timeout has no effect, if it is text.
-func (ch *Channel) warnOfTextTimeout(queue string, arguments amqp.Table) {
+// WarnOfTextTimeout logs that a queue's or a consumer's x-consumer-timeout has no effect, if it is text.
+func (d *Declarer) WarnOfTextTimeout(queue string, arguments amqp.Table) {
 	const name = "x-consumer-timeout"
-	c := ch.conn
-	if _, isText := arguments[name].(string); isText && c.service.ignored.add(ignoredArgument{"text", c.vhost, queue, name}) {
-		c.log.Warn("an argument has no effect, because it is text: send a number", "queue", queue, "vhost", c.vhost, "argument", name)
+	c := d.Client
+	if _, isText := arguments[name].(string); isText && c.Broker.ignored.add(ignoredArgument{"text", c.Vhost, queue, name}) {
+		c.Log.Warn("an argument has no effect, because it is text: send a number", "queue", queue, "vhost", c.Vhost, "argument", name)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -30,13 +31,10 @@ func TestLinksGetStrictCounts(t *testing.T) {
 	}{{false, false, gateway.Forecast}, {false, true, gateway.Leased}, {true, false, gateway.Strict}, {true, true, gateway.Strict}} {
 		state := fakes.WithQueue(t, "q")
 		s := newTestService(state, nil)
-		backend := &countingBackend{Metadata: s.metadata}
-		s.metadata = backend
-		ch := &Channel{conn: newClient(s, nil)}
-		ch.conn.isLink = c.link
-		testsupport.Must(t, ch.queueDeclared(t.Context(), state.Queue("/", "q"), false, QueueSpec{Passive: c.passive}, func(QueueInfo) {}))
-		if backend.reading != c.want {
-			t.Errorf("link: %t, passive: %t: the reading is %d, want %d", c.link, c.passive, backend.reading, c.want)
+		ch := testChannel(newClient(s, nil))
+		ch.conn.declaring.IsLink = c.link
+		if got := redeclare(t, ch, c.passive); got != c.want {
+			t.Errorf("link: %t, passive: %t: the reading is %d, want %d", c.link, c.passive, got, c.want)
 		}
 	}
 }
@@ -46,19 +44,41 @@ func TestARedeclarationWaitsForPublishesIfItsChannelConsumesFromTheQueue(t *test
 	state := fakes.WithQueue(t, "q")
 	q := state.Queue("/", "q")
 	for consumed, want := range map[*topology.Queue]gateway.Reading{q: gateway.Leased, {ID: q.ID + 1}: gateway.Forecast} {
-		ch := &Channel{conn: newClient(newTestService(state, nil), nil), out: channelOutput{tags: map[string]*consumer{"tag": {queue: consumed}}}}
-		if got := ch.readingFor(q, QueueSpec{}); got != want {
+		ch := testChannel(newClient(newTestService(state, nil), nil))
+		ch.out.tags = map[string]*consumer{"tag": {queue: consumed}}
+		if got := redeclare(t, ch, false); got != want {
 			t.Errorf("with a consumer on queue %d, the reading of queue %d is %d, want %d", consumed.ID, q.ID, got, want)
 		}
 	}
 }
 
 func TestARedeclarationDoesNotSearchManyConsumers(t *testing.T) {
-	ch := &Channel{conn: newClient(newTestService(fakes.WithQueue(t, "q"), nil), nil), out: channelOutput{tags: map[string]*consumer{}}}
+	ch := testChannel(newClient(newTestService(fakes.WithQueue(t, "q"), nil), nil))
+	ch.out.tags = map[string]*consumer{}
 	for i := range maxSearchedConsumers + 1 {
 		ch.out.tags[strconv.Itoa(i)] = &consumer{queue: &topology.Queue{ID: 2}}
 	}
-	if got := ch.readingFor(&topology.Queue{ID: 1}, QueueSpec{}); got != gateway.Leased {
+	if got := redeclare(t, ch, false); got != gateway.Leased {
 		t.Errorf("the reading is %d, want %d", got, gateway.Leased)
 	}
+}
+
+func (b *countingBackend) DeclareQueue(_ context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error) {
+	b.View(func(s *topology.State) { q = s.Queue(wanted.Vhost, wanted.Name) })
+	return q, false, nil
+}
+
+// redeclare declares the existing queue "q", and returns how its counts were read.
+func redeclare(t *testing.T, ch *Channel, passive bool) gateway.Reading {
+	t.Helper()
+	backend := &countingBackend{Metadata: ch.conn.service.metadata}
+	ch.conn.service.useMetadata(backend)
+	answered := false
+	spec := declare.QueueSpec{Name: "q", Durable: true, Passive: passive}
+	testsupport.Must(t, ch.Declarer.DeclareQueue(t.Context(), spec, func(declare.QueueInfo) { answered = true }))
+	ch.Await()
+	if !answered {
+		t.Fatal("the declaration has failed, want an answer")
+	}
+	return backend.reading
 }

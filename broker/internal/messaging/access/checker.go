@@ -1,0 +1,246 @@
+package access
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// maxPermits bounds a connection's permission cache.
+const maxPermits = 1024
+
+// permit is a permission that the user was found to have for one resource.
+type permit struct {
+	action topology.Action
+	kind   topology.ResourceKind
+	name   string
+}
+
+// permitCache caches the permissions granted to a connection's user, because each check in the
+// topology runs a regular expression. The cache is dropped when users, permissions or vhosts
+// change. Owned by the connection's reader goroutine.
+type permitCache struct {
+	version uint64
+	granted map[permit]struct{}
+}
+
+// Topology gives the users and their permissions.
+type Topology interface {
+	// View runs f under the topology's read lock.
+	View(f func(*topology.State))
+}
+
+// Reader is the goroutine that reads a connection's input.
+type Reader interface {
+	// WaitFor calls f, which waits for a remote backend.
+	WaitFor(f func())
+}
+
+// Connection is closed when its login expires. Fail must be safe from any goroutine.
+type Connection interface{ Fail(*amqp.Error) }
+
+// Checker owns a connection's login, and the cached answers about its user's rights. Set the exported fields, and then
+// call SetIdentity. Only the reader may call the methods, unless they say otherwise.
+type Checker struct {
+	Topology    Topology
+	Reader      Reader
+	Connection  Connection
+	Log         *slog.Logger
+	User, Vhost string
+	ClientID    string // the id of an MQTT client, which topic permissions may name
+
+	identity *login.Identity // nil for a user whom the topology alone knows
+	grants   *grants         // nil unless the user has own rights; the pointer never changes
+	permits  permitCache
+	expiry   *time.Timer // nil if the login never expires
+	changes  uint64      // see Version
+}
+
+// SetIdentity must be called before the other methods. The identity may be nil.
+func (a *Checker) SetIdentity(id *login.Identity) {
+	if id == nil || id.IsInternal() {
+		return
+	}
+	a.identity = id
+	if id.HasOwnRights() {
+		a.grants = &grants{given: map[login.Question]bool{{Vhost: a.Vhost}: false}} // Connect checks the vhost.
+	}
+}
+
+// HasOwnRights reports whether the user's rights come from its login, not from the topology. Safe from any goroutine.
+func (a *Checker) HasOwnRights() bool { return a.grants != nil }
+
+// Version changes when the login's earlier answers no longer hold. A cached route stands for the right to
+// publish, so the router then drops its routes.
+func (a *Checker) Version() uint64 { return a.changes }
+
+// CheckVhost returns nil if the vhost exists and the user may use it. It may wait for a remote backend.
+func (a *Checker) CheckVhost() (refusal *amqp.Error) {
+	exists := false
+	a.Topology.View(func(s *topology.State) {
+		if _, exists = s.Vhost(a.Vhost); !exists || a.grants == nil {
+			refusal = s.CheckVhost(a.User, a.Vhost)
+		}
+	})
+	if exists && a.grants != nil {
+		refusal, _ = a.identity.May(context.Background(), login.Question{Vhost: a.Vhost})
+	}
+	return refusal
+}
+
+// checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
+func (a *Checker) checkAccess(s *topology.State, action topology.Action, kind topology.ResourceKind, name string) *amqp.Error {
+	if a.grants != nil {
+		return a.grants.check(a.identity, a.Vhost, login.Question{Action: action, Kind: kind, Name: name})
+	}
+	cache := &a.permits
+	if version := s.AccessVersion(); version != cache.version || len(cache.granted) >= maxPermits {
+		*cache = permitCache{version: version}
+	}
+	p := permit{action, kind, name}
+	if _, ok := cache.granted[p]; ok {
+		return nil
+	}
+	if refusal := s.CheckAccess(a.User, a.Vhost, action, kind, name); refusal != nil {
+		return refusal
+	}
+	if cache.granted == nil {
+		cache.granted = make(map[permit]struct{})
+	}
+	cache.granted[p] = struct{}{}
+	return nil
+}
+
+// CheckTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil.
+func (a *Checker) CheckTopics(s *topology.State, action topology.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
+	if a.grants == nil {
+		return s.CheckClientTopics(a.User, a.ClientID, action, x, key, more...)
+	}
+	if x == nil || x.EffectiveKind() != "topic" {
+		return nil
+	}
+	for _, key := range append([]string{key}, more...) {
+		q := login.Question{Action: action, Kind: topology.ExchangeKind, Name: x.Name, Topic: true, Key: key, Client: a.ClientID}
+		if refusal := a.grants.check(a.identity, a.Vhost, q); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+// FirstRefusal runs checks in order, under the topology's lock, and returns the first error. A nil
+// *amqp.Error becomes a nil error. If a check needs a remote backend's answer, FirstRefusal waits for
+// that answer without the lock, and runs all checks again. Only the reader may call it.
+func (a *Checker) FirstRefusal(checks ...func(*topology.State) *amqp.Error) error {
+	a.AgeGrants()
+	for {
+		var refusal *amqp.Error
+		a.Topology.View(func(s *topology.State) {
+			for _, check := range checks {
+				if refusal = check(s); refusal != nil {
+					return
+				}
+			}
+		})
+		if refusal == nil {
+			return nil
+		}
+		if refusal == errMustAsk {
+			refusal = a.askBackend()
+		}
+		if refusal != nil {
+			return refusal
+		}
+	}
+}
+
+// Needs returns a check for FirstRefusal, which refuses unless the user has a permission.
+func (a *Checker) Needs(action topology.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
+	return func(s *topology.State) *amqp.Error { return a.checkAccess(s, action, kind, name) }
+}
+
+// Always returns a check with a fixed result.
+func Always(refusal *amqp.Error) func(*topology.State) *amqp.Error {
+	return func(*topology.State) *amqp.Error { return refusal }
+}
+
+// NeedsForDeadLetters returns the check for a new queue with a dead-letter exchange. As in RabbitMQ, the
+// user needs read permission on the queue and write permission on the exchange.
+func (a *Checker) NeedsForDeadLetters(q *topology.Queue) func(*topology.State) *amqp.Error {
+	return func(s *topology.State) *amqp.Error {
+		exchange, ok := q.Arguments["x-dead-letter-exchange"].(string)
+		if !ok {
+			return nil
+		}
+		if refusal := a.checkAccess(s, topology.Read, topology.QueueKind, q.Name); refusal != nil {
+			return refusal
+		}
+		return a.checkAccess(s, topology.Write, topology.ExchangeKind, exchange)
+	}
+}
+
+// IsImpersonator reports whether the user may set user_id to another user's name.
+func (a *Checker) IsImpersonator() (yes bool) {
+	if a.identity != nil {
+		return slices.Contains(a.identity.Tags(), "impersonator")
+	}
+	a.Topology.View(func(s *topology.State) {
+		if u := s.Actor(a.User); u != nil {
+			yes = slices.Contains(u.Tags, "impersonator")
+		}
+	})
+	return yes
+}
+
+// askBackend waits for the answer that a check has lacked, and caches it.
+func (a *Checker) askBackend() (refusal *amqp.Error) {
+	a.Reader.WaitFor(func() { refusal = a.grants.ask(a.identity) })
+	if refusal != nil {
+		a.grants.deny()
+		return refusal.AsAccessRefused() // As for an internal user, the loss of the vhost closes only the channel.
+	}
+	a.grants.allow(a.identity)
+	return nil
+}
+
+// AgeGrants makes the next operations ask the backend again, if its answers are old or too many.
+func (a *Checker) AgeGrants() {
+	if a.grants == nil {
+		return
+	}
+	aged := a.grants.age()
+	if aged {
+		a.changes++
+	}
+}
+
+// May returns nil if the user has the given rights on a queue, which need not exist.
+func (a *Checker) May(queue string, actions ...topology.Action) error {
+	for _, action := range actions {
+		if err := a.FirstRefusal(a.Needs(action, topology.QueueKind, queue)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MayBind returns nil if the exchange exists, and the user may bind from it with the given key.
+func (a *Checker) MayBind(exchange, key string) error {
+	return a.FirstRefusal(a.Needs(topology.Read, topology.ExchangeKind, exchange), func(s *topology.State) *amqp.Error {
+		x := s.Exchange(a.Vhost, exchange)
+		if x == nil {
+			return topology.NoSuchExchange(a.Vhost, exchange)
+		}
+		return a.CheckTopics(s, topology.Read, x, key)
+	})
+}
+
+// MayConfigureExchange returns nil if the user may declare and delete an exchange.
+func (a *Checker) MayConfigureExchange(name string) error {
+	return a.FirstRefusal(a.Needs(topology.Configure, topology.ExchangeKind, name))
+}

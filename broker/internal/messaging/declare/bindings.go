@@ -1,0 +1,162 @@
+package declare
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Bind adds a binding in the connection's vhost. An empty queue name stands for the channel's last
+// declared queue.
+func (d *Declarer) Bind(ctx context.Context, b topology.Binding, answer func()) error {
+	return d.bind(ctx, true, topology.AppendBind, b, answer)
+}
+
+// Unbind undoes Bind.
+func (d *Declarer) Unbind(ctx context.Context, b topology.Binding, answer func()) error {
+	return d.bind(ctx, false, topology.AppendUnbind, b, answer)
+}
+
+// ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition precedes the op: see
+// topology.AppendIfHolder. It may be empty.
+func (d *Declarer) ChangeBindingIf(ctx context.Context, condition []byte, b topology.Binding, add bool, answer func()) error {
+	appendOp := func(dst []byte, b *topology.Binding) ([]byte, error) {
+		dst = append(dst, condition...)
+		if add {
+			return topology.AppendBind(dst, b)
+		}
+		return topology.AppendUnbind(dst, b)
+	}
+	return d.bind(ctx, add, appendOp, b, answer)
+}
+
+// BindAll adds bindings in one step, so no client sees only some of them. They get no history.
+func (d *Declarer) BindAll(ctx context.Context, bindings []topology.Binding, answer func()) error {
+	var ops []byte
+	for _, b := range bindings {
+		_, _, err := d.checkBinding(true, &b)
+		if err != nil {
+			return err
+		}
+		ops, err = topology.AppendBind(ops, &b)
+		if err != nil {
+			return amqp.PreconditionFailed("%v", err)
+		}
+	}
+	return d.change(ctx, d.Client.Broker.Metadata.Add, ops, func(context.Context, topology.OpResult) error {
+		answer()
+		return nil
+	})
+}
+
+// bindingOp is the type of topology.AppendBind and topology.AppendUnbind.
+type bindingOp func([]byte, *topology.Binding) ([]byte, error)
+
+// bind adds or removes a binding.
+func (d *Declarer) bind(ctx context.Context, add bool, appendOp bindingOp, b topology.Binding, answer func()) error {
+	isNew, replays, err := d.checkBinding(add, &b)
+	if err != nil {
+		return err
+	}
+	c := d.Client
+	propose := c.Broker.Metadata.Change
+	if isNew {
+		propose = c.Broker.Metadata.Add
+	}
+	if replays {
+		propose = c.Broker.addUnlessAlarm
+	}
+	ops, err := appendOp(raftgroup.TakeOps(), &b)
+	if err != nil {
+		return amqp.PreconditionFailed("%v", err)
+	}
+	return d.change(ctx, propose, ops, func(ctx context.Context, r topology.OpResult) error {
+		if replays && r.Code == topology.OK {
+			copied, err := c.Broker.Replay(ctx, &b)
+			c.Broker.Replayed.Add(copied)
+			if err != nil {
+				return err
+			}
+		}
+		answer()
+		return nil
+	})
+}
+
+// resolve completes a binding that a client has sent.
+func (d *Declarer) resolve(b *topology.Binding) error {
+	b.Vhost, b.Source = d.Client.Vhost, topology.StripName(b.Source)
+	if b.ToExchange {
+		b.Destination = topology.StripName(b.Destination)
+		return nil
+	}
+	name, err := d.queueNamed(b.Destination)
+	if b.Destination == "" && b.RoutingKey == "" {
+		b.RoutingKey = name // If both are empty, the routing key is the queue's name, as in RabbitMQ.
+	}
+	b.Destination = name
+	return err
+}
+
+// checkBinding resolves a binding, and makes the same checks in the same order as RabbitMQ (rabbit_channel,
+// binding_action). It reports whether the request creates the binding, and whether that gets a history.
+func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays bool, err error) {
+	if err := d.resolve(b); err != nil {
+		return false, false, err
+	}
+	c := d.Client
+	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
+	if b.ToExchange {
+		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
+	}
+	err = c.Access.FirstRefusal(
+		c.Access.Needs(topology.Write, kind, b.Destination),
+		access.Always(destination),
+		access.Always(topology.CheckNotDefaultExchange(b.Source)),
+		c.Access.Needs(topology.Read, topology.ExchangeKind, b.Source),
+		func(s *topology.State) *amqp.Error {
+			return c.Access.CheckTopics(s, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
+		},
+		func(s *topology.State) *amqp.Error {
+			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {
+				if malformed := topology.CheckBinding(x, b); malformed != nil {
+					return malformed
+				}
+			}
+			if add && !s.HasBinding(b) {
+				isNew = true
+				replays = s.Exchange(b.Vhost, b.Source).HistoryQueue() != nil
+				if tooLarge := topology.CheckNewBinding(b); tooLarge != nil {
+					return tooLarge
+				}
+			}
+			if b.ToExchange {
+				// A federation link binds anew at each reconnect, and would pass the history each time.
+				if to := s.Exchange(b.Vhost, b.Destination); to != nil && to.Kind == topology.UpstreamExchangeKind {
+					replays = false
+				}
+				return nil
+			}
+			if IsReplyQueue(b.Destination) {
+				return topology.NoSuchQueue(b.Vhost, b.Destination)
+			}
+			if q := s.Queue(b.Vhost, b.Destination); q != nil {
+				return topology.CheckQueueOwner(q, c.ID)
+			}
+			return nil
+		})
+	return isNew, replays, err
+}
+
+// addUnlessAlarm is the proposer of a binding that gets a history. A binding gets its history only
+// once, so it is better refused than made without the history.
+func (b *Broker) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	if alarm := b.AwaitAlarm(ctx); alarm != "" {
+		raftgroup.GiveOps(ops)
+		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm).OfKind(amqp.KindAlarm)
+	}
+	return b.Metadata.Add(ctx, ops)
+}

@@ -1,0 +1,8 @@
+// Package declare serves a client's requests that declare, bind, purge and delete queues and exchanges. It makes
+// RabbitMQ's checks in RabbitMQ's order, because clients recognize the errors.
+//
+// A change waits for other brokers, and must not hold up the connection's other channels. So a request takes two steps:
+//
+//  1. Its method checks the rights and the arguments against the local topology, and returns a refusal at once.
+//  2. Channel.Run makes the change on another goroutine, which then calls the request's callback.
+package declare

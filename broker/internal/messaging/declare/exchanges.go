@@ -1,0 +1,152 @@
+package declare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// ExchangeSpec describes an exchange.
+type ExchangeSpec struct {
+	Name, Type                    string
+	Durable, AutoDelete, Internal bool
+	Arguments                     amqp.Table
+	// OnlyNew refuses an existing exchange with ErrExchangeExists. Of several clients, one creates it.
+	OnlyNew bool
+}
+
+// ErrExchangeExists is the refusal for ExchangeSpec.OnlyNew.
+var ErrExchangeExists = errors.New("the exchange exists")
+
+// FindExchange returns nil if the exchange exists. No permission is needed.
+func (d *Declarer) FindExchange(name string) error {
+	c := d.Client
+	name = topology.StripName(name)
+	return c.Access.FirstRefusal(access.Always(topology.CheckNotDefaultExchange(name)), func(s *topology.State) *amqp.Error {
+		if s.Exchange(c.Vhost, name) == nil {
+			return topology.NoSuchExchange(c.Vhost, name)
+		}
+		return nil
+	})
+}
+
+// DeclareExchange creates an exchange, or checks that the existing one is equivalent.
+func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer func()) error {
+	c := d.Client
+	m.Name = topology.StripName(m.Name)
+	var x *topology.Exchange
+	find := func(s *topology.State) *amqp.Error {
+		x = s.Exchange(c.Vhost, m.Name)
+		return nil
+	}
+	wanted := &topology.Exchange{
+		Vhost: c.Vhost, Name: m.Name, Kind: m.Type, Durable: m.Durable,
+		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
+	}
+	// RabbitMQ checks the type first. After this error, a federation link declares a fanout exchange instead.
+	if !topology.IsKnownKind(m.Type) {
+		return topology.UnknownExchangeKind(m.Type)
+	}
+	err := c.Access.FirstRefusal(access.Always(topology.CheckNotDefaultExchange(m.Name)),
+		c.Access.Needs(topology.Configure, topology.ExchangeKind, m.Name), find)
+	if err != nil {
+		return err
+	}
+	if x != nil {
+		if err := d.checkExisting(x, wanted, m.OnlyNew); err != nil {
+			return err
+		}
+		if x.HistoryQueue() == nil {
+			answer()
+		} else { // An earlier declaration may have ended between the exchange and its history queue.
+			d.Channel.Run(ctx, func(ctx context.Context) error { return d.declareHistory(ctx, x.Name, answer) })
+		}
+		return nil
+	}
+	if err := d.checkNewExchange(wanted); err != nil {
+		return err
+	}
+	ops, err := topology.AppendDeclareExchange(raftgroup.TakeOps(), wanted)
+	if err != nil {
+		return amqp.PreconditionFailed("%v", err)
+	}
+	return d.change(ctx, c.Broker.Metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
+		if r.Code == topology.Exists { // Another client was faster. A result from another broker lacks its exchange.
+			c.Broker.Metadata.View(func(s *topology.State) { x = s.Exchange(c.Vhost, m.Name) })
+			if err := d.checkExisting(cmp.Or(x, wanted), wanted, m.OnlyNew); err != nil {
+				return err
+			}
+		}
+		return d.declareHistory(ctx, wanted.Name, answer)
+	})
+}
+
+// checkExisting makes the checks that apply only if the exchange exists.
+func (d *Declarer) checkExisting(x, wanted *topology.Exchange, onlyNew bool) error {
+	if onlyNew {
+		return ErrExchangeExists
+	}
+	if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
+		return refusal
+	}
+	if refusal := d.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
+		return refusal
+	}
+	return nil
+}
+
+// declareHistory declares an exchange's history queue, if the exchange's type has one. It calls the
+// callback unless there is an error.
+func (d *Declarer) declareHistory(ctx context.Context, exchange string, done func()) error {
+	c := d.Client
+	var wanted *topology.Queue
+	c.Broker.Metadata.View(func(s *topology.State) { wanted = s.Exchange(c.Vhost, exchange).HistoryQueue() })
+	if wanted != nil {
+		if _, _, err := c.Broker.Metadata.DeclareQueue(ctx, *wanted); err != nil {
+			return err
+		}
+	}
+	done()
+	return nil
+}
+
+// checkNewExchange makes the checks that apply only if the exchange doesn't exist yet.
+func (d *Declarer) checkNewExchange(wanted *topology.Exchange) error {
+	c := d.Client
+	invalid := topology.CheckNewExchange(wanted)
+	if invalid != nil && invalid.Kind == "" { // Only the type, which has its own kind, or an argument can be wrong.
+		invalid = invalid.OfKind(amqp.KindInvalidArgument)
+	}
+	checks := []func(*topology.State) *amqp.Error{
+		access.Always(topology.CheckNewExchangeName(wanted.Name)), access.Always(invalid),
+	}
+	if alternate, ok := wanted.Arguments["alternate-exchange"].(string); ok {
+		checks = append(checks, c.Access.Needs(topology.Read, topology.ExchangeKind, wanted.Name),
+			c.Access.Needs(topology.Write, topology.ExchangeKind, alternate))
+	}
+	if q := wanted.HistoryQueue(); q != nil {
+		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q).Refusal(q.Vhost) })
+	}
+	return c.Access.FirstRefusal(checks...)
+}
+
+// DeleteExchange deletes an exchange, if it exists.
+func (d *Declarer) DeleteExchange(ctx context.Context, name string, ifUnused bool, answer func()) error {
+	c := d.Client
+	name = topology.StripName(name)
+	err := c.Access.FirstRefusal(access.Always(topology.CheckExchangeDeletion(c.Vhost, name)),
+		c.Access.Needs(topology.Configure, topology.ExchangeKind, name))
+	if err != nil {
+		return err
+	}
+	ops := topology.AppendDeleteExchange(raftgroup.TakeOps(), c.Vhost, name, ifUnused)
+	return d.change(ctx, c.Broker.Metadata.Change, ops, func(context.Context, topology.OpResult) error {
+		answer()
+		return nil
+	})
+}

@@ -1,0 +1,313 @@
+package declare
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// QueueSpec describes a queue.
+type QueueSpec struct {
+	Name                           string // "" for a generated name
+	Durable, Exclusive, AutoDelete bool
+	Arguments                      amqp.Table
+	// Passive only finds an existing queue. The properties are not compared, and no permission is needed.
+	Passive bool
+	// SkipCounts says that the client needs no counts, which cost a request to the queue's leader.
+	SkipCounts bool
+	// ForSubscriber says that the protocol makes the queue for a subscription. No policy mirrors it.
+	// If it is exclusive, it gets a bound.
+	ForSubscriber bool
+	// OtherPrefix begins a generated name in place of "amq.gen-", if the user's rights allow only that.
+	OtherPrefix string
+}
+
+// QueueInfo is the answer to DeclareQueue.
+type QueueInfo struct {
+	Name                string
+	Messages, Consumers uint32 // the ready messages, and the consumers on all brokers
+	Created             bool
+	Queue               *topology.Queue // nil for the queue of direct replies
+}
+
+// DeclareQueue creates a queue, or checks that the existing one is equivalent.
+func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(QueueInfo)) error {
+	m.Name = topology.StripName(m.Name)
+	switch {
+	case m.Name == ReplyTo || IsReplyQueue(m.Name):
+		return d.declareReplyTo(m.Name, answer)
+	case m.Passive:
+		return d.findQueue(ctx, m, answer)
+	}
+	c := d.Client
+	reserved := topology.CheckNewQueueName(m.Name)
+	if m.Name == "" {
+		m.Name = c.generateQueueName(&m)
+	}
+	wanted := d.wantedQueue(&m)
+	// A conflicting queue may belong to a broker or a connection that is gone.
+	var remote, orphan *topology.Queue
+	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(topology.Configure, topology.QueueKind, m.Name),
+		func(s *topology.State) *amqp.Error {
+			existing := s.Queue(c.Vhost, m.Name)
+			vhost, _ := s.Vhost(c.Vhost)
+			wanted.TakeDefaultType(vhost.QueueType(c.Broker.DefaultQueueType), existing)
+			if existing == nil {
+				return d.checkNewQueue(s, &wanted)
+			}
+			refusal := topology.CheckQueueEquivalent(existing, &wanted)
+			switch {
+			case refusal == nil || d.checkNewQueue(s, &wanted) != nil:
+				return refusal
+			case c.Broker.IsElsewhere(existing):
+				remote = existing
+			case existing.Exclusive:
+				orphan = existing
+			default:
+				return refusal
+			}
+			return nil
+		})
+	if err != nil {
+		return err
+	}
+	if orphan != nil && c.Broker.IsConnected(orphan.Owner) {
+		return topology.CheckQueueEquivalent(orphan, &wanted)
+	}
+	if m.Exclusive {
+		d.Channel.WillDeclareExclusive()
+	}
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		if orphan != nil { // That queue's deletion has begun, but may still be waiting for a majority.
+			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
+			if _, err := c.Broker.Metadata.Change(ctx, ops); err != nil {
+				return err
+			}
+		}
+		if remote != nil {
+			if err := c.Broker.Metadata.UnregisterMissing(ctx, remote); err != nil {
+				return err
+			}
+		}
+		c.Broker.QueuesDeclared.Add(1)
+		return d.declareOrFind(ctx, wanted, m, answer)
+	})
+	return nil
+}
+
+// generateQueueName returns a name for a queue that the client has not named: see QueueSpec.OtherPrefix.
+func (c *Client) generateQueueName(m *QueueSpec) string {
+	name := GeneratedName("amq.gen-")
+	needs := []topology.Action{topology.Configure}
+	if m.ForSubscriber {
+		needs = append(needs, topology.Read)
+	}
+	if m.OtherPrefix != "" && c.Access.May(name, needs...) != nil {
+		return GeneratedName(topology.StripName(m.OtherPrefix))
+	}
+	return name
+}
+
+// wantedQueue returns the record that a declaration asks for.
+func (d *Declarer) wantedQueue(m *QueueSpec) topology.Queue {
+	c := d.Client
+	wanted := topology.Queue{
+		Vhost: c.Vhost, Name: m.Name, Durable: m.Durable && !m.Exclusive, Exclusive: m.Exclusive,
+		AutoDelete: m.AutoDelete, Arguments: m.Arguments, Type: topology.QueueType(m.Arguments),
+	}
+	if m.Exclusive {
+		wanted.Owner = c.ID
+	}
+	if m.ForSubscriber {
+		wanted.Mirroring = topology.Unmirrored
+	}
+	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
+		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
+	}
+	return wanted
+}
+
+// declareOrFind declares a queue that may already exist. Before the client is answered, the existing
+// queue may be deleted because it is unused. In that case, declareOrFind retries.
+func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m QueueSpec, answer func(QueueInfo)) error {
+	metadata := d.Client.Broker.Metadata
+	for {
+		q, created, err := metadata.DeclareQueue(ctx, wanted)
+		if err != nil {
+			return err
+		}
+		d.WarnOfTextTimeout(q.Name, q.Arguments)
+		if created && m.ForSubscriber && q.Exclusive {
+			d.Channel.BoundSubscription(q)
+		}
+		if !created {
+			if refusal := topology.CheckQueueEquivalent(q, &wanted); refusal != nil {
+				return refusal
+			}
+			if refusal := d.checkIgnored("queue", q.Name, q.Arguments, wanted.Arguments); refusal != nil {
+				return refusal
+			}
+		}
+		if err := d.queueDeclared(ctx, q, created, m, answer); !errors.Is(err, queue.ErrNoQueue) {
+			return err
+		}
+		if err := metadata.UnregisterMissing(ctx, q); err != nil {
+			return err
+		}
+	}
+}
+
+// checkNewQueue makes the checks that apply only if the queue doesn't exist yet.
+func (d *Declarer) checkNewQueue(s *topology.State, wanted *topology.Queue) *amqp.Error {
+	c := d.Client
+	if refusal := topology.CheckNewQueue(wanted); refusal != nil {
+		return refusal
+	}
+	s.WithPolicies(wanted)
+	if wanted.WantsStorage() {
+		if refusal := topology.CheckAckQuorum(wanted, c.Broker.Quorums.Load().Replicas()); refusal != nil {
+			return refusal
+		}
+	}
+	return c.Access.NeedsForDeadLetters(wanted)(s)
+}
+
+// findQueue answers a passive declaration.
+func (d *Declarer) findQueue(ctx context.Context, m QueueSpec, answer func(QueueInfo)) error {
+	c := d.Client
+	var q *topology.Queue
+	err := c.Access.FirstRefusal(func(s *topology.State) *amqp.Error {
+		if q = s.Queue(c.Vhost, m.Name); q == nil {
+			return topology.NoSuchQueue(c.Vhost, m.Name)
+		}
+		return topology.CheckQueueOwner(q, c.ID)
+	})
+	if err != nil {
+		return err
+	}
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		for q != nil {
+			if err := d.queueDeclared(ctx, q, false, m, answer); !errors.Is(err, queue.ErrNoQueue) {
+				return err
+			}
+			if err := c.Broker.Metadata.UnregisterMissing(ctx, q); err != nil {
+				return err
+			}
+			c.Broker.Metadata.View(func(s *topology.State) { q = s.Queue(c.Vhost, m.Name) })
+		}
+		return topology.NoSuchQueue(c.Vhost, m.Name)
+	})
+	return nil
+}
+
+// queueDeclared answers a declaration. For an existing queue with x-expires it requests the queue's
+// counts even if the client needs none, because that request restarts the expiry timer. It does the same
+// for a queue in another broker's memory, because only that request shows that the queue is lost.
+func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
+	d.lastQueue = q.Name
+	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
+	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || (!m.Passive && d.Client.Broker.IsElsewhere(q))) {
+		reading := d.readingFor(q, m)
+		if reading == gateway.Forecast {
+			d.Channel.NoteRedeclaration(q.Group)
+		}
+		ready, consumers, err := d.Client.Broker.Metadata.QueueCounts(ctx, q, reading)
+		if err != nil {
+			return err
+		}
+		info.Messages, info.Consumers = Count32(ready), Count32(uint64(consumers))
+	}
+	answer(info)
+	return nil
+}
+
+// readingFor returns how exact the counts in the answer to a declaration must be:
+//
+//   - Links and migrations delete the queues that they find empty, so they get the strict reading.
+//   - A passive declaration waits for the client's earlier publishes. So does a channel that consumes from the queue, because
+//     its own messages must reach it before the answer.
+//   - Other clients get a forecast. Many redeclare a queue before each publish, and would otherwise wait for each commit.
+func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
+	switch {
+	case d.Client.IsLink:
+		return gateway.Strict
+	case m.Passive || d.Channel.MayConsumeFrom(q.ID):
+		return gateway.Leased
+	}
+	return gateway.Forecast
+}
+
+// DeleteQueue deletes a queue, if it exists, and answers with the number of its messages.
+func (d *Declarer) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmpty bool, answer func(messages uint32)) error {
+	name, err := d.queueNamed(name)
+	if err != nil {
+		return err
+	}
+	c := d.Client
+	var q *topology.Queue
+	err = c.Access.FirstRefusal(c.Access.Needs(topology.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
+		if q = s.Queue(c.Vhost, name); q == nil || IsReplyQueue(name) {
+			q = nil
+			return nil
+		}
+		return topology.CheckQueueOwner(q, c.ID)
+	})
+	if err != nil {
+		return err
+	}
+	if q == nil {
+		answer(0)
+		return nil
+	}
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		d.Channel.HoldCancels(q.ID)
+		defer d.Channel.ReleaseCancels()
+		n, err := c.Broker.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
+		if err == nil {
+			answer(Count32(n))
+		}
+		return err
+	})
+	return nil
+}
+
+// PurgeQueue deletes a queue's ready messages, and answers with their number.
+func (d *Declarer) PurgeQueue(ctx context.Context, name string, answer func(messages uint32)) error {
+	q, err := d.QueueFor(name, topology.Read)
+	if err != nil {
+		return err
+	}
+	if q.IsStream() {
+		return NotForStreams("queue.purge", q)
+	}
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		n, err := d.Client.Broker.Metadata.PurgeQueue(ctx, q)
+		if err == nil {
+			answer(Count32(n))
+		}
+		return OrNoSuchQueue(err, q)
+	})
+	return nil
+}
+
+// declareReplyTo handles a declaration, passive or not, of ReplyTo or of a reply queue. A
+// responder uses such a declare to ask whether the requester still waits for its answer.
+func (d *Declarer) declareReplyTo(name string, answer func(QueueInfo)) error {
+	exists := name == ReplyTo
+	if IsReplyQueue(name) {
+		d.Client.Broker.Metadata.View(func(s *topology.State) { exists = s.Queue(d.Client.Vhost, name) != nil })
+	}
+	if !exists {
+		return topology.NoSuchQueue(d.Client.Vhost, name)
+	}
+	d.lastQueue = name
+	answer(QueueInfo{Name: name, Consumers: 1})
+	return nil
+}
