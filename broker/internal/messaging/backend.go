@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
-	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -16,28 +16,15 @@ import (
 // goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
 	declare.Metadata
+	routing.Metadata
 
 	// Await waits until a condition holds, which it checks like View after each change.
 	Await(ctx context.Context, holds func(*topology.State) bool) error
-	// Version returns a number that changes with every change of the topology. A computed route
-	// stays valid as long as that number is the same, and beyond that while its topology.Basis holds.
-	Version() uint64
-	// Relocations returns a number that changes with every step of a queue's relocation. That number
-	// changes before Version does.
-	Relocations() uint64
-	// NextRelocation returns a channel that is closed when that number changes.
+	// NextRelocation returns a channel that is closed when the result of Relocations changes.
 	NextRelocation() <-chan struct{}
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
-	// MayLag reports whether routes need a refresh: see refresh.go.
-	MayLag() bool
-	// BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
-	// before the call. Refresh waits for that.
-	BeginRefresh() <-chan struct{}
-	Refresh(context.Context) error
-	// BeginProof is like BeginRefresh, but covers only the changes that were answered, and is faster.
-	BeginProof() *freshness.Proof
 	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
 	// retried later.
 	DeleteOwned(ctx context.Context, owner string) error
@@ -114,13 +101,11 @@ type Bodies interface {
 
 // Cluster is the service's view of the other brokers. Its methods must not block.
 type Cluster interface {
+	routing.Cluster
+
 	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
 	UseElsewhere(topology.LimitOf) topology.Use
 	// AnnounceSoon is called when this broker's number of connections or channels changes for a vhost
 	// or user that has limits.
 	AnnounceSoon()
-	// LacksMajority reports whether this broker can't reach a majority of a group's voters.
-	LacksMajority(entry.GroupID) bool
-	// NextChange returns a channel that is closed when a majority or a leader may have come or gone.
-	NextChange() <-chan struct{}
 }

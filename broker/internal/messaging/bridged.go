@@ -27,24 +27,24 @@ func (ch *Channel) takeBridgeHeader(properties amqp.RawProperties) amqp.RawPrope
 	var settings queue.Settings
 	var deduplicates bool
 	c.service.metadata.View(func(s *topology.State) {
-		if q := s.Queue(c.vhost, string(in.route.key)); q != nil {
+		if q := s.Queue(c.vhost, string(in.Route.Key)); q != nil {
 			settings, deduplicates = queueargs.Settings(q), q.Deduplication().Header != ""
 		}
 	})
 	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would
 	// dead-letter a copy each time. Nor may a queue drop the message because it knows the message's key.
 	if deliveries > 0 || settings.Refuses() || deduplicates {
-		in.options.Sequence = 0 // An op is either restored or idempotent.
-		in.options.Restored = &queueargs.Restored{
+		in.Options.Sequence = 0 // An op is either restored or idempotent.
+		in.Options.Restored = &queueargs.Restored{
 			Deliveries: uint32(min(max(deliveries, 0), maxBridgedDeliveries)), Expires: settings.Expires, MessageTTL: settings.MessageTTL,
 		}
 	}
 	// The old broker deletes the message after the confirm, so the confirm has to wait for the commit.
-	in.options.MinQuorum = c.service.quorums.Load().Stronger(in.options.MinQuorum, replicate.QuorumMajority)
-	if len(in.route.targets) > 0 { // A returned message keeps the address of its publish.
-		r := *in.route
-		r.exchange, r.key = shortText(origin, "exchange"), shortText(origin, "key")
-		in.route = &r
+	in.Options.MinQuorum = c.service.quorums.Load().Stronger(in.Options.MinQuorum, replicate.QuorumMajority)
+	if len(in.Route.Targets) > 0 { // A returned message keeps the address of its publish.
+		r := *in.Route
+		r.Exchange, r.Key = shortText(origin, "exchange"), shortText(origin, "key")
+		in.Route = &r
 	}
 	return properties.AppendWithout(nil, entry.BridgeHeader)
 }

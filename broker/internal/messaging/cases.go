@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -21,14 +22,14 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 
 // noteUnroutable counts a publish that reached no queue. Only the exchange's first such publish after
 // each look takes a lock.
-func (ch *Channel) noteUnroutable(r *route) {
+func (ch *Channel) noteUnroutable(r *routing.Route) {
 	c := ch.conn
-	if r.counts == nil || c.isLink || ch.incoming.retained || declare.IsReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
+	if r.Counts == nil || c.isLink || ch.incoming.retained || declare.IsReplyQueue(string(r.Key)) || r.Counts.Unrouted.Add(1) > 1 {
 		return
 	}
-	exchange, key, details := string(r.exchange), string(r.key), ch.details()
+	exchange, key, details := string(r.Exchange), string(r.Key), ch.details()
 	latest := apitypes.Case{Vhost: c.vhost, Exchange: &exchange, RoutingKey: &key, Channel: &details}
-	c.service.incidents.AddUnroutable(&r.counts.unrouted, latest)
+	c.service.incidents.AddUnroutable(&r.Counts.Unrouted, latest)
 }
 
 // noteRedelivery notes a redelivered message, if it has returned many times.

@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -96,7 +97,7 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 func (s *channelQueue) readDeduplication() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
-	s.early = promisesNothing(s.queue) && !s.channel.conn.isLink
+	s.early = routing.PromisesNothing(s.queue) && !s.channel.conn.isLink
 }
 
 // deadLetters reports whether the queue currently has a dead-letter exchange.

@@ -63,7 +63,6 @@ type clientInfo struct {
 	heartbeat    time.Duration
 	hearsCancels bool
 	wholeBodies  bool
-	promisesAll  bool
 	hidesClosing bool
 	inProcess    bool
 	essential    bool
@@ -76,7 +75,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 	info := clientInfo{
 		log: client.Log, name: client.Name, id: declare.GeneratedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		wholeBodies: client.WholeBodies, promisesAll: client.PromisesAll, inProcess: client.InProcess, essential: client.Essential,
+		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
 		hidesClosing: client.HidesClosing, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
 	}
 	if info.inProcess {

@@ -152,7 +152,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	for _, ch := range c.channels.all() {
 		ch.Forget()
 	}
-	c.router.forget()
+	c.router.Forget()
 	c.life.end()
 	c.supervisor.stop()
 	c.access.StopExpiry()

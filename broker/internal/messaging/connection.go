@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -26,15 +27,14 @@ type Connection struct {
 	declaring declare.Client // shared by the Declarers of all channels
 
 	// The reader owns these parts.
-	cpu       readerSlot     // its CPU slot, and its waits
-	access    access.Checker // what the user may do
-	router    router         // which queues a publish goes to
-	refresh   refresh        // whether the routes are up to date
-	proved    refresh        // like refresh, for proofs
-	publisher publisher      // producers' names, and rewritten properties
-	submitter submitter      // the ops that wait for the next flush
-	tally     tally          // the counts that are not in the shared counters yet
-	quota     quota          // the connection's place within the limits
+	cpu       readerSlot       // its CPU slot, and its waits
+	access    access.Checker   // what the user may do
+	router    routing.Router   // which queues a publish goes to
+	verifier  routing.Verifier // whether the routes are up to date
+	publisher publisher        // producers' names, and rewritten properties
+	submitter submitter        // the ops that wait for the next flush
+	tally     tally            // the counts that are not in the shared counters yet
+	quota     quota            // the connection's place within the limits
 
 	// All goroutines share these parts. Each has a lock of its own, or only atomic fields.
 	outbox     outbox          // the output, and all that must stay in order with it
@@ -62,13 +62,17 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.supervisor.timeouts.Init(&c.supervisor)
 	c.quota = quota{service: s, client: info, channels: &c.channels, outbox: out}
 	c.cpu = readerSlot{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
-	c.submitter = submitter{service: s, outbox: out, cpu: &c.cpu, tally: &c.tally, cancelled: c.supervisor.consumerCancelled}
+	c.submitter = submitter{service: s, outbox: out, cpu: &c.cpu, tally: &c.tally, verifier: &c.verifier, cancelled: c.supervisor.consumerCancelled}
 	c.publisher = publisher{service: s, client: info}
 	c.access = access.Checker{
 		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Log: info.log, User: info.user, Vhost: info.vhost, ClientID: info.clientID,
 	}
 	c.access.SetIdentity(client.Identity)
-	c.router = router{service: s, client: info, access: &c.access, submitter: &c.submitter}
+	c.router = routing.Router{Broker: &s.routing, Access: &c.access, Submitter: &c.submitter, Vhost: info.vhost, Owner: info.id}
+	c.verifier = routing.Verifier{
+		Router: &c.router, Reader: &c.submitter, Input: peer, Producers: &c.publisher, Closing: out,
+		PromisesAll: client.PromisesAll, InProcess: client.InProcess,
+	}
 	c.declaring = declare.Client{
 		Broker: &s.declaring, Access: &c.access, Log: info.log, Vhost: info.vhost, ID: info.id,
 		IsLink: info.isLink, IsStrict: info.properties[entry.StrictDeclareProperty] == true,

@@ -14,12 +14,12 @@ import (
 // passes messages that have had their delay.
 func (ch *Channel) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 	in, c := &ch.incoming, ch.conn
-	if len(in.route.targets) == 0 || c.bridge {
+	if len(in.Route.Targets) == 0 || c.bridge {
 		return properties
 	}
 	var header int64
-	in.options.Delay, header = queueargs.ParseDelay(properties, time.Now())
-	in.options.Delay.Dated = true
+	in.Options.Delay, header = queueargs.ParseDelay(properties, time.Now())
+	in.Options.Delay.Dated = true
 	if header == 0 {
 		return properties
 	}

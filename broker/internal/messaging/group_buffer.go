@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -26,19 +27,34 @@ type groupBuffer struct {
 	provisional bool
 	pace        redeclarePace // safe from any goroutine
 
-	ops       []byte           // encoded, in order
-	published int              // the number of publishes in ops; acks are appended after them
-	early     int              // how many of those publishes may take effect before their fsync
-	confirms  []confirmRange   // confirm tags of the publishes in ops
-	unproved  unprovedRoutes   // of those publishes
-	quorum    replicate.Quorum // the ack quorum of those publishes
-	delays    bool             // some of those publishes are delayed
-	patient   bool             // some of those publishes must wait for a leader however long it takes
-	settled   []*channelQueue  // queues whose settlements are not in ops yet
-	dirty     bool             // whether this buffer is in submitter.dirty
+	ops       []byte                 // encoded, in order
+	published int                    // the number of publishes in ops; acks are appended after them
+	early     int                    // how many of those publishes may take effect before their fsync
+	confirms  []confirmRange         // confirm tags of the publishes in ops
+	unproved  routing.UnprovedRoutes // of those publishes
+	quorum    replicate.Quorum       // the ack quorum of those publishes
+	delays    bool                   // some of those publishes are delayed
+	patient   bool                   // some of those publishes must wait for a leader however long it takes
+	settled   []*channelQueue        // queues whose settlements are not in ops yet
+	dirty     bool                   // whether this buffer is in submitter.dirty
 
 	recorded    recordedQueues
 	annotations []byte // ops that must precede the settlements, or nil
+}
+
+// GroupID implements routing.Buffer.
+func (b *groupBuffer) GroupID() entry.GroupID { return b.id }
+
+// bufferOf returns the buffer that submitter.BufferFor has given to a route's target.
+func bufferOf(t *routing.Target) *groupBuffer { return t.Buffer.(*groupBuffer) }
+
+// quorumFor returns the ack quorum of a publish to t. The publish's headers may ask for more than its queues do, and
+// the argument least has that minimum.
+func (b *groupBuffer) quorumFor(t *routing.Target, least replicate.Quorum) replicate.Quorum {
+	if least == replicate.QuorumLeader || b.id >= entry.Volatile {
+		return t.Quorum
+	}
+	return b.submitter.service.quorums.Load().ForPublish(t.Quorum, least)
 }
 
 // markDirty schedules the buffer for the connection's next flush.
@@ -62,15 +78,15 @@ func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed b
 }
 
 // enqueue appends the channel's complete publish to the ops.
-func (b *groupBuffer) enqueue(ch *Channel, r *route, t *target, properties, body []byte) {
+func (b *groupBuffer) enqueue(ch *Channel, r *routing.Route, t *routing.Target, properties, body []byte) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
 	b.ops = ch.appendOrigin(b.ops, r, t)
-	b.ops = ch.incoming.options.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
+	b.ops = ch.incoming.Options.AppendPublish(b.ops, t.Queues, r.Exchange, r.Key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
-	b.unproved.add(ch.incoming.unproved)
+	b.unproved.Add(ch.incoming.Unproved)
 	b.markDirty()
 }
 
@@ -123,7 +139,7 @@ func (b *groupBuffer) flush() {
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
-	b.delays, b.patient, b.unproved = false, false, unprovedRoutes{}
+	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,

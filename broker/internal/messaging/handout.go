@@ -30,14 +30,14 @@ func (ch *Channel) MayComeAgain(ctx context.Context, tag uint64, h Handout) bool
 //
 // A queue switches only after all brokers have seen it held. So only a held queue's record may be outdated.
 func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
-	now := c.service.currentRecord(q)
+	now := c.service.routing.CurrentRecord(q)
 	if now.Next != 0 {
 		var err error
 		c.WaitFor(func() { err = c.service.metadata.Refresh(ctx) })
 		if err != nil {
 			return true
 		}
-		now = c.service.currentRecord(q)
+		now = c.service.routing.CurrentRecord(q)
 	}
 	return now.Group != q.Group || now.Arrival != q.Arrival
 }
@@ -45,5 +45,5 @@ func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
 // IsStillArriving reports whether a former group may still pass messages on to a delivery's queue. Such messages
 // come after newer ones. Safe from any goroutine.
 func (c *Connection) IsStillArriving(h Handout) bool {
-	return c.service.currentRecord(h.queue).Former != 0
+	return c.service.routing.CurrentRecord(h.queue).Former != 0
 }

@@ -71,6 +71,7 @@ func newClient(s *Service, to io.Writer) *Connection {
 // useMetadata replaces the Metadata of the service and its parts.
 func (s *Service) useMetadata(m Metadata) {
 	s.metadata = m
+	s.routing.Metadata = m
 	s.declaring.Metadata = m
 }
 

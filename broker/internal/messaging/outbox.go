@@ -28,7 +28,7 @@ import (
 // Control bytes and consumers' ends are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
 type outbox struct {
-	closing base.Signal // isClosing may have become true
+	closing base.Signal // IsClosing may have become true
 	peer    Peer
 	client  *clientInfo
 	crowd   *budget.Budget // of all channels and consumers
@@ -413,8 +413,8 @@ func (o *outbox) mustNotWait() bool {
 	return o.mu.dead || o.mu.closing || o.mu.client == clientLeft
 }
 
-// isClosing reports whether the connection must not wait for anything.
-func (o *outbox) isClosing() bool {
+// IsClosing reports whether the connection must not wait for anything.
+func (o *outbox) IsClosing() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.mustNotWait()
@@ -493,3 +493,6 @@ func (o *outbox) blockState() BlockState {
 	defer o.mu.Unlock()
 	return o.mu.alarm.state()
 }
+
+// NextClosing returns a channel that is closed when IsClosing may have become true.
+func (o *outbox) NextClosing() <-chan struct{} { return o.closing.Next() }

@@ -40,3 +40,6 @@ func (r *connections) setAway(refusal *amqp.Error) {
 	defer r.mu.Unlock()
 	r.mu.away = refusal
 }
+
+// LacksMajority reports whether this broker can't reach a majority of the brokers, so that declares would fail.
+func (s *Service) LacksMajority() bool { return s.routing.IsPartitioned() }

@@ -4,6 +4,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -15,8 +16,8 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), io.Discard)
 		ch := testChannel(c)
-		ch.incoming.options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
-		ch.incoming.route = &route{relocating: isHeld, targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
+		ch.incoming.Options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
+		ch.incoming.Route = &routing.Route{Relocating: isHeld, Targets: []routing.Target{{Buffer: c.submitter.buffer(1), Queues: []entry.QueueID{1}}}}
 		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -35,9 +36,9 @@ func (u *twoGroups) Failed(err error) { u.failed = err }
 
 func (u *twoGroups) publish() {
 	s := &u.ch.conn.submitter
-	u.ch.incoming.route = &route{targets: []target{
-		{buffer: s.buffer(1), queues: []entry.QueueID{1}, early: true},
-		{buffer: s.buffer(2), queues: []entry.QueueID{2}, early: true},
+	u.ch.incoming.Route = &routing.Route{Targets: []routing.Target{
+		{Buffer: s.buffer(1), Queues: []entry.QueueID{1}, Early: true},
+		{Buffer: s.buffer(2), Queues: []entry.QueueID{2}, Early: true},
 	}}
 	testsupport.Must(u.t, u.ch.enqueue(amqp.RawProperties{0, 0}, nil))
 }

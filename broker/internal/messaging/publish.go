@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -31,13 +32,11 @@ const (
 // incoming is a channel's partly received publish. A body in one piece is not stored here: it is
 // copied straight from the input to the ops of its groups. The connection's reader owns this struct.
 type incoming struct {
-	expects     Part
-	mandatory   bool
-	retained    bool // see SetRetained
-	route       *route
-	unproved    unprovedRoute
-	unrefreshed bool                     // the route may be outdated: see refresh.go
-	options     queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
+	routing.Publish // the next publish reuses the slice Options.Producer
+
+	expects   Part
+	mandatory bool
+	retained  bool // see SetRetained
 	// properties is a copy, and includes the BCC keys (see withBCC). Its
 	// memory is reused.
 	properties []byte
@@ -46,11 +45,10 @@ type incoming struct {
 	// The slice incoming.assembled holds the pieces of the body that have been received so far.
 	// If incoming.target is set, the slice holds the ops for that target, with the body at their end.
 	assembled []byte
-	target    *target
+	target    *routing.Target
 
-	routed int // size of the route in bytes, if it was built for this message only
-	held   int // bytes counted in heldMemory
-	large  int // equals incoming.size if the size is at least largeContent; otherwise 0
+	held  int // bytes counted in heldMemory
+	large int // equals incoming.size if the size is at least largeContent; otherwise 0
 	// The flag reserved is true if memory was reserved for a large content: see awaitContents.
 	reserved bool
 }
@@ -64,7 +62,7 @@ func (ch *Channel) dropContent() {
 // holdContent adds the memory of the partly received publish to the connection's held memory.
 func (ch *Channel) holdContent() {
 	in := &ch.incoming
-	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
+	if now := cap(in.properties) + cap(in.assembled) + in.RouteBytes; now > smallContent && now != in.held {
 		ch.conn.holding.addPartial(now - in.held)
 		in.held = now
 	}
@@ -96,13 +94,13 @@ func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := ch.conn
 	c.WillPublish()
 	c.submitter.flushFreedKeys()
-	r, err := ch.findRoute(exchange, key)
+	r, err := ch.conn.verifier.Find(exchange, key, ch.mode.Load() != modePlain)
 	if err != nil {
 		ch.traceRefusal(exchange, key, nil, err)
 		return err
 	}
 	in := &ch.incoming
-	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
+	in.expects, in.mandatory, in.Route = PropertiesPart, mandatory && !ch.late, r
 	return nil
 }
 
@@ -113,18 +111,18 @@ func (ch *Channel) SetRetained(retained bool) { ch.incoming.retained = retained 
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
 // A route that depends on more than the key counts, as with a federated exchange.
 func (ch *Channel) IsRouted(exchange, key []byte) (bool, error) {
-	r, err := ch.findRoute(exchange, key)
-	return err == nil && (r.varies || len(r.targets) > 0), err
+	r, err := ch.conn.verifier.Find(exchange, key, ch.mode.Load() != modePlain)
+	return err == nil && (r.Varies || len(r.Targets) > 0), err
 }
 
 // keepOptions stores a copy of o, because o.Producer points into the protocol's input.
 func (in *incoming) keepOptions(o queueargs.PublishOptions) {
 	if o.Sequence > 0 {
-		o.Producer = append(in.options.Producer[:0], o.Producer...)
+		o.Producer = append(in.Options.Producer[:0], o.Producer...)
 	} else {
-		o.Producer = in.options.Producer[:0]
+		o.Producer = in.Options.Producer[:0]
 	}
-	in.options = o
+	in.Options = o
 }
 
 // SetProperties takes a publish's properties, in their stored form, and the size of its body in bytes.
@@ -136,10 +134,10 @@ func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) err
 
 // SetPropertiesWith is like SetProperties, for a message that has entry.Content.Sections.
 func (ch *Channel) SetPropertiesWith(properties amqp.RawProperties, sections []byte, size uint64) error {
-	r := ch.incoming.route
+	r := ch.incoming.Route
 	err := ch.takeProperties(properties, sections, size)
 	if err != nil {
-		ch.traceRefusal(r.exchange, r.key, properties, err)
+		ch.traceRefusal(r.Exchange, r.Key, properties, err)
 	}
 	return err
 }
@@ -172,13 +170,13 @@ func (ch *Channel) takeProperties(properties amqp.RawProperties, sections []byte
 			return err
 		}
 	}
-	if c.bridge && len(in.route.exchange) == 0 {
+	if c.bridge && len(in.Route.Exchange) == 0 {
 		more = nil
 	}
-	if err := ch.completeRoute(more, properties); err != nil {
+	if err := c.verifier.Complete(&in.Publish, more, properties, ch.mode.Load() != modePlain); err != nil {
 		return err
 	}
-	if c.bridge && len(in.route.exchange) == 0 {
+	if c.bridge && len(in.Route.Exchange) == 0 {
 		properties = ch.takeBridgeHeader(properties)
 	}
 	if options.MayDelay {
@@ -242,24 +240,24 @@ func (ch *Channel) assemble() {
 		in.large = int(in.size)
 	}
 	switch {
-	case len(in.route.targets) == 0 && !in.mandatory && ch.scope() == nil:
+	case len(in.Route.Targets) == 0 && !in.mandatory && ch.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
-	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx && !in.unrefreshed:
-		in.target = &in.route.targets[0]
-		in.assembled = ch.appendOrigin(raftgroup.TakeOps(), in.route, in.target)
-		in.assembled = in.options.AppendPublish(
-			in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
+	case len(in.Route.Targets) == 1 && ch.mode.Load() != modeTx && !in.Unrefreshed:
+		in.target = &in.Route.Targets[0]
+		in.assembled = ch.appendOrigin(raftgroup.TakeOps(), in.Route, in.target)
+		in.assembled = in.Options.AppendPublish(
+			in.assembled, in.target.Queues, in.Route.Exchange, in.Route.Key, in.properties, int(in.size))
 	default:
 		in.assembled = make([]byte, 0, min(in.size, flushBytes))
 	}
 }
 
 // appendOrigin appends the ops that precede the enqueue of the arriving publish.
-func (ch *Channel) appendOrigin(ops []byte, r *route, t *target) []byte {
-	if ch.incoming.unproved.proof != nil && ch.incoming.options.Sequence > 0 {
+func (ch *Channel) appendOrigin(ops []byte, r *routing.Route, t *routing.Target) []byte {
+	if ch.incoming.Unproved.IsAhead() && ch.incoming.Options.Sequence > 0 {
 		ops = queue.AppendForEachQueue(ops)
 	}
-	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.options, r, t), r.deduplicated...)
+	return append(ch.conn.publisher.appendProducer(ops, &ch.incoming.Options, r, t), r.Deduplicated...)
 }
 
 // grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
@@ -278,7 +276,7 @@ func (in *incoming) grow(n int) {
 // channel's transaction has grown too large.
 func (ch *Channel) enqueue(properties, body []byte) error {
 	in, c := &ch.incoming, ch.conn
-	r, mandatory, options := c.router.follow(in.route), in.mandatory, &in.options
+	r, mandatory, options := c.router.Follow(in.Route), in.mandatory, &in.Options
 	ch.releaseHeld()
 	defer ch.endContent()
 	c.tally.published(ch, r, in.size)
@@ -286,41 +284,42 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 	if c.service.isTapped() {
 		ch.tracePublish(r, tag, properties, body)
 	}
-	if in.unrefreshed && ch.mode.Load() == modePlain {
+	if in.Unrefreshed && ch.mode.Load() == modePlain {
 		c.publisher.noteUnrefreshed() // It is delivered all the same.
 	}
 	switch {
 	case ch.mode.Load() == modeTx:
-		if len(r.targets) == 0 {
+		if len(r.Targets) == 0 {
 			ch.countUnroutable(r, mandatory)
 		}
 		return ch.tx.publish(ch, r, properties, body)
-	case len(r.targets) == 0:
+	case len(r.Targets) == 0:
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
-	case in.unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
+	case in.Unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
 		c.outbox.failPublish(ch, tag)
 		return nil
-	case r.relocating && (options.Sequence > 0 || tag != 0):
+	case r.Relocating && (options.Sequence > 0 || tag != 0):
 		ch.refuseLate(tag)
 		return nil
 	}
 	var shared *sharedConfirm
-	if tag != 0 && len(r.targets) > 1 {
-		shared = &sharedConfirm{left: len(r.targets), possible: len(r.targets)}
+	if tag != 0 && len(r.Targets) > 1 {
+		shared = &sharedConfirm{left: len(r.Targets), possible: len(r.Targets)}
 	}
-	for i := range r.targets {
-		t := &r.targets[i]
-		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0)
-		t.buffer.enqueue(ch, r, t, properties, body)
+	for i := range r.Targets {
+		t := &r.Targets[i]
+		b := bufferOf(t)
+		b.prepare(tag != 0, b.quorumFor(t, options.MinQuorum), options.Delay.For > 0)
+		b.enqueue(ch, r, t, properties, body)
 		if tag != 0 {
-			t.buffer.confirmTo(ch, tag, mandatory, shared)
+			b.confirmTo(ch, tag, mandatory, shared)
 		}
-		if t.isEarly(tag, r, options, c.isLink) {
-			t.buffer.early++
+		if t.IsEarly(tag, r, options, c.isLink) {
+			b.early++
 		}
-		if len(t.buffer.ops) >= flushBytes {
-			t.buffer.flush()
+		if len(b.ops) >= flushBytes {
+			b.flush()
 		}
 	}
 	return nil
@@ -335,19 +334,20 @@ func (ch *Channel) refuseLate(tag uint64) { ch.conn.outbox.failPublish(ch, tag) 
 // submitted at once, but is appended to the group's other ops.
 func (ch *Channel) enqueueAssembled() {
 	in, c := &ch.incoming, ch.conn
-	if r := c.router.follow(in.route); r != in.route {
-		in.route, in.target = r, nil
+	if r := c.router.Follow(in.Route); r != in.Route {
+		in.Route, in.target = r, nil
 		body := in.assembled[len(in.assembled)-int(in.size):]
 		_ = ch.enqueue(in.properties, body) // It can't fail outside a transaction.
 		return
 	}
-	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
+	b, ops := bufferOf(in.target), in.assembled
+	quorum := b.quorumFor(in.target, in.Options.MinQuorum)
 	tag, mandatory := ch.nextTag(), in.mandatory
-	unproved := in.unproved
-	delayed, early := in.options.Delay.For > 0, in.target.isEarly(tag, in.route, &in.options, c.isLink)
-	c.tally.published(ch, in.route, in.size)
+	unproved := in.Unproved
+	delayed, early := in.Options.Delay.For > 0, in.target.IsEarly(tag, in.Route, &in.Options, c.isLink)
+	c.tally.published(ch, in.Route, in.size)
 	if c.service.isTapped() {
-		ch.tracePublish(in.route, tag, in.properties, ops[len(ops)-int(in.size):])
+		ch.tracePublish(in.Route, tag, in.properties, ops[len(ops)-int(in.size):])
 	}
 	ch.endContent()
 	if len(ops) < ownSubmissionBytes {
@@ -359,7 +359,7 @@ func (ch *Channel) enqueueAssembled() {
 			raftgroup.GiveOps(ops)
 		}
 		b.published++
-		b.unproved.add(unproved)
+		b.unproved.Add(unproved)
 		b.markDirty()
 		if tag != 0 {
 			b.confirmTo(ch, tag, mandatory, nil)
@@ -377,7 +377,7 @@ func (ch *Channel) enqueueAssembled() {
 	s := &submission{Submission: gateway.Submission{
 		Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed, Early: early,
 	}}
-	s.unproved.add(unproved)
+	s.unproved.Add(unproved)
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag, mandatory: mandatory}}
 	}
@@ -397,9 +397,9 @@ func (ch *Channel) nextTag() uint64 {
 func (ch *Channel) endContent() {
 	ch.releaseHeld()
 	in := &ch.incoming
-	properties, producer := in.properties, in.options.Producer[:0]
+	properties, producer := in.properties, in.Options.Producer[:0]
 	*in = incoming{}
-	in.options.Producer = producer
+	in.Options.Producer = producer
 	if cap(properties) <= smallContent {
 		in.properties = properties
 	}
@@ -407,19 +407,19 @@ func (ch *Channel) endContent() {
 
 // unroutable handles a message that is routed to no queue. A mandatory message is returned to the
 // client. In confirm mode the message is confirmed, whether or not it is mandatory, unless it is unrefreshed.
-func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
+func (ch *Channel) unroutable(r *routing.Route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	ch.countUnroutable(r, mandatory)
-	if mandatory && (tag == 0 || !ch.incoming.unrefreshed) { // A nack must not come with the claim that no queue is bound.
+	if mandatory && (tag == 0 || !ch.incoming.Unrefreshed) { // A nack must not come with the claim that no queue is bound.
 		returned := ch.appendReturn(nil, r, properties, body) // The body may be large, so encode it without the lock.
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		c.outbox.confirmUnroutable(ch, tag, ch.incoming.unrefreshed)
+		c.outbox.confirmUnroutable(ch, tag, ch.incoming.Unrefreshed)
 	}
 }
 
-func (ch *Channel) countUnroutable(r *route, mandatory bool) {
+func (ch *Channel) countUnroutable(r *routing.Route, mandatory bool) {
 	counts := ch.conn.tally.of(ch)
 	if mandatory {
 		counts.ReturnUnroutable++
@@ -430,7 +430,7 @@ func (ch *Channel) countUnroutable(r *route, mandatory bool) {
 }
 
 // appendReturn appends a returned message.
-func (ch *Channel) appendReturn(dst []byte, r *route, properties, body []byte) []byte {
+func (ch *Channel) appendReturn(dst []byte, r *routing.Route, properties, body []byte) []byte {
 	properties = entry.Visible(properties)
-	return ch.sink.AppendReturn(dst, entry.Content{Exchange: r.exchange, RoutingKey: r.key, Properties: properties, Body: body})
+	return ch.sink.AppendReturn(dst, entry.Content{Exchange: r.Exchange, RoutingKey: r.Key, Properties: properties, Body: body})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -58,7 +59,7 @@ func (p *publisher) takeUnrefreshed() bool {
 //
 // The same holds for an MQTT client. But its publishes are tracked, so each queue recognizes a retry
 // under any name.
-func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *route, t *target) []byte {
+func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops
 	}
@@ -71,9 +72,9 @@ func (p *publisher) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}
-	if r.movable > 1 && (t.arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
+	if r.Movable > 1 && (t.Arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
-		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.arrival), o.Sequence)
+		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.Arrival), o.Sequence)
 	}
 	return o.AppendProducerSequence(ops, p.client.vhost, user)
 }
@@ -124,14 +125,14 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 	return properties
 }
 
-// mayRecordForEachQueue reports whether a numbered publish may have the op queue.ForEachQueue. It counts the publish's
+// MayRecordForEachQueue reports whether a numbered publish may have the op queue.ForEachQueue. It counts the publish's
 // queues against queue.MaxQueueWindows. Links and MQTT have records of their own kind.
-func (p *publisher) mayRecordForEachQueue(o *queueargs.PublishOptions, r *route) bool {
+func (p *publisher) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routing.Route) bool {
 	if p.isTracked(o) || o.Checksum != 0 {
 		return false
 	}
-	for i := range r.targets {
-		if t := &r.targets[i]; !t.buffer.recorded.admit(t.queues) {
+	for i := range r.Targets {
+		if t := &r.Targets[i]; !bufferOf(t).recorded.admit(t.Queues) {
 			return false
 		}
 	}

@@ -29,7 +29,7 @@ type trail struct {
 
 // advance returns the next group that may have the messages, or 0.
 func (t *trail) advance() entry.GroupID {
-	now := t.service.currentRecord(t.queue)
+	now := t.service.routing.CurrentRecord(t.queue)
 	switch {
 	case now.Arrival == t.queue.Arrival && (now.Next == 0 || now.Epoch == t.hold):
 		return 0

@@ -16,7 +16,7 @@ import (
 
 // A queue may be relocated while clients use it: see package relocation. Connections then:
 //   - hold back publishes to the queue while the queue is being relocated, that is, while the
-//     queue's Home.Next is set (submitter.awaitRelocation);
+//     queue's Home.Next is set (submitter.AwaitRelocation);
 //   - report when they have submitted all publishes that they routed before the relocation
 //     (Service.SettleRelocations);
 //   - reattach the queue's consumers to the new group (supervisor.attend).
@@ -64,24 +64,14 @@ func (s *Service) isGone(q *topology.Queue) (gone bool) {
 	return gone
 }
 
-// currentRecord returns the topology's current record of q, or q itself if the queue was deleted.
-func (s *Service) currentRecord(q *topology.Queue) *topology.Queue {
-	s.metadata.View(func(state *topology.State) {
-		if now := state.QueueByID(q.ID); now != nil {
-			q = now
-		}
-	})
-	return q
-}
-
-// locate is like currentRecord, but misses no switch of groups that came before the call. A queue switches only
+// locate is like CurrentRecord, but misses no switch of groups that came before the call. A queue switches only
 // after every broker has seen its hold, so only a held queue costs a refresh.
 func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
-	if now := s.currentRecord(q); now.Next == 0 {
+	if now := s.routing.CurrentRecord(q); now.Next == 0 {
 		return now, nil
 	}
 	err := s.metadata.Refresh(ctx)
-	return s.currentRecord(q), err
+	return s.routing.CurrentRecord(q), err
 }
 
 // noConsumer is an id that no consumer has. Its leaving only waits for the group's earlier deliveries. Unlike
@@ -94,7 +84,7 @@ const noConsumer queue.ConsumerID = 0
 func (s *consumer) followQueue() {
 	ch, c := s.channel, s.channel.conn
 	ch.Await() // A waiting request may be about to cancel the consumer.
-	q := c.service.currentRecord(s.queue)
+	q := c.service.routing.CurrentRecord(s.queue)
 	there := c.outbox.consumerByTag(ch, s.tag) == s
 	b := c.submitter.buffer(q.Group)
 	if !there || !ch.IsOpen() || b == nil || b == s.channelQueue.buffer {
@@ -152,7 +142,7 @@ func (s *consumer) spec() queue.Consumer {
 // and returns true, and the caller retries.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
-	q := c.service.currentRecord(s.queue)
+	q := c.service.routing.CurrentRecord(s.queue)
 	if q.Group == s.channelQueue.buffer.id {
 		return false
 	}
@@ -187,7 +177,7 @@ func (tx *transaction) followRelocations(c *Connection) {
 				}
 			}
 		}
-		if held && c.submitter.awaitRelocation(tx.relocations) {
+		if held && c.submitter.AwaitRelocation(tx.relocations) {
 			tx.relocations = 0 // Force another check.
 		}
 	}
@@ -205,7 +195,7 @@ func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp,
 	}
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {
-		q := c.service.currentRecord(&topology.Queue{ID: id, Group: from.buffer.id})
+		q := c.service.routing.CurrentRecord(&topology.Queue{ID: id, Group: from.buffer.id})
 		if (q.Group != from.buffer.id) != relocated {
 			continue
 		}

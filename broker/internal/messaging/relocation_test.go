@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -192,11 +193,11 @@ func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
 func (u *movingQueue) commit(moved, other replicate.Quorum, o queueargs.PublishOptions, mandatory bool) *gateway.Submission {
 	t, s := u.t, &u.ch.conn.submitter
 	testsupport.Must(t, u.ch.EnableTransactions())
-	first := &route{targets: []target{{buffer: s.buffer(1), queues: []entry.QueueID{1}, quorum: moved}}}
-	u.ch.incoming = incoming{mandatory: mandatory, options: o}
+	first := &routing.Route{Targets: []routing.Target{{Buffer: s.buffer(1), Queues: []entry.QueueID{1}, Quorum: moved}}}
+	u.ch.incoming = incoming{mandatory: mandatory, Publish: routing.Publish{Options: o}}
 	testsupport.Must(t, u.ch.tx.publish(u.ch, first, []byte{0, 0}, nil))
-	second := &route{targets: []target{{buffer: s.buffer(2), queues: []entry.QueueID{2}, quorum: other}}}
-	u.ch.incoming = incoming{options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}
+	second := &routing.Route{Targets: []routing.Target{{Buffer: s.buffer(2), Queues: []entry.QueueID{2}, Quorum: other}}}
+	u.ch.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
 	testsupport.Must(t, u.ch.tx.publish(u.ch, second, []byte{0, 0}, nil))
 	u.move()
 	testsupport.Must(t, u.ch.Commit(t.Context(), func() { u.committed = true }))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -76,7 +77,6 @@ type churn struct {
 	opened, closed                 atomic.Uint64 // connections
 	channelsOpened, channelsClosed atomic.Uint64
 	slowSubscribers, slowMessages  atomic.Uint64 // see subscriber.go
-	types                          exchangeTypeCounts
 }
 
 // Service serves a broker's clients, whatever their protocol. Its methods are safe from any goroutine.
@@ -94,7 +94,7 @@ type Service struct {
 	windows     sharedWindows
 	replays     streams.Replays
 	held        heldMemory
-	exchanges   countedExchanges
+	routing     routing.Broker
 	incidents   incidents.Log
 	declaring   declare.Broker
 	deletions   deletionWatches
@@ -115,6 +115,10 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetReplicas(config.Replicas)
+	s.routing = routing.Broker{
+		Metadata: metadata, Cluster: config.Cluster, Quorums: &s.quorums, Memory: &s.held.Routes,
+		PublishTimeout: config.PublishTimeout, Leads: config.Leads,
+	}
 	s.declaring = declare.Broker{
 		Metadata: metadata, Quorums: &s.quorums, DefaultQueueType: config.DefaultQueueType, Replay: config.Replay, AwaitAlarm: config.AwaitAlarm,
 		IsConnected: func(id string) bool { return s.connections.owner(id) != nil },

@@ -158,7 +158,7 @@ func (s *Service) Count(t *figures.Totals) {
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.Budgets = s.held.Figures()
 	t.QueuesDeclared = s.declaring.QueuesDeclared.Load()
-	t.ExchangeTypes, t.Replayed = n.types.read(), s.declaring.Replayed.Load()
+	t.ExchangeTypes, t.Replayed = s.routing.Types.Read(), s.declaring.Replayed.Load()
 	t.ReplayPauses = s.replays.Paused().Seconds()
 	t.SlowSubscribers, t.SlowMessages = n.slowSubscribers.Load(), n.slowMessages.Load()
 	// If a connection ends after the next line, it is still counted only once, as an open connection.
@@ -175,3 +175,6 @@ func (s *Service) Count(t *figures.Totals) {
 		t.Consumers += c.outbox.countConsumers()
 	}
 }
+
+// CountExchanges fills in the exchanges' publish counts: see routing.Broker.CountExchanges.
+func (s *Service) CountExchanges(exchanges []apitypes.Exchange) { s.routing.CountExchanges(exchanges) }

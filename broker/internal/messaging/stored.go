@@ -7,7 +7,7 @@ import (
 
 // Some answers promise that all earlier publishes and settlements are stored, although these were submitted
 // without a promise: STOMP's receipt for DISCONNECT, for example. The completion of their submissions does
-// not prove that. A submission is provisional if it has completed before its fsync (see early.go), or at an
+// not prove that. A submission is provisional if it has completed before its fsync (see routing.PromisesNothing), or at an
 // ack quorum below the majority. AwaitStored then sends an empty submission after it. A group's log has no
 // gaps, so that one completes only when all earlier ones are on the disks of a majority.
 

@@ -45,7 +45,7 @@ func (l *lastLoss) grace() time.Duration {
 // endPartitionedReaders costs O(connections + consumers).
 func (s *Service) endPartitionedReaders() {
 	// SendAway is about to close all connections, and a library would not restore a cancelled reader afterwards.
-	keepsOwners := !s.config.PausesMinority || !s.isPartitioned()
+	keepsOwners := !s.config.PausesMinority || !s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
 			continue // A shovel would begin at its first offset again, and so skip or repeat messages.

@@ -80,7 +80,7 @@ func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 		for _, ch := range c.channels.open() {
 			for _, h := range ch.unacked.stuck(now) {
 				// A consumer timeout says how long the work may take, so half of that time is no reason to worry.
-				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.service.currentRecord(h.from.queue))/2 {
+				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.service.routing.CurrentRecord(h.from.queue))/2 {
 					continue
 				}
 				details := ch.details()

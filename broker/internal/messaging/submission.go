@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -18,7 +19,7 @@ type submission struct {
 	size      int
 	number    uint64 // see Mark
 	confirms  []confirmRange
-	unproved  unprovedRoutes
+	unproved  routing.UnprovedRoutes
 	relocated []relocatedAcks
 	ackers    []*Channel     // see unstoredAcks
 	result    func(txResult) // receives a transaction's result, on the group's goroutine
@@ -31,7 +32,7 @@ type submission struct {
 // submit waits until the flow-control windows have room for a submission, and then hands the
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
-	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.size(), s.complete
+	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size(), s.complete
 	b.submitter.service.held.addHuge(s.size)
 	// A dead connection still submits the acks and publishes that it has read.
 	out := b.submitter.outbox
@@ -55,7 +56,7 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 // submission in time. A part with acks is kept even after that error, and is retried in full with
 // the next leader. The reason is that the channel has already forgotten the acked messages. If the
 // acks were dropped, those messages would be delivered again as new ones.
-func (p *txPart) submit(unproved unprovedRoutes, result func(txResult)) {
+func (p *txPart) submit(unproved routing.UnprovedRoutes, result func(txResult)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
@@ -95,8 +96,8 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
-	checksNames := lacksQueue && s.unproved.named.last != nil
-	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.isProved()) {
+	checksNames := lacksQueue && s.unproved.HasNames()
+	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.IsProved()) {
 		s.answer(o)
 		return
 	}
@@ -104,10 +105,10 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		from := s.buffer.submitter
 		o.Err = from.service.forwardAcks(s.relocated)
 		if o.Err == nil && checksNames {
-			o.Err = s.unproved.checkNames(from)
+			o.Err = s.unproved.CheckNames(from.verifier)
 		}
-		if o.Err == nil && !s.unproved.isProved() {
-			o.Err = s.unproved.checkAhead(from, s.buffer.id < entry.Volatile)
+		if o.Err == nil && !s.unproved.IsProved() {
+			o.Err = s.unproved.CheckAhead(from.verifier, s.buffer.id < entry.Volatile)
 		}
 		s.answer(o)
 	}(o.Clone())

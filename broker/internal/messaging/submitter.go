@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -23,6 +24,7 @@ type submitter struct {
 	outbox    *outbox
 	cpu       *readerSlot
 	tally     *tally
+	verifier  *routing.Verifier            // checks the routes of a submission before its answer
 	cancelled func(queue.ConsumerID, bool) // see gateway.Receiver
 
 	// The buffers have a lock because waiting requests look them up too.
@@ -59,6 +61,15 @@ func (s *submitter) buffer(id entry.GroupID) *groupBuffer {
 	}
 	s.buffers.byID[id] = b
 	return b
+}
+
+// BufferFor implements routing.Submitter.
+func (s *submitter) BufferFor(q *topology.Queue) (routing.Buffer, error) {
+	b := s.buffer(q.Group)
+	if b == nil {
+		return nil, notHere(q)
+	}
+	return b, nil
 }
 
 // noteRedeclaration informs a group's redeclarePace, if the connection has used that group. Safe from any goroutine.
@@ -109,6 +120,9 @@ func (s *submitter) WaitFor(f func()) {
 	s.cpu.waitIdle(f)
 }
 
+// Await implements routing.Reader.
+func (s *submitter) Await(w routing.Wait) { s.WaitFor(w.Run) }
+
 // awaitConfirms implements Connection.AwaitConfirms.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()
@@ -141,8 +155,8 @@ func (s *submitter) takeProvisional() []*groupBuffer {
 	return buffers
 }
 
-// adoptRelocations submits the publishes that were routed before the latest relocation.
-func (s *submitter) adoptRelocations() {
+// AdoptRelocations submits the publishes that were routed before the latest relocation.
+func (s *submitter) AdoptRelocations() {
 	if count := s.service.metadata.Relocations(); count != s.adopted.Load() {
 		s.flush()
 		s.adopted.Store(count)
@@ -150,13 +164,13 @@ func (s *submitter) adoptRelocations() {
 	}
 }
 
-// awaitRelocation holds back a publish to a queue that is being relocated. It waits until
+// AwaitRelocation holds back a publish to a queue that is being relocated. It waits until
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
 // false if the caller must stop waiting: see outbox.mustNotWait.
-func (s *submitter) awaitRelocation(since uint64) bool {
+func (s *submitter) AwaitRelocation(since uint64) bool {
 	s.WaitFor(func() {
-		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.closing.Next()
-		if s.service.metadata.Relocations() != since || s.outbox.isClosing() {
+		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.NextClosing()
+		if s.service.metadata.Relocations() != since || s.outbox.IsClosing() {
 			return
 		}
 		select {
@@ -165,7 +179,7 @@ func (s *submitter) awaitRelocation(since uint64) bool {
 		case <-time.After(relocationRecheck):
 		}
 	})
-	return s.service.metadata.Relocations() != since || !s.outbox.isClosing()
+	return s.service.metadata.Relocations() != since || !s.outbox.IsClosing()
 }
 
 // beginCommit makes relocations wait until endCommit, because another goroutine submits a transaction.

@@ -59,7 +59,7 @@ func (v *supervisor) followRelocatedQueues() {
 // hasToFollow reports whether a consumer's queue was relocated.
 func (v *supervisor) hasToFollow(s *consumer) bool {
 	q, at := v.outbox.placeOf(s)
-	return v.service.currentRecord(q).Group != at
+	return v.service.routing.CurrentRecord(q).Group != at
 }
 
 // consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it.
@@ -95,7 +95,7 @@ func (*supervisor) AfterFunc(d time.Duration, f func()) func() bool {
 func (v *supervisor) Running() bool { return v.life.isRunning() }
 
 func (v *supervisor) Timeout(from *channelQueue) time.Duration {
-	return from.timeout(v.service.currentRecord(from.queue))
+	return from.timeout(v.service.routing.CurrentRecord(from.queue))
 }
 
 func (v *supervisor) OnOverdue() { v.attendSoon() }

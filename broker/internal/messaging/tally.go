@@ -3,6 +3,7 @@ package messaging
 import (
 	"cmp"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
@@ -40,10 +41,10 @@ type tally struct {
 type tallied struct {
 	figures.Counters
 	channel  *Channel
-	exchange *exchangeCounts // the exchange of the publishes; nil if there were none
-	queued   uint64          // number of destination queues, summed over the publishes
+	exchange *routing.ExchangeCounts // the exchange of the publishes; nil if there were none
+	queued   uint64                  // number of destination queues, summed over the publishes
 	// These fields are set only if the exchange's type is counted.
-	exchangeType countedType
+	exchangeType routing.CountedType
 	ofType       figures.ExchangeTraffic
 }
 
@@ -54,14 +55,14 @@ func (t *tally) isEmpty() bool { return len(t.entries) == 0 }
 func (t *tally) of(ch *Channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
 // published counts a publish on route r. size is the body's length in bytes.
-func (t *tally) published(ch *Channel, r *route, size uint64) {
-	e := t.entry(ch, r.counts)
+func (t *tally) published(ch *Channel, r *routing.Route, size uint64) {
+	e := t.entry(ch, r.Counts)
 	e.Publish++
-	e.queued += r.fanout
-	if r.exchangeType != 0 {
-		e.exchangeType = r.exchangeType
+	e.queued += r.Fanout
+	if r.ExchangeType != 0 {
+		e.exchangeType = r.ExchangeType
 		e.ofType.Published++
-		if r.fanout == 0 {
+		if r.Fanout == 0 {
 			e.ofType.Unroutable++
 		}
 	}
@@ -78,7 +79,7 @@ func (t *tally) appended(ch *Channel, messages, size uint64) {
 }
 
 // entry returns the last entry if it matches the channel and exchange, or else appends a new one.
-func (t *tally) entry(ch *Channel, exchange *exchangeCounts) *tallied {
+func (t *tally) entry(ch *Channel, exchange *routing.ExchangeCounts) *tallied {
 	if n := len(t.entries); n > 0 {
 		last := &t.entries[n-1]
 		if last.channel == ch && (last.exchange == exchange || exchange == nil || last.exchange == nil) {
@@ -108,11 +109,11 @@ func (t *tally) relocateTo(sum *totals) {
 		e.channel.out.counts.Add(&e.Counters)
 		sum.counts.Add(&e.Counters)
 		if e.exchange != nil {
-			e.exchange.in.Add(e.Publish)
-			e.exchange.out.Add(e.queued)
+			e.exchange.In.Add(e.Publish)
+			e.exchange.Out.Add(e.queued)
 		}
 		if e.exchangeType != 0 {
-			e.channel.conn.service.counts.types.add(e.exchangeType, e.ofType)
+			e.channel.conn.service.routing.Types.Add(e.exchangeType, e.ofType)
 		}
 	}
 	clear(t.entries)

@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -12,12 +13,12 @@ import (
 
 // tracePublish examines the channel's complete publish, before it is submitted. The field is the stored form of its
 // properties, and the tag is its confirm tag, or 0.
-func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
+func (ch *Channel) tracePublish(r *routing.Route, tag uint64, field, body []byte) {
 	scope := ch.scope()
 	if scope == nil || uint64(len(body)) != ch.incoming.size { // The body began to arrive before the trace, and was dropped.
 		return
 	}
-	m := traces.Message{Exchange: r.exchange, RoutingKey: r.key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.isLink}
+	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.isLink}
 	m.Client = ch.conn.clientID
 	if m.IsOfFirehose() {
 		return
@@ -39,12 +40,12 @@ func (ch *Channel) tracePublish(r *route, tag uint64, field, body []byte) {
 	}
 }
 
-func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
+func (ch *Channel) stepOfPublish(r *routing.Route, queues []string) traces.Step {
 	in := &ch.incoming
 	switch {
 	case len(queues) == 0 && in.retained:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Retained}
-	case len(r.targets) == 0 && in.mandatory:
+	case len(r.Targets) == 0 && in.mandatory:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Returned}
 	case len(queues) == 0 && ch.conn.service.reachesHistory(r):
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.InHistory}
@@ -52,19 +53,19 @@ func (ch *Channel) stepOfPublish(r *route, queues []string) traces.Step {
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case ch.tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	case in.options.Sequence > 0 && ch.mode.Load() == modePlain && (in.unrefreshed || r.relocating): // No nack will tell.
+	case in.Options.Sequence > 0 && ch.mode.Load() == modePlain && (in.Unrefreshed || r.Relocating): // No nack will tell.
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
-	case in.options.Delay.For > 0:
-		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.options.Delay.For.String()}
+	case in.Options.Delay.For > 0:
+		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.Options.Delay.For.String()}
 	}
 	return traces.Step{Kind: traces.Published, Queues: queues}
 }
 
 // queueNames returns the sorted names of a route's queues, and of the exclusive ones among them.
-func (s *Service) queueNames(r *route) (names, exclusive []string) {
+func (s *Service) queueNames(r *routing.Route) (names, exclusive []string) {
 	s.metadata.View(func(state *topology.State) {
-		for i := range r.targets {
-			for _, id := range r.targets[i].queues {
+		for i := range r.Targets {
+			for _, id := range r.Targets[i].Queues {
 				if q := state.QueueByID(id); q != nil && !q.IsHidden() {
 					names = append(names, q.Name)
 					exclusive = append(exclusive, topology.ExclusiveNames(q)...)
@@ -77,22 +78,22 @@ func (s *Service) queueNames(r *route) (names, exclusive []string) {
 	return names, exclusive
 }
 
-func (s *Service) reachesHistory(r *route) (reaches bool) {
+func (s *Service) reachesHistory(r *routing.Route) (reaches bool) {
 	s.metadata.View(func(state *topology.State) {
 		isHistory := func(id entry.QueueID) bool {
 			q := state.QueueByID(id)
 			return q != nil && q.IsHistory()
 		}
-		reaches = slices.ContainsFunc(r.targets, func(t target) bool { return slices.ContainsFunc(t.queues, isHistory) })
+		reaches = slices.ContainsFunc(r.Targets, func(t routing.Target) bool { return slices.ContainsFunc(t.Queues, isHistory) })
 	})
 	return reaches
 }
 
 // passedExchanges routes a publish again, so that no route has to keep its exchanges. It returns nil if that leads
 // to other queues, as it may after a random choice.
-func (ch *Channel) passedExchanges(r *route, p amqp.RawProperties, bcc entry.Keys, queues []string) (passed []string) {
+func (ch *Channel) passedExchanges(r *routing.Route, p amqp.RawProperties, bcc entry.Keys, queues []string) (passed []string) {
 	s := ch.conn.service
-	m := topology.Message{Key: r.key, More: moreKeys(p, bcc), Properties: p, IsLocal: s.config.Leads, Passed: &passed}
+	m := topology.Message{Key: r.Key, More: moreKeys(p, bcc), Properties: p, IsLocal: s.config.Leads, Passed: &passed}
 	m.Headers = func() amqp.Table {
 		raw, _ := p.Headers()
 		headers, _ := raw.Parse() // A table that can't be parsed counts as empty, as in the first routing.
@@ -100,7 +101,7 @@ func (ch *Channel) passedExchanges(r *route, p amqp.RawProperties, bcc entry.Key
 	}
 	var reached []*topology.Queue
 	s.metadata.View(func(state *topology.State) {
-		reached, _, _ = state.RouteMessage(ch.conn.vhost, r.exchange, m, nil) // A deleted exchange leads nowhere.
+		reached, _, _ = state.RouteMessage(ch.conn.vhost, r.Exchange, m, nil) // A deleted exchange leads nowhere.
 	})
 	names := topology.VisibleNames(reached)
 	slices.Sort(names)

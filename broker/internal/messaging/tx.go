@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -36,9 +37,9 @@ type transaction struct {
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
 	carriesAcks bool   // true if the only part has dependent acks: see tx_order.go
 	precedes    bool   // see Channel.PrecedeAcks
-	unproved    unprovedRoutes
+	unproved    routing.UnprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
-	// refusal is set if a publish was unrefreshed: see refresh.go. The commit then rolls the transaction back.
+	// refusal is set if a publish was unrefreshed: see package routing. The commit then rolls the transaction back.
 	refusal error
 }
 
@@ -88,38 +89,38 @@ func (ch *Channel) EnableTransactions() error {
 }
 
 // publish buffers the channel's complete publish. It returns an error if that makes the transaction too large.
-func (tx *transaction) publish(ch *Channel, r *route, properties, body []byte) error {
-	mandatory, o := ch.incoming.mandatory, &ch.incoming.options
+func (tx *transaction) publish(ch *Channel, r *routing.Route, properties, body []byte) error {
+	mandatory, o := ch.incoming.mandatory, &ch.incoming.Options
 	if len(tx.parts) == 0 {
-		tx.relocations = r.relocations
+		tx.relocations = r.Relocations
 	}
-	tx.unproved.add(ch.incoming.unproved)
-	tx.fansOut = tx.fansOut || r.movable > 1
+	tx.unproved.Add(ch.incoming.Unproved)
+	tx.fansOut = tx.fansOut || r.Movable > 1
 	switch {
-	case !ch.incoming.unrefreshed:
-	case len(r.targets) == 0:
+	case !ch.incoming.Unrefreshed:
+	case len(r.Targets) == 0:
 		tx.refusal = partialCompletion()
 	default:
-		tx.refusal = amqp.InternalError("transaction not committed: %v", errOutdated)
+		tx.refusal = amqp.InternalError("transaction not committed: %v", routing.ErrOutdated)
 	}
 	before := len(tx.returns)
-	if len(r.targets) == 0 && mandatory {
+	if len(r.Targets) == 0 && mandatory {
 		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
 	}
 	added := len(tx.returns) - before
-	for i := range r.targets {
-		t := &r.targets[i]
-		p := tx.part(t.buffer)
+	for i := range r.Targets {
+		t := &r.Targets[i]
+		p := tx.part(bufferOf(t))
 		if len(p.ops) >= txEntryBytes {
 			p.full, p.ops = append(p.full, p.ops), nil
 		}
 		before := len(p.ops)
-		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
-		p.needsQueue = p.needsQueue || (mandatory && len(r.targets) == 1)
+		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, p.buffer.quorumFor(t, o.MinQuorum))
+		p.needsQueue = p.needsQueue || (mandatory && len(r.Targets) == 1)
 		p.delays = p.delays || o.Delay.For > 0
 		p.ops = ch.appendOrigin(p.ops, r, t)
-		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
-		added += len(p.ops) - before + len(t.queues)*referenceBytes
+		p.ops = append(o.AppendPublish(p.ops, t.Queues, r.Exchange, r.Key, properties, len(body)), body...)
+		added += len(p.ops) - before + len(t.Queues)*referenceBytes
 	}
 	ch.uncommitted.publishes.Add(1)
 	tx.bytes += added
@@ -177,7 +178,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		switch err := tx.commitBefore(ctx, ch, later); {
 		case err == errRefused:
 			return partialCompletion()
-		case err == errOutdated:
+		case err == routing.ErrOutdated:
 			return amqp.InternalError("transaction not confirmed: %v", err)
 		case err != nil:
 			return amqp.InternalError("transaction not committed: %v", err)

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -35,13 +36,13 @@ func newWorker(t *testing.T) worker {
 
 // publish adds a result whose queue has the weakest ack quorum.
 func (w worker) publish(to entry.GroupID, size int, sequence uint64) {
-	r := &route{
-		relocations: w.state.Applied(),
-		targets:     []target{{buffer: w.ch.conn.submitter.buffer(to), queues: []entry.QueueID{2}, quorum: replicate.QuorumLeader}},
+	r := &routing.Route{
+		Relocations: w.state.Applied(),
+		Targets:     []routing.Target{{Buffer: w.ch.conn.submitter.buffer(to), Queues: []entry.QueueID{2}, Quorum: replicate.QuorumLeader}},
 	}
-	w.ch.incoming = incoming{options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}
+	w.ch.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
 	if sequence > 0 {
-		w.ch.incoming.options.Producer, w.ch.incoming.options.Sequence = []byte("p"), sequence
+		w.ch.incoming.Options.Producer, w.ch.incoming.Options.Sequence = []byte("p"), sequence
 	}
 	testsupport.Must(w.t, w.ch.tx.publish(w.ch, r, []byte{0, 0}, make([]byte, size)))
 }

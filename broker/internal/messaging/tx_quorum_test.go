@@ -3,6 +3,7 @@ package messaging
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -17,9 +18,9 @@ func TestATransactionWaitsForTheStrongestQuorumOfItsPublishes(t *testing.T) {
 		conn.service.held.SetLimits(1 << 30)
 		conn.service.SetReplicas(5)
 		tx, ch := &transaction{}, testChannel(conn)
-		ch.incoming.options.MinQuorum = leader // No header asks for more.
+		ch.incoming.Options.MinQuorum = leader // No header asks for more.
 		for _, quorum := range []replicate.Quorum{c.first, c.second} {
-			r := &route{targets: []target{{buffer: conn.submitter.buffer(1), queues: []entry.QueueID{1}, quorum: quorum}}}
+			r := &routing.Route{Targets: []routing.Target{{Buffer: conn.submitter.buffer(1), Queues: []entry.QueueID{1}, Quorum: quorum}}}
 			testsupport.Must(t, tx.publish(ch, r, []byte{0, 0}, nil))
 		}
 		if got := tx.parts[0].quorum; got != c.want {

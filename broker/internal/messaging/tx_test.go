@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -28,7 +29,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
-		p.submit(unprovedRoutes{}, func(txResult) {})
+		p.submit(routing.UnprovedRoutes{}, func(txResult) {})
 	}
 	if len(g.taken) != 2 || g.taken[0].NoTimeout || !g.taken[1].NoTimeout || !g.taken[0].WantsConfirm || !g.taken[1].WantsConfirm {
 		t.Errorf("submitted %+v, want two with WantsConfirm and only the second with NoTimeout", g.taken)
@@ -42,7 +43,7 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	s.held.SetLimits(1 << 40)
 	c := newClient(s, nil)
 	ch, tx := testChannel(c), &transaction{}
-	r := &route{targets: []target{{buffer: &groupBuffer{submitter: &c.submitter}, queues: make([]entry.QueueID, 3000)}}}
+	r := &routing.Route{Targets: []routing.Target{{Buffer: &groupBuffer{submitter: &c.submitter}, Queues: make([]entry.QueueID, 3000)}}}
 	for n := range 60_000 {
 		if err := tx.publish(ch, r, []byte{0, 0}, nil); err != nil {
 			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
@@ -60,13 +61,13 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), nil)
 		c.service.held.SetLimits(1 << 30)
-		tx, r := &transaction{}, &route{targets: []target{{buffer: c.submitter.buffer(1), queues: []entry.QueueID{1}}}}
+		tx, r := &transaction{}, &routing.Route{Targets: []routing.Target{{Buffer: c.submitter.buffer(1), Queues: []entry.QueueID{1}}}}
 		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
-			if err := tx.publish(&Channel{conn: c, incoming: incoming{options: o}}, r, []byte{0, 0}, nil); err != nil {
+			if err := tx.publish(&Channel{conn: c, incoming: incoming{Publish: routing.Publish{Options: o}}}, r, []byte{0, 0}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
-		tx.parts[0].submit(unprovedRoutes{}, func(txResult) {})
+		tx.parts[0].submit(routing.UnprovedRoutes{}, func(txResult) {})
 		if g.taken[0].Delays != (delay > 0) {
 			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
 		}
@@ -79,7 +80,7 @@ func TestOnlyTheGroupOfAMandatoryPublishNeedsItsQueue(t *testing.T) {
 	c.service.held.SetLimits(1 << 30)
 	tx := &transaction{}
 	for i, mandatory := range []bool{true, false} {
-		r := &route{targets: []target{{buffer: c.submitter.buffer(entry.GroupID(1 + i)), queues: []entry.QueueID{1}}}}
+		r := &routing.Route{Targets: []routing.Target{{Buffer: c.submitter.buffer(entry.GroupID(1 + i)), Queues: []entry.QueueID{1}}}}
 		if err := tx.publish(&Channel{conn: c, incoming: incoming{mandatory: mandatory}}, r, []byte{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}

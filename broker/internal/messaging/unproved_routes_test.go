@@ -173,25 +173,32 @@ func TestOnlyAPublishThatCanBeRepeatedGoesAheadOfItsProof(t *testing.T) {
 	}{
 		"a usual publish":           {func(*lateBroker) {}, true},
 		"one without an admission":  {func(b *lateBroker) { b.admit(0) }, false},
-		"one of the broker itself":  {func(b *lateBroker) { b.ch.conn.inProcess = true }, false},
+		"one of the broker itself":  {func(b *lateBroker) { b.ch.conn.verifier.InProcess = true }, false},
 		"one of a tracked producer": {func(b *lateBroker) { b.ch.conn.clientID = "device" }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newLateBroker(t, (*Channel).EnableConfirms)
 			c.prepare(b)
 			b.begin("first", "")
-			b.ch.incoming.options.Sequence = 1
-			testsupport.Must(t, b.ch.completeRoute(nil, amqp.RawProperties{0, 0}))
-			if goesAhead := b.ch.incoming.unproved.proof != nil; goesAhead != c.goesAhead {
+			b.ch.incoming.Options.Sequence = 1
+			testsupport.Must(t, b.ch.conn.verifier.Complete(&b.ch.incoming.Publish, nil, amqp.RawProperties{0, 0}, true))
+			if goesAhead := b.ch.incoming.Unproved.IsAhead(); goesAhead != c.goesAhead {
 				t.Errorf("%s goes ahead: %v, want %v", what, goesAhead, c.goesAhead)
 			}
 		})
 	}
 }
 
-func TestAProofThatAPublishHasOvertakenCoversNoLaterInput(t *testing.T) {
-	r := refresh{wentAhead: true, arrived: 100}
-	if !r.missesInput(arrivingPeer{arrived: 200, read: 200}) {
-		t.Error("BROKEN PROMISE: a proof covers input that has arrived after it began")
+// Clients that declare temporary queues change the topology thousands of times a minute.
+func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
+	u := newMovingQueue(t)
+	c := u.ch.conn
+	c.service.connections.mu.Lock() // A publish that needs this lock would deadlock.
+	defer c.service.connections.mu.Unlock()
+	for _, change := range []func(){func() {}, u.move} {
+		change()
+		if r, err := c.router.Find(nil, []byte("q")); err != nil || r.Counts == nil {
+			t.Fatalf("Find returned %v, %v; want a route with counts", r, err)
+		}
 	}
 }

@@ -1,12 +1,12 @@
-package messaging
+package routing
 
 import "testing"
 
 type arrivingPeer struct {
-	textPeer
 	arrived, read uint64
 }
 
+func (arrivingPeer) Traffic() (received, sent uint64)   { return 0, 0 }
 func (p arrivingPeer) Arrivals() (arrived, read uint64) { return p.arrived, p.read }
 
 func TestARefreshCoversOnlyInputThatArrivedBeforeIt(t *testing.T) {
@@ -29,5 +29,12 @@ func TestARefreshCoversOnlyInputThatArrivedBeforeIt(t *testing.T) {
 		if begun != step.want {
 			t.Fatalf("after %s, %d refreshes have begun, want %d", step.what, begun, step.want)
 		}
+	}
+}
+
+func TestAProofThatAPublishHasOvertakenCoversNoLaterInput(t *testing.T) {
+	r := refresh{wentAhead: true, arrived: 100}
+	if !r.missesInput(arrivingPeer{arrived: 200, read: 200}) {
+		t.Error("BROKEN PROMISE: a proof covers input that has arrived after it began")
 	}
 }

@@ -1,4 +1,4 @@
-package messaging
+package routing
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -10,13 +10,13 @@ import (
 // requeues, for classic queues. Transactions, links, idempotent producers and deduplication wait for
 // the disk.
 
-// promisesNothing reports whether a queue lets publishes and settlements take effect before their fsync.
-func promisesNothing(q *topology.Queue) bool {
+// PromisesNothing reports whether a queue lets publishes and settlements take effect before their fsync.
+func PromisesNothing(q *topology.Queue) bool {
 	return q.Type == "classic" && q.Deduplication().Header == ""
 }
 
-// isEarly reports whether a publish may take effect before its fsync. The tag is 0 if the publish gets
+// IsEarly reports whether a publish may take effect before its fsync. The tag is 0 if the publish gets
 // no confirm.
-func (t *target) isEarly(tag uint64, r *route, o *queueargs.PublishOptions, ofLink bool) bool {
-	return tag == 0 && t.early && o.Sequence == 0 && len(r.deduplicated) == 0 && !ofLink
+func (t *Target) IsEarly(tag uint64, r *Route, o *queueargs.PublishOptions, ofLink bool) bool {
+	return tag == 0 && t.Early && o.Sequence == 0 && len(r.Deduplicated) == 0 && !ofLink
 }

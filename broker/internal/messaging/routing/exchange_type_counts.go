@@ -1,4 +1,4 @@
-package messaging
+package routing
 
 import (
 	"slices"
@@ -15,25 +15,25 @@ var countedTypes = [...]string{
 	topology.RecentHistoryKind, topology.DelayedKind, topology.DeduplicationKind,
 }
 
-// countedType is an index in countedTypes plus 1, or 0 for a type that is not counted.
-type countedType uint8
+// CountedType is an index in countedTypes plus 1, or 0 for a type that is not counted.
+type CountedType uint8
 
-func countedTypeOf(x *topology.Exchange) countedType {
-	return countedType(slices.Index(countedTypes[:], x.Kind) + 1)
+func countedTypeOf(x *topology.Exchange) CountedType {
+	return CountedType(slices.Index(countedTypes[:], x.Kind) + 1)
 }
 
-// exchangeTypeCounts holds the counts of each type in countedTypes. Sums of exchangeCounts can't
+// TypeCounts holds the counts of each type in countedTypes. Sums of ExchangeCounts can't
 // replace them, because such a sum falls when an exchange is deleted.
-type exchangeTypeCounts [len(countedTypes)]struct{ published, unroutable atomic.Uint64 }
+type TypeCounts [len(countedTypes)]struct{ published, unroutable atomic.Uint64 }
 
-// add adds to the counts of a type. REQUIRES: t is not 0.
-func (c *exchangeTypeCounts) add(t countedType, traffic figures.ExchangeTraffic) {
+// Add adds to the counts of a type. REQUIRES: t is not 0.
+func (c *TypeCounts) Add(t CountedType, traffic figures.ExchangeTraffic) {
 	c[t-1].published.Add(traffic.Published)
 	c[t-1].unroutable.Add(traffic.Unroutable)
 }
 
-// read returns the counts by the types' names.
-func (c *exchangeTypeCounts) read() map[string]figures.ExchangeTraffic {
+// Read returns the counts by the types' names.
+func (c *TypeCounts) Read() map[string]figures.ExchangeTraffic {
 	byName := make(map[string]figures.ExchangeTraffic, len(c))
 	for i, name := range countedTypes {
 		byName[name] = figures.ExchangeTraffic{Unroutable: c[i].unroutable.Load(), Published: c[i].published.Load()}

@@ -1,4 +1,4 @@
-package messaging
+package routing
 
 import (
 	"math"
@@ -10,11 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// exchangeCounts counts the messages that this broker's clients have published to an exchange, and
-// the messages that the exchange has routed to queues.
-type exchangeCounts struct {
-	in, out  atomic.Uint64
-	unrouted atomic.Uint64 // unroutable publishes since the last look: see package incidents
+// ExchangeCounts holds the counters of one exchange, for this broker's clients.
+type ExchangeCounts struct {
+	In       atomic.Uint64 // published messages
+	Out      atomic.Uint64 // messages that were routed to queues
+	Unrouted atomic.Uint64 // unroutable publishes since the last look: see package incidents
 }
 
 type exchangeKey struct{ vhost, name string }
@@ -27,22 +27,22 @@ const fewExchanges = 1000
 // to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
 // A lookup takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
 type countedExchanges struct {
-	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
+	counts sync.Map     // *ExchangeCounts, by unique.Handle[exchangeKey]
 	size   atomic.Int64 // number of entries in the map
 	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 
 // of is a lookup that returns an exchange's counts. When the exchange is deleted, both the counts
 // and the routes that point to them are dropped.
-func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
+func (x *countedExchanges) of(m Metadata, vhost, name string) *ExchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})
 	counts, known := x.counts.Load(key)
 	if !known {
-		if counts, known = x.counts.LoadOrStore(key, new(exchangeCounts)); !known {
+		if counts, known = x.counts.LoadOrStore(key, new(ExchangeCounts)); !known {
 			x.bound(m, x.size.Add(1))
 		}
 	}
-	return counts.(*exchangeCounts)
+	return counts.(*ExchangeCounts)
 }
 
 // bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
@@ -73,17 +73,17 @@ func (x *countedExchanges) forgetDeleted(m Metadata) {
 
 // CountExchanges fills in the exchanges' publish counts for this broker's clients. It is
 // O(exchanges) and blocks no publisher.
-func (s *Service) CountExchanges(exchanges []apitypes.Exchange) {
-	s.exchanges.forgetDeleted(s.metadata)
-	published := make(map[exchangeKey]*exchangeCounts)
-	s.exchanges.counts.Range(func(key, counts any) bool {
-		published[key.(unique.Handle[exchangeKey]).Value()] = counts.(*exchangeCounts)
+func (b *Broker) CountExchanges(exchanges []apitypes.Exchange) {
+	b.exchanges.forgetDeleted(b.Metadata)
+	published := make(map[exchangeKey]*ExchangeCounts)
+	b.exchanges.counts.Range(func(key, counts any) bool {
+		published[key.(unique.Handle[exchangeKey]).Value()] = counts.(*ExchangeCounts)
 		return true
 	})
 	for i := range exchanges {
 		x := &exchanges[i]
 		if counts := published[exchangeKey{x.Vhost, x.Name}]; counts != nil {
-			x.MessageStats.PublishIn, x.MessageStats.PublishOut = counts.in.Load(), counts.out.Load()
+			x.MessageStats.PublishIn, x.MessageStats.PublishOut = counts.In.Load(), counts.Out.Load()
 		}
 	}
 }

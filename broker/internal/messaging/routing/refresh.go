@@ -1,0 +1,60 @@
+package routing
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Input counts the bytes that a client has sent.
+type Input interface {
+	// Traffic returns the bytes that were received and sent so far.
+	Traffic() (received, sent uint64)
+	// Arrivals returns how many bytes have reached this host, and an upper bound of those that the broker has read.
+	// Both are 0 if the system doesn't tell. It costs a system call.
+	Arrivals() (arrived, read uint64)
+}
+
+// refresh holds a connection's latest refresh of the topology, or its latest proof, and the input that it covers. It covers
+// all input that had reached this host before it began, so many publishes can share it. The reader owns it.
+type refresh struct {
+	done    <-chan struct{} // closed when it has succeeded
+	input   uint64          // the received bytes that it is known to cover, as Input.Traffic counts them
+	arrived uint64          // the bytes that had arrived before it began, as Input.Arrivals counts them
+
+	proof     *freshness.Proof // nil for a refresh
+	wentAhead bool             // a publish was submitted without waiting for the proof
+
+	// If each publish of a backlog had its own timeout, the timeouts would add up. So all waits count from the
+	// beginning of the oldest unfinished refresh.
+	oldest <-chan struct{} // the field done of that refresh
+	since  time.Time       // when that refresh began
+}
+
+// missesInput reports whether the reader may have input that arrived after r began. r doesn't cover such input, because the
+// client may have heard of a newer binding before it sent the input. The caller must then begin another refresh, and call renew.
+func (r *refresh) missesInput(peer Input) bool {
+	input, _ := peer.Traffic()
+	if input == r.input && input != 0 { // A client within the process counts no input.
+		return false
+	}
+	r.input = input
+	if r.wentAhead {
+		return true // The reader doesn't wait for its proofs, so a new one costs less than the system call below.
+	}
+	arrived, read := peer.Arrivals()
+	if read > 0 && read <= r.arrived { // The new input was already waiting in the socket.
+		return false
+	}
+	r.arrived = arrived
+	return true
+}
+
+// renew records that another refresh has begun.
+func (r *refresh) renew(done <-chan struct{}) {
+	r.done, r.wentAhead = done, false
+	if r.oldest == nil || base.IsClosed(r.oldest) {
+		r.oldest, r.since = done, time.Now()
+	}
+}

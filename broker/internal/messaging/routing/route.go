@@ -1,0 +1,58 @@
+package routing
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Route holds the destination queues of one exchange and routing key. The connection's reader owns it.
+type Route struct {
+	Exchange, Key []byte
+	Targets       []Target
+	Fanout        uint64 // the number of queues
+	Movable       int    // the number of queues that can be relocated: those on disk
+	// Varies says that each message needs a route of its own, for example because of its headers. Targets is then empty.
+	Varies bool
+	// Deduplicated is the op that precedes each enqueue, if the route passes deduplicating exchanges.
+	Deduplicated []byte
+
+	Relocations uint64 // the value of Metadata.Relocations before the route was computed or last checked
+	Relocating  bool   // one of the queues is about to move to another group
+
+	ExchangeType CountedType
+	Counts       *ExchangeCounts // nil if the exchange isn't counted
+
+	basis       topology.Basis // the route is valid while this holds
+	isOfMessage bool           // the route was computed for one message, and is not cached
+	// mayOutliveName is set if topology.Queue.MayOutliveName holds for one of the queues. The connection's own exclusive
+	// queues don't count, because their client never means a later queue of the same name.
+	mayOutliveName bool
+}
+
+// Target holds a route's queues in one group.
+type Target struct {
+	Buffer  Buffer
+	Queues  []entry.QueueID
+	Quorum  replicate.Quorum // the strongest ack quorum among the queues
+	Early   bool             // PromisesNothing is true for all the queues
+	Arrival uint64           // the highest arrival among the queues: see topology.Queue.PlaceBeforeEpochs
+}
+
+// Buffer collects a connection's publishes to one group. A route keeps it, so that a publish needs no lookup.
+type Buffer interface{ GroupID() entry.GroupID }
+
+// size returns the memory used by the route's queue ids, its op and its basis, in bytes.
+func (r *Route) size() (bytes int) {
+	for i := range r.Targets {
+		bytes += 8 * cap(r.Targets[i].Queues)
+	}
+	return bytes + cap(r.Deduplicated) + r.basis.Size()
+}
+
+// reaches reports whether the route has a queue, in that queue's present group.
+func (r *Route) reaches(q *topology.Queue) bool {
+	return slices.ContainsFunc(r.Targets, func(t Target) bool { return t.Buffer.GroupID() == q.Group && slices.Contains(t.Queues, q.ID) })
+}

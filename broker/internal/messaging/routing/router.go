@@ -1,0 +1,256 @@
+package routing
+
+import (
+	"cmp"
+	"math/rand/v2"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// maxRoutes bounds a connection's route cache. It limits the number of routes plus the number of
+// their queues.
+const maxRoutes = 8192
+
+// fewRoutes is how many routes a connection may cache even if all caches together are over their
+// limit. routeBytes is the approximate size of a route, without its names and queues.
+const fewRoutes, routeBytes = 64, 400
+
+// Router owns a connection's cache of routes. A cached route has passed the checks that the exchange exists and that the
+// user may write to it. A route that a change of the topology has touched is replaced at its next use.
+// Only the connection's reader may use the router.
+type Router struct {
+	Broker    *Broker
+	Access    *access.Checker
+	Submitter Submitter
+	Vhost     string
+	Owner     string // names the connection as the owner of exclusive queues
+
+	version uint64 // of the topology, at the last publish
+	rights  uint64 // Access.Version when the cache was last emptied
+	last    *Route
+	routes  map[string]*Route // keyed by exchange, a zero byte and routing key
+	weight  int               // number of routes plus number of their queues
+	counted int64             // bytes that this cache has added to Broker.Memory
+	scratch []byte
+	queues  []*topology.Queue
+	passed  []topology.Deduplicated // of the route that is being made
+}
+
+// Submitter holds the publishes that a connection has routed, until it submits them to their groups.
+type Submitter interface {
+	// BufferFor returns the buffer for a queue's group, or an error if this broker can't reach that group.
+	BufferFor(*topology.Queue) (Buffer, error)
+	// AdoptRelocations submits the publishes that were routed before the latest relocation.
+	AdoptRelocations()
+	// AwaitRelocation waits briefly until Metadata.Relocations differs from the given value. It returns false if the
+	// connection closes, and so must stop waiting.
+	AwaitRelocation(since uint64) bool
+}
+
+// Find returns the route of a publish, or the error that the publish causes.
+func (rt *Router) Find(exchange, key []byte) (*Route, error) {
+	if version := rt.Broker.Metadata.Version(); version != rt.version {
+		rt.Submitter.AdoptRelocations()
+		rt.version = version
+	}
+	if rt.Access.HasOwnRights() {
+		rt.Access.AgeGrants()
+	}
+	if rt.weight > maxRoutes || rt.rights != rt.Access.Version() {
+		rt.empty()
+	}
+	if r := rt.last; r != nil && string(r.Exchange) == string(exchange) && string(r.Key) == string(key) && r.basis.Holds(rt.version) {
+		return r, nil
+	}
+	rt.scratch = append(append(append(rt.scratch[:0], exchange...), 0), key...)
+	if r := rt.routes[string(rt.scratch)]; r != nil {
+		if r.basis.Holds(rt.version) {
+			rt.last = r
+			return r, nil
+		}
+		delete(rt.routes, string(rt.scratch))
+		rt.count(r, -1)
+	}
+	var basis topology.Basis
+	r, err := rt.make(exchange, topology.Message{Key: key, Basis: &basis})
+	if err != nil {
+		return nil, err
+	}
+	if r.Relocating && rt.Submitter.AwaitRelocation(r.Relocations) {
+		return rt.Find(exchange, key)
+	}
+	r.basis = basis
+	r.Counts = rt.Broker.exchanges.of(rt.Broker.Metadata, rt.Vhost, string(r.Exchange))
+	if rt.routes == nil {
+		rt.routes = make(map[string]*Route)
+	}
+	rt.routes[string(rt.scratch)] = r
+	rt.last = r
+	total := rt.count(r, 1)
+	if total > rt.Broker.Memory.Limit && len(rt.routes) > fewRoutes {
+		rt.dropSoon()
+	}
+	return r, nil
+}
+
+// empty drops all cached routes.
+func (rt *Router) empty() {
+	rt.Forget()
+	rt.routes, rt.last = nil, nil
+	rt.weight = 0
+	rt.rights = rt.Access.Version()
+}
+
+// dropSoon makes the next publish clear the cache.
+func (rt *Router) dropSoon() { rt.weight = maxRoutes + 1 }
+
+// count adds (sign 1) or subtracts (sign -1) the size of the route whose key is in rt.scratch. It returns
+// the broker's total.
+func (rt *Router) count(r *Route, sign int) int64 {
+	rt.weight += sign * (1 + int(r.Fanout))
+	bytes := int64(sign * (routeBytes + 2*len(rt.scratch) + r.size()))
+	rt.counted += bytes
+	return rt.Broker.Memory.Add(bytes)
+}
+
+// Forget returns the cache's memory to the broker's budget. Call it when the connection ends.
+func (rt *Router) Forget() {
+	rt.Broker.Memory.Add(-rt.counted)
+	rt.counted = 0
+}
+
+// ofMessage returns the route of one message that has more than one key, or whose route varies. The result is not cached.
+func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperties, o *queueargs.PublishOptions) (*Route, error) {
+	m := topology.Message{Key: r.Key, More: more, Properties: properties, Chance: chanceOf(o), IsLocal: rt.Broker.Leads}
+	m.Headers = func() amqp.Table {
+		raw, ok := properties.Headers()
+		if !ok {
+			return nil
+		}
+		t, err := raw.Parse()
+		if err != nil {
+			return nil
+		}
+		return t
+	}
+	for {
+		var basis topology.Basis
+		m.Basis = &basis
+		made, err := rt.make(r.Exchange, m)
+		if err != nil {
+			return nil, err
+		}
+		if !made.Relocating || !rt.Submitter.AwaitRelocation(made.Relocations) {
+			made.Counts, made.basis, made.isOfMessage = r.Counts, basis, true
+			return made, nil
+		}
+	}
+}
+
+// chanceOf returns topology.Message.Chance for a publish. An idempotent producer's retry gets the same
+// number as the first attempt.
+func chanceOf(o *queueargs.PublishOptions) uint64 {
+	if o.Sequence > 0 {
+		return topology.StableHash(o.Producer) + o.Sequence
+	}
+	return rand.Uint64()
+}
+
+// make computes the route of a message. If m.Headers is nil, only the message's key has arrived yet. If
+// the key does not decide the route, the result has Route.Varies set.
+func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
+	name := topology.StripName(string(exchange))
+	r := &Route{Exchange: []byte(name), Key: append([]byte(nil), m.Key...), Relocations: rt.Broker.Metadata.Relocations()}
+	var varies bool
+	rt.passed, m.Deduplicated = nil, &rt.passed
+	var routing error
+	err := rt.Access.FirstRefusal(rt.Access.Needs(topology.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
+		x := s.Exchange(rt.Vhost, name)
+		if x == nil {
+			return topology.NoSuchExchange(rt.Vhost, name)
+		}
+		refusal := cmp.Or(topology.CheckPublish(x), rt.Access.CheckTopics(s, topology.Write, x, string(m.Key), m.More...))
+		if refusal != nil {
+			return refusal
+		}
+		r.ExchangeType = countedTypeOf(x)
+		rt.queues, varies, routing = s.RouteMessage(rt.Vhost, r.Exchange, m, rt.queues[:0])
+		return nil
+	})
+	if err = cmp.Or(err, routing); err != nil {
+		return nil, err
+	}
+	defer clear(rt.queues)
+	r.Varies = varies && m.Headers == nil
+	if r.Varies {
+		return r, nil
+	}
+	r.Fanout = uint64(len(rt.queues))
+	if rt.passed != nil {
+		r.Deduplicated = queueargs.DeduplicatedOp(rt.passed, len(rt.queues))
+	}
+	for _, q := range rt.queues {
+		if err := rt.addQueue(r, q); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// addQueue adds a queue to a route, in the target of the queue's group.
+func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
+	r.Relocating = r.Relocating || q.Next != 0
+	r.mayOutliveName = r.mayOutliveName || (q.MayOutliveName() && q.Owner != rt.Owner)
+	b, err := rt.Submitter.BufferFor(q)
+	if err != nil {
+		return err
+	}
+	quorum, arrival := rt.Broker.Quorums.Load().OfQueue(q), q.PlaceBeforeEpochs().Arrival
+	if q.Group < entry.Volatile {
+		r.Movable++
+	}
+	for i := range r.Targets {
+		if t := &r.Targets[i]; t.Buffer == b {
+			t.Arrival, t.Early = max(t.Arrival, arrival), t.Early && PromisesNothing(q)
+			t.Queues, t.Quorum = append(t.Queues, q.ID), rt.Broker.Quorums.Load().Stronger(t.Quorum, quorum)
+			return nil
+		}
+	}
+	r.Targets = append(r.Targets, Target{Buffer: b, Queues: []entry.QueueID{q.ID}, Quorum: quorum, Arrival: arrival, Early: PromisesNothing(q)})
+	return nil
+}
+
+// Follow returns the current route of a fully received message. The destination queues may
+// have changed group while the message was arriving.
+func (rt *Router) Follow(r *Route) *Route {
+	for r.Relocations != rt.Broker.Metadata.Relocations() {
+		next := *r
+		next.Relocations = rt.Broker.Metadata.Relocations()
+		next.Relocating, next.Targets, next.Movable = false, nil, 0
+		same := true
+		for i := range r.Targets {
+			for _, id := range r.Targets[i].Queues {
+				group := r.Targets[i].Buffer.GroupID()
+				q := rt.Broker.CurrentRecord(&topology.Queue{ID: id, Group: group})
+				same = same && q.Group == group && q.Next == 0
+				if rt.addQueue(&next, q) != nil {
+					return r // This broker can't reach the group. That error is reported elsewhere.
+				}
+			}
+		}
+		if same {
+			r.Relocations = next.Relocations
+			return r
+		}
+		if !next.Relocating || !rt.Submitter.AwaitRelocation(next.Relocations) {
+			return &next
+		}
+		next.Relocations = 0 // Force another check.
+		r = &next
+	}
+	return r
+}

@@ -1,0 +1,133 @@
+package routing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ErrOutdated fails a publish that may have missed a queue.
+var ErrOutdated = errors.New("this broker was out of touch with the others, and may have missed a queue or a binding")
+
+// UnprovedRoute is the route of a publish that is submitted although the topology may be outdated. The zero value stands
+// for a route that needs no check.
+type UnprovedRoute struct {
+	route *Route
+	proof *freshness.Proof // nil if the publish names its queue
+}
+
+// IsAhead reports whether the publish is submitted before its proof is done.
+func (r UnprovedRoute) IsAhead() bool { return r.proof != nil }
+
+// UnprovedRoutes holds the unproved routes of a submission or a transaction. They must be checked before it is answered.
+type UnprovedRoutes struct {
+	named routeList // of the publishes that name their queues
+	ahead routeList // of the publishes that went ahead of their proofs
+
+	// The routes in ahead were all current if this broker has kept one admission from their first proof to their last.
+	admission uint64           // of the first proof
+	proof     *freshness.Proof // the last one
+}
+
+// HasNames reports whether one of the publishes names its queue: see CheckNames.
+func (u *UnprovedRoutes) HasNames() bool { return u.named.last != nil }
+
+// Add adds the route of the next publish.
+func (u *UnprovedRoutes) Add(r UnprovedRoute) {
+	if r.proof == nil {
+		u.named.add(r.route)
+		return
+	}
+	if u.proof != r.proof && u.IsProved() { // A long transaction need not keep all its routes.
+		*u = UnprovedRoutes{named: u.named}
+	}
+	u.ahead.add(r.route)
+	u.admission, u.proof = cmp.Or(u.admission, r.proof.Admission()), r.proof
+}
+
+// Size estimates the bytes of the routes that only u keeps in memory. At worst, each message has a route of its own.
+func (u *UnprovedRoutes) Size() int { return routeBytes * len(u.ahead.earlier) }
+
+// IsProved reports whether the routes that went ahead are known to have been current.
+func (u *UnprovedRoutes) IsProved() bool { return u.proof == nil || u.proof.Kept(u.admission) }
+
+// CheckAhead waits for the proof, and returns ErrOutdated if a publish that went ahead may have missed a queue.
+//
+// The proof may show that this broker has lost its admission, and so may have missed a change. Most changes concern other
+// queues, and must not fail a publish. So CheckAhead then computes each route again, and fails only if one differs.
+func (u *UnprovedRoutes) CheckAhead(v *Verifier, evenIfPartitioned bool) error {
+	Wait{v, u.proof.Done(), time.Now(), evenIfPartitioned}.Run()
+	if u.IsProved() {
+		return nil
+	}
+	if !base.IsClosed(u.proof.Done()) || u.ahead.any(v.Router, leadsElsewhere) {
+		return ErrOutdated
+	}
+	return nil
+}
+
+// CheckNames must be called if a group reports that a publish's queue is gone. A new queue, which this broker doesn't know
+// yet, may have the same name. The message was then meant for the new queue, and must not be confirmed.
+// So CheckNames refreshes the topology. It returns ErrOutdated if that fails, or if a name has a new queue.
+func (u *UnprovedRoutes) CheckNames(v *Verifier) error {
+	patience := gateway.CallTimeout
+	if v.Router.Broker.IsPartitioned() {
+		patience = shortPatience
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if v.Router.Broker.Metadata.Refresh(ctx) != nil || u.named.any(v.Router, isReplaced) {
+		return ErrOutdated
+	}
+	return nil
+}
+
+// isReplaced reports whether a route's name belongs to another queue now.
+func isReplaced(state *topology.State, vhost string, r *Route) bool {
+	now, _, _ := state.RouteMessage(vhost, nil, topology.Message{Key: r.Key}, nil) // A lost vhost has no queue.
+	return len(now) > 0 && !r.reaches(now[0])
+}
+
+// leadsElsewhere reports whether a route has other queues now. A message's headers are gone by then, so a route that
+// depends on them counts as changed if any of its exchanges has.
+func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
+	if r.isOfMessage {
+		return !r.basis.IsCurrent()
+	}
+	now, varies, err := state.RouteMessage(vhost, r.Exchange, topology.Message{Key: r.Key}, nil)
+	isNew := func(q *topology.Queue) bool { return !r.reaches(q) }
+	return err != nil || varies || len(now) != int(r.Fanout) || slices.ContainsFunc(now, isNew)
+}
+
+// routeList holds routes. The reader may still change Route.Relocations, so other goroutines must not read that field.
+type routeList struct {
+	last    *Route // most submissions have only one route, which so needs no slice
+	earlier []*Route
+}
+
+// add ignores nil.
+func (l *routeList) add(r *Route) {
+	if r == nil || r == l.last {
+		return
+	}
+	if l.last != nil {
+		l.earlier = append(l.earlier, l.last)
+	}
+	l.last = r
+}
+
+// any reports whether a condition holds for one of the routes. REQUIRES: the list is not empty.
+func (l *routeList) any(rt *Router, condition func(state *topology.State, vhost string, r *Route) bool) (found bool) {
+	rt.Broker.Metadata.View(func(state *topology.State) {
+		holds := func(r *Route) bool { return condition(state, rt.Vhost, r) }
+		found = holds(l.last) || slices.ContainsFunc(l.earlier, holds)
+	})
+	return found
+}

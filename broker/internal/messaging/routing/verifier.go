@@ -1,0 +1,154 @@
+package routing
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Verifier owns a connection's latest proof and its latest refresh. With them it makes sure that no answer promises a
+// publish whose route was outdated. Only the connection's reader may call its methods.
+type Verifier struct {
+	Router      *Router
+	Reader      Reader
+	Input       Input
+	Producers   Producers
+	Closing     Closing
+	PromisesAll bool // an answer may promise publishes without confirms, as a receipt of STOMP does
+	InProcess   bool // the client is the broker itself
+
+	refresh, proved refresh
+}
+
+// Reader is the goroutine that reads a connection's input.
+type Reader interface {
+	// Await submits the connection's buffered ops, and calls w.Run without holding a CPU slot.
+	Await(w Wait)
+}
+
+// Producers knows a connection's idempotent producers.
+type Producers interface {
+	// MayRecordForEachQueue reports whether each of the route's queues can remember the publish's sequence number by itself.
+	MayRecordForEachQueue(*queueargs.PublishOptions, *Route) bool
+}
+
+// Publish holds the route of one arriving publish. Set Route and Options, and then call Verifier.Complete.
+type Publish struct {
+	Route   *Route
+	Options queueargs.PublishOptions // parsed from the headers
+
+	Unproved    UnprovedRoute // must be checked before the publish is answered
+	Unrefreshed bool          // the wait for the topology has failed, so no answer may promise the publish
+	RouteBytes  int           // the size of the route, if it was built for this message only
+}
+
+// isNeeded reports whether a route must be verified: an answer may promise its publish, and this broker may lag.
+func (v *Verifier) isNeeded(isAnswered bool) bool {
+	return (isAnswered || v.PromisesAll) && v.Router.Broker.Metadata.MayLag()
+}
+
+// Find is like Router.Find. But the publish may be refused only because this broker lags, and lacks a new exchange. So
+// Find refreshes the topology after a refusal, and tries again. For isAnswered, see Complete.
+func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
+	r, err := v.Router.Find(exchange, key)
+	if err != nil && v.isNeeded(isAnswered) && v.awaitRefresh(v.coverByRefresh(), false) {
+		return v.Router.Find(exchange, key)
+	}
+	return r, err
+}
+
+// Complete gives a publish its final route, in one of the three ways that the package's comment lists. The argument more
+// has the routing keys of the publish's headers. isAnswered says that its channel has confirms or transactions.
+func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
+	r := in.Route
+	hasMoreKeys := len(more) > 0
+	var cover *refresh
+	switch {
+	case !v.isNeeded(isAnswered):
+		return v.routeByHeaders(in, more, properties)
+	case len(r.Exchange) == 0 && r.Fanout == 1 && !r.mayOutliveName && !hasMoreKeys:
+		// The publish names an existing queue, so no new binding can matter.
+		in.Unproved = UnprovedRoute{route: r}
+		return nil
+	case len(r.Exchange) == 0:
+		// The name may belong to a queue that this broker lacks.
+		cover = v.coverByRefresh()
+	default:
+		cover = v.coverByProof()
+		if cover.proof.Admission() != 0 && !base.IsClosed(cover.done) {
+			if err := v.routeAgain(in, more, properties); err != nil {
+				return err
+			}
+			if v.mayGoAhead(in) {
+				in.Unproved = UnprovedRoute{in.Route, cover.proof}
+				cover.wentAhead = true
+				return nil
+			}
+		}
+	}
+	// During a network partition, most publishes stop waiting soon. But a publish to a durable queue needs a majority
+	// anyway. If its client would have to repeat it, it keeps waiting.
+	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys
+	mayBeRepeated := isAnswered || in.Options.Sequence > 0
+	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)
+	return v.routeAgain(in, more, properties)
+}
+
+// routeAgain routes a publish by the present topology.
+func (v *Verifier) routeAgain(in *Publish, more []string, properties amqp.RawProperties) (err error) {
+	in.Route, err = v.Router.Find(in.Route.Exchange, in.Route.Key)
+	if err != nil {
+		return err
+	}
+	return v.routeByHeaders(in, more, properties)
+}
+
+// routeByHeaders gives a publish a route of its own, if its key alone doesn't decide.
+func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.RawProperties) (err error) {
+	if !in.Route.Varies && len(more) == 0 {
+		return nil
+	}
+	in.Route, err = v.Router.ofMessage(in.Route, more, properties, &in.Options)
+	if err == nil {
+		in.RouteBytes = in.Route.size()
+	}
+	return err
+}
+
+// mayGoAhead reports whether a publish may be submitted before its proof. Such a publish fails if its route turns out to
+// be outdated, and its client must repeat it. So these publishes wait instead:
+//
+//   - those of the broker's own clients, some of which can't repeat a publish;
+//   - a numbered publish whose repetition a newly bound queue would drop as a duplicate;
+//   - an unroutable publish, because there is nothing to submit.
+func (v *Verifier) mayGoAhead(in *Publish) bool {
+	if len(in.Route.Targets) == 0 || v.InProcess {
+		return false
+	}
+	return in.Options.Sequence == 0 || v.Producers.MayRecordForEachQueue(&in.Options, in.Route)
+}
+
+// coverByRefresh returns a refresh that began after the connection's latest input arrived.
+func (v *Verifier) coverByRefresh() *refresh {
+	if v.refresh.missesInput(v.Input) {
+		v.refresh.renew(v.Router.Broker.Metadata.BeginRefresh())
+	}
+	return &v.refresh
+}
+
+// coverByProof is like coverByRefresh, for a proof.
+func (v *Verifier) coverByProof() *refresh {
+	if v.proved.missesInput(v.Input) {
+		v.proved.proof = v.Router.Broker.Metadata.BeginProof()
+		v.proved.renew(v.proved.proof.Done())
+	}
+	return &v.proved
+}
+
+// awaitRefresh makes the reader wait for r, and reports whether r has succeeded.
+func (v *Verifier) awaitRefresh(r *refresh, evenIfPartitioned bool) bool {
+	if !base.IsClosed(r.done) {
+		v.Reader.Await(Wait{v, r.done, r.since, evenIfPartitioned})
+	}
+	return base.IsClosed(r.done)
+}
