@@ -24,7 +24,7 @@ func (s *Service) Block(reason string) {
 		}
 	}
 	for _, c := range r.mu.open {
-		c.outbox.block(reason)
+		c.alarm.block(reason)
 	}
 }
 
@@ -57,19 +57,19 @@ func (c *Connection) PassAlarm(kind Passage, size int) bool {
 }
 
 // IsBlocking reports whether the client's next publish would block it. It takes no lock.
-func (c *Connection) IsBlocking() bool { return c.outbox.blocking.Load() }
+func (c *Connection) IsBlocking() bool { return c.alarm.blocking.Load() }
 
 // WillPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
 // client at its next Pause.
 func (c *Connection) WillPublish() {
 	if c.IsBlocking() {
-		c.outbox.setPublishing()
+		c.alarm.setPublishing()
 	}
 }
 
 // BlockAtEachAlarm makes each alarm block the client at once. It serves a protocol that must withdraw the client's
 // permission to publish: see ReadDuringAlarms.
-func (c *Connection) BlockAtEachAlarm() { c.outbox.blockAtEachAlarm() }
+func (c *Connection) BlockAtEachAlarm() { c.alarm.blockAtEachAlarm() }
 
 // HoldsPublishes reports whether Commit would publish messages. An alarm then blocks it like a publish.
 func (ch *Channel) HoldsPublishes() bool { return ch.tx != nil && ch.tx.bytes > 0 }
@@ -77,24 +77,3 @@ func (ch *Channel) HoldsPublishes() bool { return ch.tx != nil && ch.tx.bytes > 
 // WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.
 // REQUIRES: the reader has not paused yet.
 func (c *Connection) WhileBlocked(look func()) { c.stalls.look.Store(&look) }
-
-// clientAlarm is what an alarm means for one client. The outbox's mutex guards it.
-type clientAlarm struct {
-	reason     string // why publishers are blocked, "" when they are not
-	publishing bool   // the client has published during this alarm
-	always     bool   // see Connection.BlockAtEachAlarm
-	told       bool   // the client was told that it is blocked
-	readsOn    bool   // see Connection.ReadDuringAlarms
-}
-
-func (a *clientAlarm) state() BlockState {
-	switch {
-	case a.reason == "":
-		return NoAlarm
-	case a.publishing || a.always:
-		return Blocked
-	}
-	return Blocking
-}
-
-func (a *clientAlarm) stopsReader() bool { return a.state() == Blocked && !a.readsOn }

@@ -34,16 +34,7 @@ type bodyOutput struct {
 // SendBody queues the head, and directly after it the body. The writer calls loaded, unless that is nil, once it
 // no longer needs the message in its queue. If it can't load the body, the connection closes. Safe from any goroutine.
 func (c *Connection) SendBody(head []byte, body *Body, loaded func()) {
-	c.outbox.sendBody(&bodyOutput{head, body, loaded})
-}
-
-// sendBody queues nothing behind the connection's close.
-func (o *outbox) sendBody(out *bodyOutput) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.mu.closing {
-		o.putSegment(segment{body: out}, len(out.head))
-	}
+	c.outbox.SendBody(len(head), &bodyOutput{head, body, loaded})
 }
 
 // appendBody appends the output of SendBody.

@@ -8,6 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -76,13 +78,27 @@ type Channel struct {
 	traces atomic.Pointer[channelTraces] // nil until a message matches a trace
 
 	released bool          // guarded by the mutex of the connection's channelSet
-	out      channelOutput // guarded by the outbox's mutex
+	out      channelOutput // guarded by the outbox's lock
+}
+
+// channelOutput holds a channel's state that changes in one step with the output. The outbox's lock guards it.
+type channelOutput struct {
+	counts         figures.Counters
+	confirms       confirms
+	dying          unfinishedRejections
+	acks           unstoredAcks
+	tags           map[string]*consumer
+	sharedPrefetch sharedPrefetch
+	// The client hears of a consumer's end only after the answer to its own deletion of the queue.
+	deleting  entry.QueueID // the queue that the client is deleting on this channel
+	cancelled []string      // the tags of the channel's consumers that this deletion has ended
 }
 
 // newChannel wires a channel's parts.
 func newChannel(c *Connection, number uint16, id queue.ChannelID, sink Sink) *Channel {
 	ch := &Channel{conn: c, sink: sink, number: number, id: id}
 	ch.Declarer = declare.Declarer{Client: &c.declaring, Channel: declaringChannel{ch}}
+	ch.out.confirms.unsent.Encoder = sink
 	return ch
 }
 
@@ -143,12 +159,14 @@ func (ch *Channel) awaitRequest() {
 func (ch *Channel) Busy() bool { return ch.busy != nil && !base.IsClosed(ch.busy) }
 
 // Send queues output for the client, if the channel is still open. Safe from any goroutine.
-func (ch *Channel) Send(encode Encode) { ch.conn.outbox.sendIfOpen(ch, encode) }
+func (ch *Channel) Send(encode Encode) { ch.conn.outbox.SendIf(ch.IsOpen, encode) }
 
 // Fail closes the channel because of an error, and tells the client with Sink.AppendClose. Call Flush
 // first if the caller is the reader: otherwise the channel's latest acks would come too late.
 func (ch *Channel) Fail(e *amqp.Error) {
-	failed := ch.conn.outbox.failChannel(ch, e)
+	// The state changes in one step with the output, so that Send queues nothing behind the close.
+	markFailed := func() bool { return ch.state.CompareAndSwap(channelOpen, channelFailed) }
+	failed := ch.conn.outbox.SendIf(markFailed, func(dst []byte) []byte { return ch.sink.AppendClose(dst, e) })
 	if failed {
 		ch.conn.log.Info("channel closed", "channel", ch.number, "code", e.Code, "text", e.Text)
 		ch.release(func() {})
@@ -164,7 +182,7 @@ func (ch *Channel) release(done func()) {
 	if open {
 		ch.announce(false) // It still has its consumers.
 	}
-	ch.conn.outbox.closeChannel(ch)
+	ch.conn.consumers.closeChannel(ch)
 	if open {
 		ch.conn.service.counts.channelsClosed.Add(1)
 		ch.conn.service.held.Consumers.Add(-weightBytes)
@@ -180,7 +198,7 @@ func (ch *Channel) release(done func()) {
 	for _, b := range groups {
 		b.group.EndChannel(ch.id, failed[b], ch.conn.life.sentAway.Load(), wait.Done)
 	}
-	ch.conn.outbox.afterDeadLetters(ch, wait.Done)
+	ch.conn.inFlight.afterDeadLetters(ch, wait.Done)
 }
 
 // Close closes the channel at the client's request. It queues the answer once all unacked messages are
@@ -207,7 +225,7 @@ func (ch *Channel) Close(answer Encode) {
 		}
 		<-releasing.Done()
 		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's place.
-		c.outbox.sendAfter(answer, done)
+		c.outbox.SendAfter(answer, done)
 	}()
 }
 

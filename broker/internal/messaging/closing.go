@@ -48,11 +48,11 @@ func (c *Connection) GiveUp(err error) { c.life.giveUp(err) }
 func (c *Connection) Abort(err error) { c.life.abort(err) }
 
 // HasLeft reports whether the client has closed its socket, as far as is known. Safe from any goroutine.
-func (c *Connection) HasLeft() bool { return c.outbox.hasLeft() }
+func (c *Connection) HasLeft() bool { return c.outbox.HasLeft() }
 
 // CountEndIn makes the connection count as 1 in a counter, once its client has left or End has begun. A call with
 // nil undoes that. Safe from any goroutine.
-func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.countEndIn(ends) }
+func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.CountEndIn(ends) }
 
 // leave handles a client that disconnected before all its input was read. It stops counting the client
 // toward connection limits, and calls release. Publishes that are still in the socket are processed once
@@ -61,7 +61,7 @@ func (c *Connection) leave(release func()) {
 	c.life.abandon()
 	c.quota.removeConnection()
 	release()
-	c.outbox.released(len(c.channels.all()) > 0)
+	c.outbox.Released(len(c.channels.all()) > 0)
 }
 
 // Release closes all channels, which requeues their unacked messages, and deletes the connection's
@@ -122,7 +122,7 @@ func (c *Connection) ReleaseInOrder() (mayAnswer bool) {
 // that the client already has.
 func (c *Connection) awaitWritten(withoutAcks bool) {
 	if withoutAcks {
-		c.cpu.releaseDuring(c.outbox.awaitWritten)
+		c.cpu.releaseDuring(c.outbox.AwaitWritten)
 	}
 }
 
@@ -141,9 +141,9 @@ func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 // When End returns, the connection counts toward no limit, and the protocol may write its last words.
 func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.cpu.release()
-	c.outbox.beginEnd()
+	c.outbox.BeginEnd()
 	if err != nil {
-		c.outbox.clientHasLeft()
+		c.outbox.ClientHasLeft()
 		c.quota.removeConnection() // Do this first: releasing the client's resources may be slow.
 		defer c.service.exit.Enter().Leave()
 	}
@@ -157,8 +157,8 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.supervisor.stop()
 	c.access.StopExpiry()
 	beforeLastWrites()
-	c.outbox.drain()
-	c.outbox.count(&c.tally)
+	c.outbox.Drain()
+	c.counters.count(&c.tally)
 	c.Withdraw()
 	c.work.Wait()
 	c.announce(false)

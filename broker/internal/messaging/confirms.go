@@ -3,7 +3,7 @@ package messaging
 import (
 	"errors"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -14,7 +14,7 @@ func (ch *Channel) EnableConfirms() error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.outbox.count(&ch.conn.tally) // Flush first, so that the statistics count earlier publishes as sent without confirms.
+	ch.conn.counters.count(&ch.conn.tally) // Flush first, so that the statistics count earlier publishes as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	return nil
 }
@@ -23,13 +23,11 @@ func (ch *Channel) EnableConfirms() error {
 // answered. If not, each nack so far stands for a queue's refusal. Safe from any goroutine.
 func (ch *Channel) HasFailedPublish() bool { return ch.failedPublish.Load() }
 
-// confirms is a channel's state in confirm mode. The outbox's mutex guards it.
+// confirms is a channel's state in confirm mode. The outbox's lock guards it.
 type confirms struct {
-	listed bool // whether the channel is in outbox.mu.confirms
-	closed bool // the channel is closed: nothing is sent
-	// confirms.total counts all tags passed to outbox.putConfirms. confirms.stored omits the nacked tags.
+	// confirms.total counts all tags passed to inFlight.putConfirms. confirms.stored omits the nacked tags.
 	total, stored uint64
-	tags          confirmed.Tags
+	unsent        outbox.Confirms
 	// pace estimates whether the publisher waits for its confirms.
 	pace raftgroup.PublisherPace
 }
@@ -47,7 +45,7 @@ type confirmRange struct {
 }
 
 // sharedConfirm is a publish that several groups have to confirm. Guarded by the
-// outbox's mutex.
+// outbox's lock.
 type sharedConfirm struct {
 	left     int // groups that have not answered
 	possible int // groups that may have stored the publish: see refuseOrphans

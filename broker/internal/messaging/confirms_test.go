@@ -17,14 +17,14 @@ func TestClosedChannelGetsNoConfirms(t *testing.T) {
 	testsupport.Must(t, err)
 	o := &c.outbox
 	confirm := func(first, last uint64) {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.putConfirms(ch, first, last, false)
+		o.Lock()
+		defer o.Unlock()
+		c.inFlight.putConfirms(ch, first, last, false)
 	}
 	confirm(1, 2)
 	ch.Fail(amqp.NotFound("no queue"))
 	confirm(3, 5)
-	if b, _ := o.take(outgoing{}); shown(t, b) != "close" {
+	if b, _ := take(c, outgoing{}); shown(t, b) != "close" {
 		t.Errorf("sent %q on a closed channel, want only its close", shown(t, b))
 	}
 }

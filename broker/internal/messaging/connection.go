@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -36,8 +37,14 @@ type Connection struct {
 	tally     tally            // the counts that are not in the shared counters yet
 	quota     quota            // the connection's place within the limits
 
-	// All goroutines share these parts. Each has a lock of its own, or only atomic fields.
-	outbox     outbox          // the output, and all that must stay in order with it
+	// All goroutines share these parts, under the outbox's lock.
+	outbox    output      // the ordered output
+	inFlight  inFlight    // the submissions that wait for their groups
+	consumers consumerSet // the consumers, and their deliveries
+	alarm     clientAlarm // whether an alarm blocks the client
+	counters  counters    // the figures
+
+	// All goroutines share these parts too. Each has a lock of its own, or only atomic fields.
 	life       lifecycle       // the state, and the ways to end
 	channels   channelSet      // the channels
 	supervisor supervisor      // overdue consumers, and consumers whose queues are relocated or deleted
@@ -54,15 +61,22 @@ type Connection struct {
 func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{service: s, peer: peer, clientInfo: newClientInfo(&client, peer)}
 	info, out := &c.clientInfo, &c.outbox
-	out.init(peer, info, &s.held.Consumers)
+	out.Init(info.started, &spareDeliveries)
+	c.counters = counters{outbox: &out.Monitor}
+	c.alarm = clientAlarm{outbox: out, peer: peer}
+	c.inFlight = inFlight{outbox: out, counters: &c.counters, windows: outbox.Windows{Monitor: &out.Monitor}}
+	c.consumers = consumerSet{outbox: out, counters: &c.counters, client: info, crowd: &s.held.Consumers}
 	c.life = lifecycle{peer: peer, outbox: out, log: info.log, settled: &c.cpu.settled}
 	c.holding = holding{service: s}
-	c.stalls = stalls{service: s, life: &c.life, outbox: out, holding: &c.holding}
-	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, channels: &c.channels}
+	c.stalls = stalls{service: s, life: &c.life, outbox: out, alarm: &c.alarm, holding: &c.holding}
+	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, consumers: &c.consumers, channels: &c.channels}
 	c.supervisor.timeouts.Init(&c.supervisor)
-	c.quota = quota{service: s, client: info, channels: &c.channels, outbox: out}
+	c.quota = quota{service: s, client: info, channels: &c.channels, consumers: &c.consumers}
 	c.cpu = readerSlot{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
-	c.submitter = submitter{service: s, outbox: out, cpu: &c.cpu, tally: &c.tally, verifier: &c.verifier, cancelled: c.supervisor.consumerCancelled}
+	c.submitter = submitter{
+		service: s, outbox: out, inFlight: &c.inFlight, counters: &c.counters, cpu: &c.cpu, tally: &c.tally, verifier: &c.verifier,
+		consumers: &c.consumers, cancelled: c.supervisor.consumerCancelled,
+	}
 	c.publisher = publisher{service: s, client: info}
 	c.access = access.Checker{
 		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Log: info.log, User: info.user, Vhost: info.vhost, ClientID: info.clientID,
@@ -112,7 +126,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	}
 	c.log.Info("connection opened", "user", c.user, "vhost", c.vhost, "client", name)
 	ctx = c.life.start(ctx)
-	c.outbox.startWriter(newWriter(ctx, c).run)
+	c.outbox.StartWriter(newWriter(ctx, c).run)
 	c.access.WatchExpiry()
 	c.announce(true)
 	return ctx
@@ -142,7 +156,7 @@ func (c *Connection) Renew(token string) *amqp.Error {
 	for _, ch := range c.channels.all() {
 		ch.Await() // A consumer may be starting.
 	}
-	for _, s := range c.outbox.allConsumers() {
+	for _, s := range c.consumers.allConsumers() {
 		if declare.IsReplyQueue(s.queue.Name) {
 			continue
 		}
@@ -181,7 +195,7 @@ func (c *Connection) Flush() { c.submitter.flushAndCount() }
 func (c *Connection) Attend() { c.supervisor.attend() }
 
 // MustPause reports whether the reader must call Pause before it handles its next piece of input.
-func (c *Connection) MustPause() bool { return c.outbox.mustPause() }
+func (c *Connection) MustPause() bool { return c.outbox.MustPause() }
 
 // Pause waits while an alarm blocks the client, or while the client doesn't read its output.
 //
@@ -193,7 +207,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.submitter.flush()
 	// Pending output counts toward the memory that the connection holds, because the output stays in
 	// memory until the client reads it.
-	unread := c.outbox.unread()
+	unread := c.outbox.Unread()
 	c.Hold(unread)
 	defer c.Hold(-unread)
 	c.stalls.begin() // The work between the waits must not restart the checks.
@@ -203,7 +217,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 			(*c.stalls.look.Load())()
 		}
 		var hungUp bool
-		c.cpu.waitIdle(func() { hungUp = c.outbox.awaitReadable() })
+		c.cpu.waitIdle(func() { hungUp = c.outbox.AwaitReadable() })
 		if hungUp && c.State() == Running && handleFirst() {
 			return
 		}
@@ -230,7 +244,7 @@ func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 
 // TakeRefused reports whether a queue has refused a publish since the last call, and no nack has told its client.
 // Call AwaitStored first.
-func (c *Connection) TakeRefused() bool { return c.outbox.takeRefused() }
+func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 
 // TakeUnrefreshed reports whether a publish without a confirm may have missed a queue since the last call, because this
 // broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
@@ -245,22 +259,22 @@ func (c *Connection) SetSettled(sequence uint64) { c.publisher.setSettled(sequen
 func (c *Connection) Hold(n int) { c.holding.add(n) }
 
 // BlockState returns how an alarm affects the client now. Safe from any goroutine.
-func (c *Connection) BlockState() BlockState { return c.outbox.blockState() }
+func (c *Connection) BlockState() BlockState { return c.alarm.blockState() }
 
 // ReadDuringAlarms says whether the reader goes on while an alarm blocks publishers. The protocol itself must
 // then stop the client's publishes after Peer.AppendBlocked.
-func (c *Connection) ReadDuringAlarms(goesOn bool) { c.outbox.readDuringAlarms(goesOn) }
+func (c *Connection) ReadDuringAlarms(goesOn bool) { c.alarm.readDuringAlarms(goesOn) }
 
 // Send queues output for the client. Safe from any goroutine.
-func (c *Connection) Send(encode Encode) { c.outbox.send(encode) }
+func (c *Connection) Send(encode Encode) { c.outbox.Send(encode) }
 
 // SendHeartbeat queues a heartbeat unless something else is about to be written. Safe from any goroutine.
-func (c *Connection) SendHeartbeat() { c.outbox.sendHeartbeat() }
+func (c *Connection) SendHeartbeat() { c.outbox.SendIfIdle(c.peer.AppendHeartbeat) }
 
 // SendInOrder is like Send, but the writer calls encode, after it has appended all earlier deliveries. So encode
 // may use what the Sink's AppendDelivery uses, and may call this package. The size gives the bytes that encode
 // keeps in memory; they count as unread output. Safe from any goroutine.
-func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.sendInOrder(size, encode) }
+func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.SendInOrder(size, encode) }
 
 // Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
-func (c *Connection) Resume() { c.outbox.recheckStale() }
+func (c *Connection) Resume() { c.outbox.RecheckStale() }

@@ -61,7 +61,7 @@ func (r *connections) add(c *Connection) *amqp.Error {
 	r.mu.open[c.id] = c
 	r.mu.places++
 	if r.mu.blocked != "" {
-		c.outbox.block(r.mu.blocked)
+		c.alarm.block(r.mu.blocked)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (r *connections) remove(c *Connection) {
 	}
 	delete(r.mu.open, c.id)
 	r.removed.Notify()
-	sum := c.outbox.totals()
+	sum := c.counters.totals()
 	r.mu.ended.Counters.Add(&sum.counts)
 	addCounters(r.mu.endedIn, c.vhost, sum.counts)
 	r.mu.ended.Published.Add(&sum.published)
@@ -145,7 +145,7 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 	open, byVhost := slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedIn)
 	r.mu.Unlock()
 	for _, c := range open {
-		addCounters(byVhost, c.vhost, c.outbox.totals().counts)
+		addCounters(byVhost, c.vhost, c.counters.totals().counts)
 	}
 	for vhost := range byVhost {
 		exists := false
@@ -165,7 +165,7 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 // that received them.
 func (s *Service) RecheckStale() {
 	for _, c := range s.connections.list() {
-		c.outbox.recheckStale()
+		c.outbox.RecheckStale()
 	}
 }
 

@@ -133,13 +133,13 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 	if refusal := ch.conn.quota.checkCrowded(); refusal != nil {
 		return refusal
 	}
-	out := &ch.conn.outbox
+	consumers := &ch.conn.consumers
 	switch {
-	case out.countConsumers() >= maxConsumers:
+	case consumers.countConsumers() >= maxConsumers:
 		return amqp.NotAllowed("reached maximum (%d) of consumers per connection", maxConsumers).OfKind(amqp.KindLimitReached)
 	case m.Tag == "":
 		m.Tag = declare.GeneratedName("amq.ctag-")
-	case out.consumerByTag(ch, m.Tag) != nil:
+	case consumers.consumerByTag(ch, m.Tag) != nil:
 		return amqp.NotAllowed("attempt to reuse consumer tag '%s'", m.Tag)
 	}
 	return nil
@@ -149,7 +149,7 @@ func (ch *Channel) nameConsumer(m *ConsumerSpec) error {
 // goroutine calls the callback, so that its output precedes the first delivery.
 func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	c := s.channel.conn
-	c.outbox.addConsumer(s)
+	c.consumers.addConsumer(s)
 	s.economize()
 	s.widenCredit()
 	c.supervisor.watch(s.timeout())
@@ -170,14 +170,14 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	}
 	if err == nil {
 		if c.isObserved() {
-			c.outbox.announceConsumer(s)
+			c.consumers.announceConsumer(s)
 		}
 		if s.stream == nil {
 			s.beginPulling()
 		}
 		return nil
 	}
-	c.outbox.withdrawConsumer(s)
+	c.consumers.withdrawConsumer(s)
 	if errors.Is(err, queue.ErrExclusiveUse) {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
 	}
@@ -189,11 +189,11 @@ func (s *consumer) economize() {
 	c := s.channel.conn
 	isCongested := c.service.held.width() == narrow
 	isCrowded := c.service.crowd() > c.service.crowdBudget()/4
-	if (isCongested || isCrowded) && c.outbox.countConsumers() > 1 {
+	if (isCongested || isCrowded) && c.consumers.countConsumers() > 1 {
 		s.maxUnwritten = minUnwritten
 	}
 	if isCongested {
-		c.outbox.countUnreadConsumer()
+		c.outbox.CountUnreadConsumer()
 	}
 }
 
@@ -233,7 +233,7 @@ func consumerPriority(arguments amqp.Table) int32 {
 func (ch *Channel) Cancel(tag string, answer bool) {
 	c := ch.conn
 	c.submitter.flush()
-	s := c.outbox.beginCancel(ch, tag)
+	s := c.consumers.beginCancel(ch, tag)
 	if s == nil {
 		if answer {
 			ch.Send(func(dst []byte) []byte { return ch.sink.AppendEnded(dst, tag) })
@@ -242,7 +242,7 @@ func (ch *Channel) Cancel(tag string, answer bool) {
 	}
 	done := ch.begin()
 	s.channelQueue.buffer.group.Detach(s.id, func() {
-		c.outbox.finishCancel(s, answer)
+		c.consumers.finishCancel(s, answer)
 		done()
 	})
 }

@@ -29,12 +29,12 @@ func TestLargeArgumentsOfConsumersAreNotKept(t *testing.T) {
 
 func TestConsumersOfAConnectionAreBounded(t *testing.T) {
 	ch := testChannel(newClient(newTestService(nil, nil), nil))
-	ch.conn.outbox.mu.consumers = make(map[queue.ConsumerID]*consumer)
+	ch.conn.consumers.byID = make(map[queue.ConsumerID]*consumer)
 	for i := range maxConsumers {
 		if err := ch.nameConsumer(&ConsumerSpec{}); err != nil {
 			t.Fatalf("after %d consumers: %v", i, err)
 		}
-		ch.conn.outbox.mu.consumers[queue.ConsumerID(i)] = nil
+		ch.conn.consumers.byID[queue.ConsumerID(i)] = nil
 	}
 	err := ch.nameConsumer(&ConsumerSpec{})
 	if e, ok := err.(*amqp.Error); !ok || e.Code != 530 || e.Text != "NOT_ALLOWED - reached maximum (65536) of consumers per connection" {

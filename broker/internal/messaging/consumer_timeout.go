@@ -25,9 +25,6 @@ import (
 //     that consumer gets the requeued messages first.
 //  6. The client gets a cancel. The protocol closes the channel if the client overlooks that (CancelWatcher).
 
-// drainTime is how long step 3 may take. After that, the client counts as not reading.
-const drainTime = 2 * time.Second
-
 // subscription identifies a consumer, or a channel's Get from one queue. It stays the same when the
 // queue is relocated.
 type subscription struct {
@@ -82,7 +79,7 @@ func (ch *Channel) endIfOverdue(from *channelQueue, timeout time.Duration) {
 // happened. REQUIRES: the caller owns the channel.
 func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	c, of := ch.conn, from.subscription
-	s := c.outbox.consumerOf(ch, of)
+	s := c.consumers.consumerOf(ch, of)
 	paused := make(chan struct{})
 	if s == nil {
 		from.buffer.group.Call(gateway.NewTimeOut(of.queue, 0), func(*gateway.Message) { close(paused) })
@@ -90,9 +87,9 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	} else {
 		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(of.queue, s.id), func(*gateway.Message) { close(paused) })
 		<-paused
-		c.outbox.sendParked(s)
+		c.consumers.sendParked(s)
 	}
-	reads := c.outbox.awaitDrained()
+	reads := c.outbox.AwaitDrained()
 	ch.takeBack(of)
 	// Some clients recognize this error by RabbitMQ's whole text.
 	why := amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
@@ -108,7 +105,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	detached := make(chan struct{})
 	s.channelQueue.buffer.group.Detach(s.id, func() { close(detached) })
 	<-detached
-	c.outbox.endTimedOut(s, why)
+	c.consumers.endTimedOut(s, why)
 }
 
 // watchCancel calls CancelWatcher.WatchCancel, if the protocol has it. Safe from any goroutine.
@@ -123,7 +120,7 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 // queue's leader has told its consumers. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
-	q, _ := c.outbox.placeOf(s)
+	q, _ := c.consumers.placeOf(s)
 	if !unseen || q.Group == c.service.metadata.MemoryGroup() {
 		return nil
 	}

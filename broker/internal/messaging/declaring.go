@@ -13,12 +13,12 @@ type declaringChannel struct{ ch *Channel }
 func (d declaringChannel) Run(ctx context.Context, f func(context.Context) error) { d.ch.run(ctx, f) }
 
 func (d declaringChannel) MayConsumeFrom(q entry.QueueID) bool {
-	return d.ch.conn.outbox.mayConsumeFrom(d.ch, q)
+	return d.ch.conn.consumers.mayConsumeFrom(d.ch, q)
 }
 
-func (d declaringChannel) HoldCancels(q entry.QueueID) { d.ch.conn.outbox.holdCancels(d.ch, q) }
+func (d declaringChannel) HoldCancels(q entry.QueueID) { d.ch.conn.consumers.holdCancels(d.ch, q) }
 
-func (d declaringChannel) ReleaseCancels() { d.ch.conn.outbox.releaseCancels(d.ch) }
+func (d declaringChannel) ReleaseCancels() { d.ch.conn.consumers.releaseCancels(d.ch) }
 
 func (d declaringChannel) WillDeclareExclusive() { d.ch.conn.exclusive.willDeclare() }
 

@@ -1,6 +1,9 @@
 package messaging
 
 import (
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -47,4 +50,29 @@ func (d *delivery) withCounts(properties []byte) []byte {
 		add("x-acquired-count", int64(d.acquired))
 	}
 	return properties
+}
+
+// output is the outbox of a connection, and outgoing is one of its batches.
+type (
+	output   = outbox.Outbox[delivery, bodyOutput]
+	outgoing = outbox.Batch[delivery, bodyOutput]
+)
+
+// spareDeliveries is the pool of all outboxes: see outbox.Outbox.Init.
+var spareDeliveries sync.Pool
+
+// upcoming holds the deliveries whose bodies the writer will read next.
+type upcoming []delivery
+
+// Len and At implement gateway.UpcomingBodies. They have pointer receivers, so the conversion to
+// that interface allocates nothing.
+func (u *upcoming) Len() int { return len(*u) }
+
+// At returns the location of the i-th delivery's body, or false if it is not in the log.
+func (u *upcoming) At(i int) (entry.GroupID, entry.Ref, bool) {
+	d := &(*u)[i]
+	if d.isEnd || d.to.stream != nil {
+		return 0, entry.Ref{}, false
+	}
+	return d.to.channelQueue.buffer.id, d.ref, true
 }

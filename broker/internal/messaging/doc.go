@@ -88,7 +88,7 @@
 //	            marked as owned by the writer.
 //	a request   Channel.run starts a goroutine for a request that waits for the topology or a
 //	            group. That goroutine owns the channel until the request is done.
-//	groups      Each group's goroutine calls outbox.deliver, submission.complete and other
+//	groups      Each group's goroutine calls consumers.deliver, submission.complete and other
 //	            callbacks. The callbacks change only state that a mutex guards, and never block.
 //
 // Mutexes guard the state that these goroutines share:
@@ -112,7 +112,7 @@
 //  3. At the next Flush, or when 256 KiB of ops have accumulated, the ops of each group become one
 //     submission (groupBuffer.submit, submission.go).
 //  4. When the ops are applied and enough disks have them (the ack quorum), the group calls
-//     submission.complete, and outbox.complete records the outcome in the channel's confirms.
+//     submission.complete, and inFlight.complete records the outcome in the channel's confirms.
 //     If the ack quorum is below the majority, the group makes the call as soon as that quorum is
 //     reached, before the commit.
 //  5. The writer takes the confirms from the outbox, and one ack covers as many as it can (package
@@ -120,7 +120,7 @@
 //
 // # A delivery
 //
-//  1. The group calls outbox.deliver (outbox_consumers.go), which queues references to the messages.
+//  1. The group calls consumers.deliver (outbox_consumers.go), which queues references to the messages.
 //  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
 //     channel's unacked deliveries and lets the Sink append it to the buffer. If the process has been
 //     paused, writer.encode first checks that the channel still owns the message (stale.go).

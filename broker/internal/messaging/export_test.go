@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
@@ -13,7 +14,7 @@ const (
 	QuietTime          = quietTime
 	TxEntryBytes       = txEntryBytes
 	WatchInterval      = watchInterval
-	WrittenTime        = writtenTime
+	WrittenTime        = outbox.WrittenTime
 )
 
 var NewTestService = newTestService
@@ -41,7 +42,7 @@ func (s *Service) Crowd() int64 { return s.crowd() }
 func (s *Service) First() *Connection { return s.connections.list()[0] }
 
 // NoticeHangup does what lifecycle.noticeHangup does when the client has hung up.
-func (c *Connection) NoticeHangup() { c.outbox.clientHasLeft() }
+func (c *Connection) NoticeHangup() { c.outbox.ClientHasLeft() }
 
 // UseGroup pretends that the connection's first channel has consumed from a group.
 func (c *Connection) UseGroup(id entry.GroupID) {

@@ -50,7 +50,7 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 		}
 	}
 	if reply.Err == nil {
-		c.outbox.answerGet(s, reply)
+		c.consumers.answerGet(s, reply)
 	}
 	return declare.OrNoSuchQueue(reply.Err, q)
 }

@@ -3,6 +3,7 @@ package messaging
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -20,10 +21,10 @@ type groupBuffer struct {
 	submitter *submitter
 	id        entry.GroupID
 	group     Group
-	receiver  gateway.Receiver // takes deliveries; used by the group's goroutine
-	window    groupWindow      // guarded by the outbox's mutex
+	receiver  gateway.Receiver   // takes deliveries; used by the group's goroutine
+	window    outbox.GroupWindow // guarded by the outbox's lock
 	// provisional is set if a submission has completed before it was on the disks of a majority: see
-	// stored.go. Guarded by the outbox's mutex.
+	// stored.go. Guarded by the outbox's lock.
 	provisional bool
 	pace        redeclarePace // safe from any goroutine
 
@@ -144,7 +145,7 @@ func (b *groupBuffer) flush() {
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
-		MayLinger: mayLinger, MayWait: b.submitter.outbox.arePipelining(confirms), Delays: delays, Early: early,
+		MayLinger: mayLinger, MayWait: b.submitter.inFlight.arePipelining(confirms), Delays: delays, Early: early,
 	}}
 	if !b.submitter.promises {
 		b.pace.begin(s)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
+	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
@@ -77,3 +79,15 @@ func (s *Service) useMetadata(m Metadata) {
 
 // testChannel returns a channel that its connection neither lists nor counts.
 func testChannel(c *Connection) *Channel { return newChannel(c, 1, 1, textPeer{}) }
+
+// take returns the next batch of a connection that has no writer.
+func take(c *Connection, last outgoing) (outgoing, bool) { return c.outbox.Take(last, func(bool) {}) }
+
+// shown returns the words of a batch, which must have no deliveries.
+func shown(t *testing.T, b outgoing) string {
+	t.Helper()
+	if len(b.Deliveries) > 0 {
+		t.Errorf("the batch has %d deliveries, want none", len(b.Deliveries))
+	}
+	return strings.TrimSpace(string(b.Control))
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -25,8 +26,6 @@ const (
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
 	smallContent = 1 << 10
-	// uncounted is the size of a buffer or a submission that each connection may have outside all budgets.
-	uncounted = 4 << 10
 	// quietTime is how long a client may send nothing in the middle of a large message while other
 	// clients wait for the memory that the message holds.
 	quietTime = 10 * time.Second
@@ -69,7 +68,7 @@ func (h *heldMemory) addHuge(size int) {
 	}
 }
 
-// removeHuge undoes addHuge. REQUIRES: no outbox's mutex is held.
+// removeHuge undoes addHuge. REQUIRES: no outbox's lock is held.
 func (h *heldMemory) removeHuge(size int) {
 	if size >= hugeContent {
 		h.Incoming.Free(int64(size))
@@ -119,7 +118,7 @@ func (s *Service) closeHolders() {
 			return
 		}
 		all -= h.bytes
-		if h.conn.outbox.unread() > maxControlBytes/2 {
+		if h.conn.outbox.Unread() > outbox.MaxControlBytes/2 {
 			h.conn.Abort(errUnread) // The client wouldn't read the reason either.
 			continue
 		}

@@ -63,7 +63,7 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // awaitContents waits for room for a large content, and counts the content. A connection that is
 // already receiving a large content doesn't wait, because the parts of the two contents may be
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
-func (h *holding) awaitContents(size int, cpu *readerSlot, out *outbox) (reserved bool) {
+func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
 	contents := &h.service.held.Incoming
 	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
 		h.contents.Add(int64(size))
@@ -73,7 +73,7 @@ func (h *holding) awaitContents(size int, cpu *readerSlot, out *outbox) (reserve
 	if reserved || h.contents.Load() > 0 {
 		count(reserved)
 	} else {
-		cpu.wait(func() { out.awaitRoom(&budget.Waiter{Wake: out.wake}, contents, 0, count) })
+		cpu.wait(func() { out.AwaitRoom(&budget.Waiter{Wake: out.Wake}, contents, 0, count) })
 		reserved = true
 	}
 	if reserved {

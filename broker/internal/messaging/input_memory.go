@@ -38,7 +38,7 @@ func (b inputBudget) Await() {
 		return
 	}
 	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
-	c.cpu.wait(func() { c.outbox.awaitRoom(&budget.Waiter{Wake: c.outbox.wake}, input, 0, count) })
+	c.cpu.wait(func() { c.outbox.AwaitRoom(&budget.Waiter{Wake: c.outbox.Wake}, input, 0, count) })
 }
 
 func (b inputBudget) Count(isLarge bool) {

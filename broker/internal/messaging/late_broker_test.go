@@ -205,7 +205,7 @@ func (b *lateBroker) beginCommit() {
 func (b *lateBroker) expect(what string, want bool) {
 	b.t.Helper()
 	<-time.After(time.Hour)
-	counts, _, _ := b.ch.conn.outbox.figuresOf(b.ch)
+	counts, _, _ := b.ch.conn.counters.figuresOf(b.ch)
 	switch got := counts.Confirm > 0 || b.commit.Load(); {
 	case got && !want:
 		b.t.Errorf("BROKEN PROMISE: %s, but the message is confirmed", what)

@@ -23,20 +23,11 @@ const (
 	Ended           // nothing more is read or queued for the client
 )
 
-// clientState is the known state of a client whose socket isn't being read.
-type clientState uint8
-
-const (
-	clientThere    clientState = iota
-	clientLeft                 // the client has closed its socket
-	clientReleased             // the client has left, and its resources are released
-)
-
 // lifecycle holds a connection's state, and has all ways to leave the state Running. Its own fields are atomic, so its
 // methods are safe from any goroutine. They free nothing: the reader does that once it sees the state (closing.go).
 type lifecycle struct {
 	peer    Peer
-	outbox  *outbox
+	outbox  *output
 	log     *slog.Logger
 	settled *base.Signal // see readerSlot
 
@@ -65,7 +56,8 @@ func (l *lifecycle) Fail(e *amqp.Error) {
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}
-	failed := l.outbox.failConnection(&l.state, e)
+	markClosing := func() bool { return l.state.CompareAndSwap(Running, Closing) }
+	failed := l.outbox.SendClose(markClosing, func(dst []byte) []byte { return l.peer.AppendClose(dst, e) })
 	if failed {
 		l.log.Info("connection closed", "code", e.Code, "text", e.Text)
 		l.peer.Interrupt()
@@ -90,7 +82,7 @@ func (l *lifecycle) noticeHangup() bool {
 	if !l.peer.HasHungUp() {
 		return false
 	}
-	l.outbox.clientHasLeft()
+	l.outbox.ClientHasLeft()
 	l.cancelRequests()
 	return true
 }
@@ -98,9 +90,9 @@ func (l *lifecycle) noticeHangup() bool {
 // giveUp implements Connection.GiveUp.
 func (l *lifecycle) giveUp(err error) {
 	l.setCause(err)
-	l.outbox.clientHasLeft()
+	l.outbox.ClientHasLeft()
 	l.cancelRequests()
-	l.outbox.end()
+	l.outbox.End()
 	l.peer.HangUp()
 }
 
@@ -108,7 +100,7 @@ func (l *lifecycle) giveUp(err error) {
 func (l *lifecycle) abort(err error) {
 	l.setCause(err)
 	l.end()
-	l.outbox.kill()
+	l.outbox.Kill()
 	l.peer.Close()
 }
 
@@ -116,7 +108,7 @@ func (l *lifecycle) abort(err error) {
 func (l *lifecycle) abandon() {
 	if l.state.CompareAndSwap(Running, Abandoned) {
 		l.log.Info("client has left before all its frames were read", "err", l.causeOr(io.EOF))
-		l.outbox.end()
+		l.outbox.End()
 	}
 }
 

@@ -25,8 +25,8 @@ func (s *Service) QueuesLost(queues []*topology.Queue) {
 		return
 	}
 	for _, c := range s.connections.unsorted() {
-		for _, consumer := range c.outbox.allConsumers() {
-			if q, _ := c.outbox.placeOf(consumer); shared[q.ID] {
+		for _, consumer := range c.consumers.allConsumers() {
+			if q, _ := c.consumers.placeOf(consumer); shared[q.ID] {
 				c.closeForLost(q)
 			}
 		}

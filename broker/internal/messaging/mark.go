@@ -4,49 +4,49 @@ import "slices"
 
 // Mark stands for the publishes and settlements that a connection has made up to some point.
 type Mark struct {
-	outbox *outbox
-	last   uint64 // the number of the last submission before the mark
-	left   int    // how many of those submissions are in flight; guarded by the outbox's mutex
+	inFlight *inFlight
+	last     uint64 // the number of the last submission before the mark
+	left     int    // how many of those submissions are in flight; guarded by the outbox's lock
 }
 
 // Mark flushes, and returns a mark. Another goroutine can wait for it, while the reader goes on.
 // REQUIRES: the connection uses no transactions, because only the reader's submissions have numbers.
 func (c *Connection) Mark() *Mark {
 	c.submitter.flushAndCount()
-	return c.outbox.addMark(c.submitter.submitted)
+	return c.inFlight.addMark(c.submitter.submitted)
 }
 
 // AwaitConfirms is like Connection.AwaitConfirms, for the publishes before the mark. The reader must not call it.
-func (m *Mark) AwaitConfirms() bool { return m.outbox.awaitMark(m) }
+func (m *Mark) AwaitConfirms() bool { return m.inFlight.awaitMark(m) }
 
-func (o *outbox) addMark(last uint64) *Mark {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	m := &Mark{outbox: o, last: last, left: o.mu.submissions.Count}
+func (f *inFlight) addMark(last uint64) *Mark {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	m := &Mark{inFlight: f, last: last, left: f.windows.Submissions.Count}
 	if m.left > 0 {
-		o.mu.marks = append(o.mu.marks, m)
+		f.marks = append(f.marks, m)
 	}
 	return m
 }
 
-// countForMarks notes that a submission has completed. REQUIRES: mu held.
-func (o *outbox) countForMarks(s *submission) {
-	for _, m := range o.mu.marks {
+// countForMarks notes that a submission has completed. REQUIRES: the outbox's lock is held.
+func (f *inFlight) countForMarks(s *submission) {
+	for _, m := range f.marks {
 		if s.number <= m.last {
 			m.left--
 		}
 	}
-	o.mu.marks = slices.DeleteFunc(o.mu.marks, func(m *Mark) bool { return m.left == 0 })
+	f.marks = slices.DeleteFunc(f.marks, func(m *Mark) bool { return m.left == 0 })
 }
 
-func (o *outbox) awaitMark(m *Mark) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for m.left+len(o.mu.confirms) > 0 {
-		if o.mustNotWait() {
+func (f *inFlight) awaitMark(m *Mark) bool {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	for m.left > 0 || f.outbox.HasConfirms() {
+		if f.outbox.MustNotWait() {
 			return false
 		}
-		o.room.Wait()
+		f.outbox.Wait()
 	}
 	return true
 }

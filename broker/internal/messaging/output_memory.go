@@ -69,10 +69,10 @@ func (c *Connection) HasRoomForHeaders(size int) bool {
 func (c *Connection) AfterRoomForHeaders(f func()) { c.service.held.Output.AfterRoom(f) }
 
 func (s *Service) holdOutput(n int) {
-	output := &s.held.Output
-	output.Add(int64(n))
-	output.WakeNext()
-	if !output.HasRoom() && s.held.isOutputWatched.CompareAndSwap(false, true) {
+	memory := &s.held.Output
+	memory.Add(int64(n))
+	memory.WakeNext()
+	if !memory.HasRoom() && s.held.isOutputWatched.CompareAndSwap(false, true) {
 		time.AfterFunc(watchInterval, s.closeStalledReaders)
 	}
 }

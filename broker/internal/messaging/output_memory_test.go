@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -66,7 +67,7 @@ func stallWithHeaders(t *testing.T, s *Service, headers, body []byte) stalledRea
 		w.slot.Begin()
 		defer w.slot.End()
 		one := delivery{to: to, ref: entry.Ref{Size: uint32(len(body))}}
-		_ = w.write(&outgoing{deliveries: []delivery{one}, segments: []segment{{deliveries: 1}}}) // The test may close the socket.
+		_ = w.write(&outgoing{Deliveries: []delivery{one}, Segments: []outbox.Segment[bodyOutput]{{Deliveries: 1}}}) // The test may close the socket.
 	}()
 	synctest.Wait()
 	return stalledReader{client, c, bodies}

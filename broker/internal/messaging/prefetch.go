@@ -8,7 +8,7 @@ func (ch *Channel) SetPrefetch(n uint32) { ch.prefetch.Store(n) }
 // on. The number 0 means no limit.
 func (ch *Channel) SetSharedPrefetch(n uint32) {
 	ch.globalPrefetch.Store(n)
-	ch.conn.outbox.setSharedPrefetch(ch, int(n))
+	ch.conn.consumers.setSharedPrefetch(ch, int(n))
 	for _, b := range ch.groups {
 		b.group.Limit(ch.id, n)
 	}
@@ -19,7 +19,7 @@ func (ch *Channel) SetSharedPrefetch(n uint32) {
 //
 // Each group enforces the limit separately. If a channel consumes from several groups, the total of
 // their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks
-// make room. The struct is unused while there is no limit. Only the outbox calls its methods, under the outbox's mutex.
+// make room. The struct is unused while there is no limit. Only the consumerSet calls its methods, under the outbox's lock.
 type sharedPrefetch struct {
 	limit  int
 	sent   int // number of unsettled deliveries in the outbox or at the client
@@ -28,7 +28,7 @@ type sharedPrefetch struct {
 
 // set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
 // deliveries, and is used only if there was no limit before.
-func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
+func (s *sharedPrefetch) set(limit, unacked int, o *output) {
 	if s.limit == 0 {
 		s.sent = unacked
 	}
@@ -37,24 +37,24 @@ func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 }
 
 // offer sends a delivery or parks it.
-func (s *sharedPrefetch) offer(d delivery, o *outbox) {
+func (s *sharedPrefetch) offer(d delivery, o *output) {
 	if s.sent >= s.limit {
 		s.parked = append(s.parked, d)
 		return
 	}
 	s.sent++
-	o.putDelivery(d)
+	o.PutDelivery(d)
 }
 
 // settled makes room for n more deliveries.
-func (s *sharedPrefetch) settled(n int, o *outbox) {
+func (s *sharedPrefetch) settled(n int, o *output) {
 	s.sent = max(s.sent-n, 0)
 	s.sendParked(o)
 }
 
-func (s *sharedPrefetch) sendParked(o *outbox) {
+func (s *sharedPrefetch) sendParked(o *output) {
 	for len(s.parked) > 0 && (s.limit == 0 || s.sent < s.limit) {
-		o.putDelivery(s.parked[0])
+		o.PutDelivery(s.parked[0])
 		s.parked[0] = delivery{}
 		s.parked = s.parked[1:]
 		s.sent++
@@ -66,10 +66,10 @@ func (s *sharedPrefetch) sendParked(o *outbox) {
 
 // sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
 // limit, because the deliveries must precede the consumer's end.
-func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
+func (s *sharedPrefetch) sendAllTo(to *consumer, o *output) {
 	for _, d := range s.remove(to.tag) {
 		s.sent++
-		o.putDelivery(d)
+		o.PutDelivery(d)
 	}
 }
 
@@ -101,5 +101,5 @@ func (ch *Channel) freePrefetch() {
 	if n == 0 || ch.globalPrefetch.Load() == 0 {
 		return
 	}
-	ch.conn.outbox.freePrefetch(ch, n)
+	ch.conn.consumers.freePrefetch(ch, n)
 }

@@ -22,7 +22,7 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.submitter.flush()
-		if isHeld != (len(g.taken) == 0) || (isHeld && c.outbox.awaitStored()) {
+		if isHeld != (len(g.taken) == 0) || (isHeld && c.inFlight.awaitStored()) {
 			t.Errorf("held: %v; %d submissions, want none and a failure only if the queue is held", isHeld, len(g.taken))
 		}
 	}

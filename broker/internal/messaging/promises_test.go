@@ -61,11 +61,11 @@ func TestAConfirmNeedsAllItsGroups(t *testing.T) {
 			u.publish()
 			u.ch.conn.Flush()
 			u.answer(0, results[0])
-			if counts, _, _ := u.ch.conn.outbox.figuresOf(u.ch); counts.Confirm > 0 {
+			if counts, _, _ := u.ch.conn.counters.figuresOf(u.ch); counts.Confirm > 0 {
 				t.Fatal("BROKEN PROMISE: the publish is confirmed before its second group has answered")
 			}
 			u.answer(1, results[1])
-			counts, _, answered := u.ch.conn.outbox.figuresOf(u.ch)
+			counts, _, answered := u.ch.conn.counters.figuresOf(u.ch)
 			if stored := results == [2]error{}; answered != 1 || stored != (counts.Confirm == 1) {
 				t.Errorf("after the results %v, got %d acks in %d answers; want one answer, and an ack only without an error",
 					results, counts.Confirm, answered)

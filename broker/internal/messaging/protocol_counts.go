@@ -29,11 +29,11 @@ func (r *connections) countedByProtocol() ([]*Connection, protocolCounts) {
 func (s *Service) CountProtocols() map[string]figures.Protocol {
 	open, all := s.connections.countedByProtocol()
 	for _, c := range open {
-		all.add(c, new(c.outbox.totals()))
+		all.add(c, new(c.counters.totals()))
 		p := all[c.countsAs]
-		p.Consumers += c.outbox.countConsumers()
+		p.Consumers += c.consumers.countConsumers()
 		for _, ch := range c.channels.open() {
-			counts, _, _ := c.outbox.figuresOf(ch)
+			counts, _, _ := c.counters.figuresOf(ch)
 			if _, declared := ch.sink.(PublisherSink); declared || counts.Publish > 0 {
 				p.Publishers++
 			}

@@ -297,7 +297,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 		ch.unroutable(r, mandatory, tag, properties, body)
 		return nil
 	case in.Unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
-		c.outbox.failPublish(ch, tag)
+		c.inFlight.failPublish(ch, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):
 		ch.refuseLate(tag)
@@ -328,7 +328,7 @@ func (ch *Channel) enqueue(properties, body []byte) error {
 // refuseLate refuses a publish of a closing connection, which can't wait for a relocation. The queue's next
 // group may have taken the queue's records already, and would then not recognize the retry. A sealed queue
 // refuses such a publish too, but a weak ack quorum would have confirmed it by then.
-func (ch *Channel) refuseLate(tag uint64) { ch.conn.outbox.failPublish(ch, tag) }
+func (ch *Channel) refuseLate(tag uint64) { ch.conn.inFlight.failPublish(ch, tag) }
 
 // enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
 // submitted at once, but is appended to the group's other ops.
@@ -415,7 +415,7 @@ func (ch *Channel) unroutable(r *routing.Route, mandatory bool, tag uint64, prop
 		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		c.outbox.confirmUnroutable(ch, tag, ch.incoming.Unrefreshed)
+		c.inFlight.confirmUnroutable(ch, tag, ch.incoming.Unrefreshed)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -119,7 +120,7 @@ func (p *publisher) withSections(properties amqp.RawProperties, sections []byte)
 
 // keepSmall returns the properties. It keeps their memory for the next ones, unless that is too much for an idle client.
 func keepSmall(kept *[]byte, properties []byte) []byte {
-	if cap(properties) <= uncounted {
+	if cap(properties) <= budget.Uncounted {
 		*kept = properties
 	}
 	return properties

@@ -8,10 +8,10 @@ import (
 // quota counts one connection and its channels toward the limits of its vhost, its user and the broker. Only the
 // reader may add or remove the connection. The other methods are safe from any goroutine.
 type quota struct {
-	service  *Service
-	client   *clientInfo
-	channels *channelSet
-	outbox   *outbox
+	service   *Service
+	client    *clientInfo
+	channels  *channelSet
+	consumers *consumerSet
 
 	removed bool // the connection no longer counts
 }
@@ -94,11 +94,11 @@ func (q *quota) checkCrowded() *amqp.Error {
 		return nil
 	}
 	channels := q.channels.countOpen()
-	if channels+q.outbox.countConsumers() < crowdedShare {
+	if channels+q.consumers.countConsumers() < crowdedShare {
 		return nil
 	}
 	connections, _ := s.Connections()
-	ifAllWereAlike := (int64(channels) + q.outbox.weight.Load()) * int64(connections)
+	ifAllWereAlike := (int64(channels) + q.consumers.weight.Load()) * int64(connections)
 	if !hasAlarm && ifAllWereAlike < budget/4 {
 		return nil
 	}

@@ -38,7 +38,7 @@ func (r *rejections) handOver(slot *slots.Slot) {
 	for _, p := range r.pending {
 		if p.waits {
 			c := p.from.channel.conn
-			c.stalls.wait(slot, c.outbox.awaitDeadLetters)
+			c.stalls.wait(slot, c.inFlight.awaitDeadLetters)
 		}
 		p.from.buffer.submitAnnotations()
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages, slot)
@@ -62,4 +62,49 @@ func (u *unfinishedRejections) finishOne() (waiting []func()) {
 		waiting, u.waiting = u.waiting, nil
 	}
 	return waiting
+}
+
+// beginDeadLetters counts a channel's rejected messages until endDeadLetters. It blocks until their size fits
+// or until MustNotWait is true.
+func (f *inFlight) beginDeadLetters(ch *Channel, size int) {
+	f.windows.Reserve(&f.windows.DeadLetters, size)
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	ch.out.dying.count++
+}
+
+// endDeadLetters undoes beginDeadLetters. After the channel's last rejection, it calls the callbacks of afterDeadLetters.
+// After a failure, awaitStored promises nothing.
+func (f *inFlight) endDeadLetters(ch *Channel, size int, failed bool) {
+	f.outbox.Lock()
+	f.failed = f.failed || failed
+	f.windows.Release(&f.windows.DeadLetters, size)
+	waiting := ch.out.dying.finishOne()
+	f.outbox.Unlock()
+	for _, done := range waiting {
+		done()
+	}
+}
+
+// afterDeadLetters calls done once the channel's rejections are dead-lettered. The answer to Close waits
+// for that, because a client may remove the dead letters' binding as soon as it has the answer.
+func (f *inFlight) afterDeadLetters(ch *Channel, done func()) {
+	f.outbox.Lock()
+	waits := ch.out.dying.count > 0
+	if waits {
+		ch.out.dying.waiting = append(ch.out.dying.waiting, done)
+	}
+	f.outbox.Unlock()
+	if !waits {
+		done()
+	}
+}
+
+// awaitDeadLetters waits until the messages that the connection has handed over are dead-lettered.
+func (f *inFlight) awaitDeadLetters() {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	for f.windows.DeadLetters.Count > 0 && !f.outbox.MustNotWait() {
+		f.outbox.Wait()
+	}
 }

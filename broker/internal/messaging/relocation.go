@@ -52,7 +52,7 @@ func (s *Service) follow(queues []topology.RelocatedQueue) {
 		return
 	}
 	for _, c := range s.connections.unsorted() {
-		if c.outbox.consumesFrom(gone) {
+		if c.consumers.consumesFrom(gone) {
 			c.supervisor.attendSoon()
 		}
 	}
@@ -85,7 +85,7 @@ func (s *consumer) followQueue() {
 	ch, c := s.channel, s.channel.conn
 	ch.Await() // A waiting request may be about to cancel the consumer.
 	q := c.service.routing.CurrentRecord(s.queue)
-	there := c.outbox.consumerByTag(ch, s.tag) == s
+	there := c.consumers.consumerByTag(ch, s.tag) == s
 	b := c.submitter.buffer(q.Group)
 	if !there || !ch.IsOpen() || b == nil || b == s.channelQueue.buffer {
 		return
@@ -104,14 +104,14 @@ func (s *consumer) followQueue() {
 	spec.Precedence = max(former.Precedence(s.id), 1) // Rank the replacement ahead of new consumers.
 	leave := func(then func()) {
 		former.Leave(s.id, func() {
-			c.outbox.forgetReplaced(s)
+			c.consumers.forgetReplaced(s)
 			then()
 		})
 	}
 	done := ch.begin()
 	former.Leave(noConsumer, func() { // The sealed queue's last deliveries have arrived, so no new one overtakes them.
 		defer done()
-		if !c.outbox.transferTag(s, next) {
+		if !c.consumers.transferTag(s, next) {
 			leave(func() {})
 			return
 		}
@@ -156,7 +156,7 @@ func (s *consumer) retarget(err error) bool {
 	}
 	to := s.channel.newChannelQueue(q, b, s.id, s.arguments)
 	to.window = s.channelQueue.window
-	c.outbox.setPlace(s, q, to)
+	c.consumers.setPlace(s, q, to)
 	return true
 }
 

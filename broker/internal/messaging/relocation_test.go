@@ -95,7 +95,7 @@ func (u *movingQueue) move() {
 func (u *movingQueue) deliver(from entry.GroupID) Delivery {
 	g, c := &u.groups[from], u.ch.conn
 	g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Channel: g.consumer.Channel, Queue: 1, Message: 1}}, 0)
-	batch, _ := c.outbox.take(outgoing{})
+	batch, _ := take(c, outgoing{})
 	testsupport.Must(u.t, newWriter(u.t.Context(), c).write(&batch))
 	return u.received
 }
@@ -115,8 +115,8 @@ func TestNoDeliveryOfAMovedQueueFollowsItsCancel(t *testing.T) {
 		defer c.supervisor.stop()
 
 		u.ch.Cancel("c", true)
-		batch, _ := c.outbox.take(outgoing{})
-		if got := batch.deliveries; len(got) != 2 || got[0].message != 2 || !got[1].isEnd {
+		batch, _ := take(c, outgoing{})
+		if got := batch.Deliveries; len(got) != 2 || got[0].message != 2 || !got[1].isEnd {
 			t.Errorf("the client gets %+v, want message 2, and then the consumer's end", got)
 		}
 	})
@@ -130,7 +130,7 @@ func TestAConsumerKeepsItsPrefetchWhenItsQueueMoves(t *testing.T) {
 		w := newWriter(t.Context(), c)
 		expectLast := func(when string, want entry.MessageID) {
 			t.Helper()
-			batch, _ := c.outbox.take(outgoing{})
+			batch, _ := take(c, outgoing{})
 			testsupport.Must(t, w.write(&batch))
 			if got := u.received.Message; got != want {
 				t.Fatalf("%s, the client's last message is %d, want %d", when, got, want)

@@ -65,7 +65,7 @@ func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started f
 // consumer.
 func (ch *Channel) ReplyQueue() string {
 	s := ch.replies
-	if s == nil || ch.conn.outbox.consumerByTag(ch, s.tag) != s {
+	if s == nil || ch.conn.consumers.consumerByTag(ch, s.tag) != s {
 		return ""
 	}
 	return s.queue.Name

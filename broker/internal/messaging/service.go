@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -91,7 +92,7 @@ type Service struct {
 	counts      churn
 	slots       *slots.Slots
 	exit        slots.Door // for the connections whose sockets have broken
-	windows     sharedWindows
+	windows     outbox.SharedWindows
 	replays     streams.Replays
 	held        heldMemory
 	routing     routing.Broker

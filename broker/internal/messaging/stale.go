@@ -87,7 +87,7 @@ func (w *writer) encodeEnd(d *delivery) {
 func (w *writer) writeStale() error {
 	stale := w.stale
 	w.stale = nil
-	w.bodies.Expect(&outgoing{deliveries: stale})
+	w.bodies.Expect(new(upcoming(stale)))
 	for i := range stale {
 		stale[i].to.stale = 0
 		stale[i].to.channelQueue.window.reopen()
@@ -131,7 +131,7 @@ func (w *writer) removeStale() {
 	clear(w.encoded)
 	w.encoded = w.encoded[:0]
 	if len(w.stale) > 0 {
-		w.outbox.recheckStale() // The leader may have answered already.
+		w.outbox.RecheckStale() // The leader may have answered already.
 	}
 }
 

@@ -58,16 +58,16 @@ func newWriterUnderTest(t *testing.T) *writerUnderTest {
 
 func (u *writerUnderTest) put(to *consumer, id entry.MessageID) {
 	o := &u.conn.outbox
-	o.mu.Lock()
-	o.putDelivery(delivery{to: to, message: id, ref: entry.Ref{Index: uint64(id)}, epoch: u.conn.service.config.Pause.Epoch()})
-	o.mu.Unlock()
+	o.Lock()
+	o.PutDelivery(delivery{to: to, message: id, ref: entry.Ref{Index: uint64(id)}, epoch: u.conn.service.config.Pause.Epoch()})
+	o.Unlock()
 }
 
 func (u *writerUnderTest) cancel(s *consumer) {
 	o := &u.conn.outbox
-	o.mu.Lock()
-	o.putDelivery(delivery{to: s, isEnd: true})
-	o.mu.Unlock()
+	o.Lock()
+	o.PutEnd(delivery{to: s, isEnd: true})
+	o.Unlock()
 }
 
 // pause simulates a pause longer than pause.Threshold.
@@ -75,7 +75,7 @@ func (u *writerUnderTest) pause() { u.now = u.now.Add(pause.Threshold + 1) }
 
 // take returns the writer's next batch.
 func (u *writerUnderTest) take() *outgoing {
-	b, ok := u.conn.outbox.take(outgoing{})
+	b, ok := take(u.conn, outgoing{})
 	if !ok {
 		u.t.Fatal("the outbox has ended, want a batch to write")
 	}
@@ -103,12 +103,12 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
 	u.cancel(u.a)
-	u.conn.outbox.sendText("qos-ok")
+	u.conn.outbox.Send(text("qos-ok"))
 	u.pause()
 	u.owner = gateway.Unknown
 	u.expect("qos-ok")
 	u.owner = gateway.Owned
-	u.conn.outbox.recheckStale()
+	u.conn.outbox.RecheckStale()
 	u.expect("1 ended")
 
 	// The same must hold if the pause comes after the frames were encoded.
@@ -161,14 +161,14 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 	u.owner = gateway.Unknown
 	u.expect("")
 	for range n {
-		u.conn.outbox.sendText("qos-ok")
+		u.conn.outbox.Send(text("qos-ok"))
 		u.expect("qos-ok")
 	}
 	if u.asked > 10 {
 		t.Errorf("the group was asked %d times, want at most 10", u.asked)
 	}
 	u.owner = gateway.Reassigned
-	u.conn.outbox.recheckStale()
+	u.conn.outbox.RecheckStale()
 	u.expect("")
 	if u.credits != n || len(u.stale) > 0 {
 		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.stale))
@@ -181,7 +181,7 @@ func TestWaitingDeliveriesEndWithTheirQueueInAnotherBrokersMemory(t *testing.T) 
 	u.a.queue.Group = u.conn.service.metadata.MemoryGroup() + 1
 	u.a.channelQueue.buffer.id = u.a.queue.Group
 	u.put(u.a, 1)
-	u.conn.outbox.endWithoutQueue(u.a, false)
+	u.conn.consumers.endWithoutQueue(u.a, false)
 	u.expect("")
 }
 
@@ -192,8 +192,8 @@ func TestAMessageWithLargeHeadersIsHeldBackAfterAPause(t *testing.T) {
 	u.put(u.a, 1)
 	u.put(u.a, 2)
 	b := u.take()
-	b.deliveries[1].ref.Size = largeBody
-	u.epoch, u.tally = u.conn.service.config.Pause.Epoch(), new(tally)
+	b.Deliveries[1].ref.Size = largeBody
+	u.epoch = u.conn.service.config.Pause.Epoch()
 	u.owner = gateway.Unknown
 	u.pause()
 	testsupport.Must(t, u.writeSegments(b))

@@ -22,7 +22,8 @@ const (
 type stalls struct {
 	service *Service
 	life    *lifecycle
-	outbox  *outbox
+	outbox  *output
+	alarm   *clientAlarm
 	holding *holding
 	look    atomic.Pointer[func()] // see Connection.WhileBlocked
 
@@ -90,11 +91,11 @@ func (s *stalls) checkHangup(n int) {
 		return
 	}
 	if s.mustLook() {
-		s.outbox.callReader()
+		s.outbox.CallReader()
 	}
 	if n%checksPerHeartbeat == 0 {
 		// If the client closed its socket with unsent data, this write provokes a TCP reset.
-		s.outbox.sendHeartbeat()
+		s.outbox.SendIfIdle(s.life.peer.AppendHeartbeat)
 	}
 	s.service.closeQuietHolders()
 }
@@ -104,7 +105,7 @@ func (s *stalls) mustLook() bool {
 	if s.look.Load() == nil || !s.life.isRunning() {
 		return false
 	}
-	return s.outbox.blockState() == Blocked && s.outbox.unread() < MaxWrite
+	return s.alarm.blockState() == Blocked && s.outbox.Unread() < MaxWrite
 }
 
 func (s *stalls) end() {

@@ -98,7 +98,7 @@ func (ch *Channel) describe() apitypes.Channel {
 	}
 	d.Uncommitted, d.AcksPending = uint64(ch.uncommitted.publishes.Load()), uint64(ch.uncommitted.settlements.Load())
 	var answered uint64
-	d.Counters, d.Consumers, answered = c.outbox.figuresOf(ch)
+	d.Counters, d.Consumers, answered = c.counters.figuresOf(ch)
 	// Read the count of publishes last, so that it is never smaller than the count of confirms.
 	d.Unconfirmed = ch.published.Load() - answered
 	return d
@@ -129,7 +129,7 @@ func (s *Service) ListConsumers() []apitypes.Consumer {
 
 func (s *Service) listConsumers(wanted func(*consumer) bool) (list []apitypes.Consumer) {
 	for _, c := range s.connections.list() {
-		list = c.outbox.describeConsumers(list, wanted)
+		list = c.consumers.describeConsumers(list, wanted)
 	}
 	return list
 }
@@ -166,13 +166,13 @@ func (s *Service) Count(t *figures.Totals) {
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent
 	for _, c := range open {
-		sum := c.outbox.totals()
+		sum := c.counters.totals()
 		t.Counters.Add(&sum.counts)
 		t.Published.Add(&sum.published)
 		received, sent := c.peer.Traffic()
 		t.BytesIn, t.BytesOut = t.BytesIn+received, t.BytesOut+sent
 		t.Channels += c.channels.countOpen()
-		t.Consumers += c.outbox.countConsumers()
+		t.Consumers += c.consumers.countConsumers()
 	}
 }
 

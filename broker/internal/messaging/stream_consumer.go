@@ -52,7 +52,7 @@ type streamConsumer struct {
 	written  chan struct{} // signals that the batch is written
 	heldBack chan struct{} // signals that the batch waits for the client: see Puller.HasRoom
 
-	// Guarded by the outbox's mutex.
+	// Guarded by the outbox's lock.
 	stop    context.CancelFunc // stops the latest pump; nil before the first one
 	stopped chan struct{}      // closed when that pump has ended
 
@@ -139,7 +139,7 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 		return err
 	}
 	r.pump = s.newPump(*r.start)
-	s.channel.conn.outbox.replacePump(s, func(ctx context.Context) { r.pump.run(ctx, 0) })
+	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) { r.pump.run(ctx, 0) })
 	s.beginPulling()
 	return nil
 }
@@ -147,7 +147,7 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 // reclaimFromStream is like Group.Reclaim.
 func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
-	s.channel.conn.outbox.replacePump(s, func(ctx context.Context) {
+	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) {
 		if drain {
 			if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
 				r.pump.run(ctx, info.Next)
@@ -161,7 +161,7 @@ func (s *consumer) reclaimFromStream(drain bool, done func()) {
 
 // streamReader returns the consumer with the given tag, or nil unless there is one and it reads a stream.
 func (ch *Channel) streamReader(tag string) *consumer {
-	if s := ch.conn.outbox.consumerByTag(ch, tag); s != nil && s.stream != nil {
+	if s := ch.conn.consumers.consumerByTag(ch, tag); s != nil && s.stream != nil {
 		return s
 	}
 	return nil
@@ -182,7 +182,7 @@ func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
 	if s == nil {
 		return
 	}
-	ch.conn.outbox.replacePump(s, func(ctx context.Context) {
+	ch.conn.consumers.replacePump(s, func(ctx context.Context) {
 		if start, err := s.source().Resolve(ctx, start); err == nil { // Otherwise the consumer or the broker is ending.
 			s.newPump(start).run(ctx, 0)
 		}
@@ -193,7 +193,7 @@ func (ch *Channel) ReadFrom(tag string, start queueargs.StreamStart) {
 // keeps its credit. Safe from any goroutine.
 func (ch *Channel) StopReading(tag string) {
 	if s := ch.streamReader(tag); s != nil {
-		ch.conn.outbox.stopPump(s.stream)
+		ch.conn.consumers.stopPump(s.stream)
 	}
 }
 

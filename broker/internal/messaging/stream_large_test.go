@@ -48,8 +48,8 @@ func collectedBatch(t *testing.T, wantsChunks bool, first uint64) (*writer, []de
 	w := newWriter(t.Context(), c)
 	w.slot.Begin()
 	t.Cleanup(w.slot.End)
-	out, _ := c.outbox.take(outgoing{})
-	return w, out.deliveries
+	out, _ := take(c, outgoing{})
+	return w, out.Deliveries
 }
 
 func TestTheWriterReadsALargeChunkAgain(t *testing.T) {

@@ -50,7 +50,7 @@ func (s *Service) endPartitionedReaders() {
 		if c.isLink {
 			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
 		}
-		for _, reader := range c.outbox.allConsumers() {
+		for _, reader := range c.consumers.allConsumers() {
 			switch {
 			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
 			case reader.stream.WholeChunks, keepsOwners && c.exclusive.mayExist():

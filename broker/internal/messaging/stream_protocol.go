@@ -31,7 +31,7 @@ const StartNext, StartLast, StartOffset, StartTime = queueargs.StartNext, queuea
 // and stop. It must neither block nor call this package. After each stop, the reader must call the result.
 func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(active bool, epoch uint64)) (stopped func()) {
 	c := ch.conn
-	s := c.outbox.consumerByTag(ch, tag)
+	s := c.consumers.consumerByTag(ch, tag)
 	if s == nil { // The stream is deleted, so the callback never runs.
 		return nil
 	}

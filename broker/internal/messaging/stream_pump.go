@@ -91,7 +91,7 @@ func (p *pump) endRead(at *streams.Cursor) {
 			r.batch, r.values, at = nil, nil, nil
 		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
 			at = nil
-			if c.outbox.awaitQueued() && p.channel.pull == nil { // Those of a link may still be held back.
+			if c.outbox.AwaitQueued() && p.channel.pull == nil { // Those of a link may still be held back.
 				r.batch = nil
 			}
 		case <-heldBack:
@@ -112,7 +112,7 @@ func (p *pump) deliverBatch(ctx context.Context) (queued *streams.Cursor, err er
 	if p.channel.pull != nil { // The next goroutine continues after this batch.
 		ctx = p.stream.context
 	}
-	if at == nil || !c.outbox.deliverFromStream(ctx, p.consumer, at) {
+	if at == nil || !c.consumers.deliverFromStream(ctx, p.consumer, at) {
 		return nil, err
 	}
 	return at, nil

@@ -40,7 +40,7 @@ func startPumpOf(t *testing.T, entries ...chunks.Entry) (*Connection, *streamCon
 	}
 	c := newClient(new(Service), nil)
 	c.streamReads = make(chan struct{}, maxStreamReads)
-	t.Cleanup(c.outbox.kill)
+	t.Cleanup(c.outbox.Kill)
 	r := &streamConsumer{written: make(chan struct{}, 1)}
 	r.context, r.end = context.WithCancel(t.Context())
 	r.credit.Store(1000)
@@ -55,13 +55,13 @@ func TestACancelledConsumersBatchCountsUntilTheWriterIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, r := startPumpOf(t, chunks.Entry{0, 0, 0, 0})
 		r.end()
-		out, _ := c.outbox.take(outgoing{})
+		out, _ := take(c, outgoing{})
 		synctest.Wait()
 		if len(c.streamReads) != 1 || r.batch == nil {
 			t.Error("the batch is given up while the writer has it, want it to count")
 		}
-		c.outbox.end()
-		c.outbox.take(out)
+		c.outbox.End()
+		take(c, out)
 		synctest.Wait()
 		if len(c.streamReads) != 0 || r.batch != nil {
 			t.Error("the batch is kept after its write, want it freed")

@@ -48,8 +48,8 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 	next, until := s.next, s.next+messages
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		for out, ok := c.outbox.take(outgoing{}); ok; out, ok = c.outbox.take(out) {
-			for _, d := range out.deliveries {
+		for out, ok := take(c, outgoing{}); ok; out, ok = take(c, out) {
+			for _, d := range out.Deliveries {
 				if d.message != entry.MessageID(next) {
 					t.Errorf("got the offset %d, want %d", d.message, next)
 				}
@@ -59,7 +59,7 @@ func readMade(t *testing.T, service *Service, s *madeStream, messages uint64) in
 		}
 	})
 	(&consumer{channel: testChannel(c), stream: r}).pumpFrom(s, 0).run(t.Context(), until)
-	c.outbox.kill()
+	c.outbox.Kill()
 	writing.Wait()
 	if next != until {
 		t.Errorf("the deliveries end at offset %d, want %d", next, until)

@@ -69,7 +69,7 @@ func (s *Service) StreamReaders(wanted func(*topology.Queue) bool) (list []LiveR
 		return nil
 	}
 	for _, c := range s.connections.unsorted() {
-		for _, consumer := range c.outbox.allConsumers() {
+		for _, consumer := range c.consumers.allConsumers() {
 			if consumer.stream != nil && wanted(consumer.queue) {
 				list = append(list, consumer.describeReader())
 			}
@@ -93,7 +93,7 @@ func (s *consumer) describeReader() LiveReader {
 	}
 	r.Name, _ = s.arguments["x-stream-reader"].(string)
 	if s.stream.WholeChunks {
-		counts, _, _ := c.outbox.figuresOf(s.channel)
+		counts, _, _ := c.counters.figuresOf(s.channel)
 		r.Name, _ = s.arguments["name"].(string)
 		r.Subscription = &apitypes.StreamSubscription{
 			ID: progress.id, Credits: s.stream.credit.Load(), Consumed: counts.Deliver,

@@ -85,7 +85,7 @@ func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 				}
 				details := ch.details()
 				one := apitypes.Case{Vhost: c.vhost, Queue: h.from.queue.Name, Channel: &details, Messages: h.messages, Age: h.pause.Milliseconds()}
-				if consumer := c.outbox.consumerOf(ch, h.from.subscription); consumer != nil {
+				if consumer := c.consumers.consumerOf(ch, h.from.subscription); consumer != nil {
 					one.ConsumerTag = consumer.tag
 				}
 				cases = append(cases, one)

@@ -35,9 +35,9 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size(), s.complete
 	b.submitter.service.held.addHuge(s.size)
 	// A dead connection still submits the acks and publishes that it has read.
-	out := b.submitter.outbox
-	if !out.tryReserve(&b.window, s.size, counted) {
-		b.submitter.cpu.stalls.wait(slot, func() { out.reserveFor(&b.window, s.size) })
+	flight := b.submitter.inFlight
+	if !flight.tryReserve(&b.window, s.size, counted) {
+		b.submitter.cpu.stalls.wait(slot, func() { flight.windows.ReserveFor(&b.window, s.size) })
 	}
 	b.group.Submit(&s.Submission)
 }
@@ -121,7 +121,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 		o.Ops = withoutQueues(s.confirms)
 	}
 	if len(o.Ops) > 0 {
-		o.Ops = from.outbox.refuseOrphans(s.confirms, o.Ops)
+		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
@@ -129,13 +129,13 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if err == nil && s.needsQueue && (o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)) {
 		err = errRefused
 	}
-	from.outbox.complete(s, verdict{
+	from.inFlight.complete(s, verdict{
 		nacksAll:    o.Err != nil,
 		failed:      o.Err != nil || slices.ContainsFunc(o.Ops, cameLate),
 		untold:      err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops),
 		provisional: isProvisional(&o),
 	})
-	s.buffer.window.shared.WakeNext()
+	s.buffer.window.Shared.WakeNext()
 	from.service.held.removeHuge(s.size)
 	if s.result != nil {
 		s.result(txResult{err: err, skippedAcks: queue.HasSkippedAcks(o.Ops)})
@@ -154,9 +154,9 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 	for _, r := range messages {
 		size += int(r.Len()) * deadLetterBytes
 	}
-	out := b.submitter.outbox
-	b.submitter.cpu.stalls.wait(slot, func() { out.beginDeadLetters(ch, size) })
+	flight := b.submitter.inFlight
+	b.submitter.cpu.stalls.wait(slot, func() { flight.beginDeadLetters(ch, size) })
 	b.group.DeadLetter(ch.id, q, messages, func() {
-		b.submitter.service.forwardRejections(q, messages, func(err error) { out.endDeadLetters(ch, size, err != nil) })
+		b.submitter.service.forwardRejections(q, messages, func(err error) { flight.endDeadLetters(ch, size, err != nil) })
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -21,10 +22,13 @@ import (
 // relocations would wait with it. The reader owns the submitter, unless a method says otherwise.
 type submitter struct {
 	service   *Service
-	outbox    *outbox
+	outbox    *output
+	inFlight  *inFlight
+	counters  *counters
 	cpu       *readerSlot
 	tally     *tally
-	verifier  *routing.Verifier            // checks the routes of a submission before its answer
+	verifier  *routing.Verifier // checks the routes of a submission before its answer
+	consumers *consumerSet
 	cancelled func(queue.ConsumerID, bool) // see gateway.Receiver
 
 	// The buffers have a lock because waiting requests look them up too.
@@ -54,8 +58,8 @@ func (s *submitter) buffer(id entry.GroupID) *groupBuffer {
 	if group == nil {
 		return nil
 	}
-	b := &groupBuffer{submitter: s, id: id, group: group, window: groupWindow{shared: s.service.windows.of(id)}}
-	b.receiver.Deliver, b.receiver.Cancelled = s.outbox.deliver, s.cancelled
+	b := &groupBuffer{submitter: s, id: id, group: group, window: outbox.GroupWindow{Shared: s.service.windows.Of(id)}}
+	b.receiver.Deliver, b.receiver.Cancelled = s.consumers.deliver, s.cancelled
 	if s.buffers.byID == nil {
 		s.buffers.byID = make(map[entry.GroupID]*groupBuffer)
 	}
@@ -98,7 +102,7 @@ func (s *submitter) flush() {
 // flushAndCount implements Connection.Flush.
 func (s *submitter) flushAndCount() {
 	s.flush()
-	s.outbox.count(s.tally)
+	s.counters.count(s.tally)
 }
 
 // hasWork reports whether flushAndCount has something to do.
@@ -126,7 +130,7 @@ func (s *submitter) Await(w routing.Wait) { s.WaitFor(w.Run) }
 // awaitConfirms implements Connection.AwaitConfirms.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()
-	s.WaitFor(func() { done = s.outbox.awaitCompleted() })
+	s.WaitFor(func() { done = s.inFlight.awaitCompleted() })
 	return done
 }
 
@@ -142,7 +146,7 @@ func (s *submitter) awaitStored() (all bool) {
 		barrier := gateway.Submission{Ops: raftgroup.TakeOps(), WantsConfirm: true}
 		b.submitAsReader(&submission{Submission: barrier})
 	}
-	s.WaitFor(func() { all = s.outbox.awaitStored() })
+	s.WaitFor(func() { all = s.inFlight.awaitStored() })
 	return all
 }
 
@@ -150,7 +154,7 @@ func (s *submitter) awaitStored() (all bool) {
 func (s *submitter) takeProvisional() []*groupBuffer {
 	s.buffers.Lock()
 	defer s.buffers.Unlock()
-	buffers := s.outbox.takeProvisional(s.buffers.byID)
+	buffers := s.inFlight.takeProvisional(s.buffers.byID)
 	slices.SortFunc(buffers, func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) })
 	return buffers
 }
@@ -166,7 +170,7 @@ func (s *submitter) AdoptRelocations() {
 
 // AwaitRelocation holds back a publish to a queue that is being relocated. It waits until
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
-// false if the caller must stop waiting: see outbox.mustNotWait.
+// false if the caller must stop waiting: see outbox.MustNotWait.
 func (s *submitter) AwaitRelocation(since uint64) bool {
 	s.WaitFor(func() {
 		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.NextClosing()

@@ -11,26 +11,27 @@ import (
 // deleted or relocated, or a delivery is overdue. Other goroutines notice these events. But a channel belongs to the
 // reader, so they call attendSoon, and the reader then calls attend. All other methods are safe from any goroutine.
 type supervisor struct {
-	service  *Service
-	client   *clientInfo
-	peer     Peer
-	life     *lifecycle
-	outbox   *outbox
-	channels *channelSet
+	service   *Service
+	client    *clientInfo
+	peer      Peer
+	life      *lifecycle
+	outbox    *output
+	consumers *consumerSet
+	channels  *channelSet
 
 	timeouts overdue.Timer[*channelQueue] // has a lock of its own
 }
 
 // attendSoon asks the reader to call attend, whether the reader pauses or waits for input.
 func (v *supervisor) attendSoon() {
-	v.outbox.callReader()
+	v.outbox.CallReader()
 	v.peer.Interrupt()
 }
 
 // attend ends the consumers that have timed out, and reattaches those whose queues were relocated. Unless
 // attendSoon was called first, it does nothing and returns false. Only the reader may call it.
 func (v *supervisor) attend() bool {
-	called := v.outbox.takeCall()
+	called := v.outbox.TakeCall()
 	if !called || !v.life.isRunning() {
 		return false
 	}
@@ -46,7 +47,7 @@ func (v *supervisor) endOverdue() {
 }
 
 func (v *supervisor) followRelocatedQueues() {
-	for _, s := range v.outbox.allConsumers() {
+	for _, s := range v.consumers.allConsumers() {
 		if v.hasToFollow(s) {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
@@ -58,20 +59,20 @@ func (v *supervisor) followRelocatedQueues() {
 
 // hasToFollow reports whether a consumer's queue was relocated.
 func (v *supervisor) hasToFollow(s *consumer) bool {
-	q, at := v.outbox.placeOf(s)
+	q, at := v.consumers.placeOf(s)
 	return v.service.routing.CurrentRecord(q).Group != at
 }
 
 // consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it.
 // gateway.Receiver explains the argument "unseen".
 func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
-	s := v.outbox.consumerByID(id)
+	s := v.consumers.consumerByID(id)
 	switch {
 	case s == nil:
 	case v.hasToFollow(s):
 		v.attendSoon() // The queue was not deleted: it was relocated.
 	default:
-		v.outbox.endWithoutQueue(s, unseen)
+		v.consumers.endWithoutQueue(s, unseen)
 	}
 }
 
@@ -103,7 +104,7 @@ func (v *supervisor) OnOverdue() { v.attendSoon() }
 func (v *supervisor) Ages() map[*channelQueue]time.Duration {
 	ages := make(map[*channelQueue]time.Duration)
 	for _, ch := range v.channels.all() {
-		for _, from := range v.outbox.ackedQueues(ch) {
+		for _, from := range v.consumers.ackedQueues(ch) {
 			ages[from] = 0
 		}
 	}

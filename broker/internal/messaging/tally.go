@@ -8,7 +8,7 @@ import (
 )
 
 // Each goroutine counts the messages that it handles in a private tally. The goroutine adds the tally
-// to the shared counters (advanceTo) when it already holds the outbox's mutex for other work. The
+// to the shared counters (moveTo) when it already holds the outbox's lock for other work. The
 // reader does so when it submits, and the writer when it takes the next batch. So counting needs no
 // lock or atomic operation per message.
 // The shared counters are:
@@ -20,14 +20,8 @@ import (
 //	Service.exchanges       the counts of each exchange
 //	Service.counts.types    the counts of some exchange types
 //
-// The outbox's mutex guards the first three. The last two have atomic counters, which all
+// The outbox's lock guards the first three. The last two have atomic counters, which all
 // connections share. These atomic counters are updated once per batch.
-
-// totals holds the shared counters of one connection. The outbox's mutex guards it.
-type totals struct {
-	counts    figures.Counters
-	published figures.Published
-}
 
 // maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
 const maxTallied = 16
@@ -51,7 +45,7 @@ type tallied struct {
 func (t *tally) isEmpty() bool { return len(t.entries) == 0 }
 
 // of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
-// outbox's mutex is not held.
+// outbox's lock is not held.
 func (t *tally) of(ch *Channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
 // published counts a publish on route r. size is the body's length in bytes.
@@ -87,15 +81,15 @@ func (t *tally) entry(ch *Channel, exchange *routing.ExchangeCounts) *tallied {
 			return last
 		}
 		if n >= maxTallied {
-			ch.conn.outbox.count(t)
+			ch.conn.counters.count(t)
 		}
 	}
 	t.entries = append(t.entries, tallied{channel: ch, exchange: exchange})
 	return &t.entries[len(t.entries)-1]
 }
 
-// advanceTo adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's mutex is held.
-func (t *tally) relocateTo(sum *totals) {
+// moveTo adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's lock is held.
+func (t *tally) moveTo(sum *totals) {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		sum.published.Add(&t.sizes)
 		t.sizes = figures.Published{}

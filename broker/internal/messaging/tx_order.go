@@ -110,12 +110,12 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 	var counted tally
 	if tx.carriesAcks && !first.skippedAcks {
 		later.noteAcked(ch, &counted)
-		c.outbox.count(&counted)
+		c.counters.count(&counted)
 		return nil
 	}
 	c.submitter.beginCommit() // A relocation either is known to the acks, or waits for them.
 	later.appendSettled(ch, new(slots.Slot), &counted)
-	c.outbox.count(&counted)
+	c.counters.count(&counted)
 	return later.commit(ctx, c).err
 }
 

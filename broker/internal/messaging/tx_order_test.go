@@ -115,7 +115,7 @@ func TestAFailedPublishLeavesTheDeliveriesOfItsTransactionUnsettled(t *testing.T
 				synctest.Wait()
 				w.take(0, false)
 				w.expectEnd(false)
-				if counts, _, _ := w.ch.conn.outbox.figuresOf(w.ch); counts.Ack > 0 {
+				if counts, _, _ := w.ch.conn.counters.figuresOf(w.ch); counts.Ack > 0 {
 					t.Errorf("the channel counts %d acks, want 0", counts.Ack)
 				}
 			})
@@ -159,7 +159,7 @@ func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 					w.store(w.take(1, true)...)
 				}
 				w.expectEnd(c.committed)
-				if counts, _, _ := w.ch.conn.outbox.figuresOf(w.ch); (counts.Ack == 1) != c.committed {
+				if counts, _, _ := w.ch.conn.counters.figuresOf(w.ch); (counts.Ack == 1) != c.committed {
 					t.Errorf("the channel counts %d acks, want 1 only after a commit", counts.Ack)
 				}
 			})

@@ -18,7 +18,7 @@ import (
 // standalone broker gives it before its fsync, and an ack may still have to follow its queue to another group.
 // Connection.AwaitStored would prove it, but would also wait for the groups of all other channels.
 
-// unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's mutex guards the
+// unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's lock guards the
 // fields, except that inFlight may rise without it.
 type unstoredAcks struct {
 	inFlight atomic.Int32   // the submissions with such acks, and the barriers behind them
@@ -35,7 +35,7 @@ func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 	return append(ackers, s.channel)
 }
 
-// complete takes the outcome of a submission with acks. A group keeps the acks of one that has timed out.
+// complete takes the outcome of a submission with acks. A group keeps the acks of one that has timed flight.
 func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
 	switch {
@@ -49,13 +49,13 @@ func (u *unstoredAcks) complete(s *submission, v verdict) {
 // awaitAcks waits until the channel's acks are stored. It returns false if they may be lost, or if the context or the
 // connection ends first. REQUIRES: the acks are submitted, and the channel takes no more.
 func (ch *Channel) awaitAcks(ctx context.Context) bool {
-	out := &ch.conn.outbox
+	flight := &ch.conn.inFlight
 	for {
-		doubtful, ok := out.awaitAckOutcomes(ctx, &ch.out.acks)
+		doubtful, ok := flight.awaitAckOutcomes(ctx, &ch.out.acks)
 		if !ok || len(doubtful) == 0 {
 			return ok
 		}
-		done := func(o raftgroup.Outcome) { out.endBarrier(&ch.out.acks, o.Err) }
+		done := func(o raftgroup.Outcome) { flight.endBarrier(&ch.out.acks, o.Err) }
 		for _, b := range doubtful {
 			b.group.Submit(&gateway.Submission{Ops: raftgroup.TakeOps(), NoTimeout: true, Done: done})
 		}
@@ -64,15 +64,15 @@ func (ch *Channel) awaitAcks(ctx context.Context) bool {
 
 // awaitAckOutcomes waits until nothing is in flight. It returns the groups that need a barrier, and counts those
 // barriers as in flight until endBarrier.
-func (o *outbox) awaitAckOutcomes(ctx context.Context, u *unstoredAcks) (doubtful []*groupBuffer, ok bool) {
-	defer context.AfterFunc(ctx, o.wake)()
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (f *inFlight) awaitAckOutcomes(ctx context.Context, u *unstoredAcks) (doubtful []*groupBuffer, ok bool) {
+	defer context.AfterFunc(ctx, f.outbox.Wake)()
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
 	for u.inFlight.Load() > 0 {
-		if o.mustNotWait() || ctx.Err() != nil {
+		if f.outbox.MustNotWait() || ctx.Err() != nil {
 			return nil, false
 		}
-		o.room.Wait()
+		f.outbox.Wait()
 	}
 	if u.lost {
 		return nil, false
@@ -83,12 +83,12 @@ func (o *outbox) awaitAckOutcomes(ctx context.Context, u *unstoredAcks) (doubtfu
 	return doubtful, true
 }
 
-func (o *outbox) endBarrier(u *unstoredAcks, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (f *inFlight) endBarrier(u *unstoredAcks, err error) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
 	u.inFlight.Add(-1)
 	u.lost = u.lost || err != nil
-	o.room.Broadcast()
+	f.outbox.Broadcast()
 }
 
 // refuseClose closes the connection with an error, in place of the answer to a request that closes something.

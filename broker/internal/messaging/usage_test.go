@@ -24,13 +24,13 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 		with := func(consumers int) *Connection {
 			ch := testChannel(newClient(s, nil))
 			for i := range consumers {
-				ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, queue: new(topology.Queue)})
+				ch.conn.consumers.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, queue: new(topology.Queue)})
 			}
 			return ch.conn
 		}
 		with(c.total - c.own)
-		with(1).outbox.forgetReplaced(&consumer{})
-		with(0).outbox.forgetReplaced(&consumer{})
+		with(1).consumers.forgetReplaced(&consumer{})
+		with(0).consumers.forgetReplaced(&consumer{})
 		if refusal := with(c.own).quota.checkCrowded(); (refusal != nil) != c.refused {
 			t.Errorf("%+v: the refusal is %v", c, refusal)
 		}
@@ -45,7 +45,7 @@ func TestConsumersOfStreamsCrowdABrokerSooner(t *testing.T) {
 		if refusal := ch.conn.quota.checkCrowded(); refusal != nil {
 			t.Fatalf("consumer %d is refused: %v", i, refusal)
 		}
-		ch.conn.outbox.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, stream: new(streamConsumer)})
+		ch.conn.consumers.addConsumer(&consumer{id: queue.ConsumerID(i), channel: ch, stream: new(streamConsumer)})
 	}
 	if ch.conn.quota.checkCrowded() == nil {
 		t.Error("a further consumer is accepted, want a refusal")
@@ -65,7 +65,7 @@ func TestBeyondTheBudgetOnlyGreedyConnectionsAreRefused(t *testing.T) {
 		}
 		client := s.First()
 		for range c.own {
-			client.outbox.addConsumer(&consumer{id: s.newConsumerID(), channel: new(Channel), queue: new(topology.Queue)})
+			client.consumers.addConsumer(&consumer{id: s.newConsumerID(), channel: new(Channel), queue: new(topology.Queue)})
 		}
 		s.held.Consumers.Add(c.all*weightBytes - s.held.Consumers.Used())
 		if refusal := client.quota.checkCrowded(); (refusal != nil) != c.wantRefusal {

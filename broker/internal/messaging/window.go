@@ -48,15 +48,14 @@ func (w *window) reopen() {
 	}
 }
 
-// liftWindow lets all deliveries of an ending consumer pass, because they must precede its end. REQUIRES: mu held.
-func (o *outbox) liftWindow(s *consumer) {
+// liftWindow lets all deliveries of an ending consumer pass, because they must precede its end. REQUIRES: the outbox's lock is held.
+func (cs *consumerSet) liftWindow(s *consumer) {
 	w := s.channelQueue.window
 	if w == nil {
 		return
 	}
 	w.lifted.Store(true)
 	if s.channel.awaitsRoom.Load() {
-		o.mu.recheckStale = true
-		o.signal()
+		cs.outbox.PutRecheck()
 	}
 }

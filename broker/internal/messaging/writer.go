@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -18,14 +19,16 @@ import (
 // outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
 // the groups' goroutines never have to read them.
 type writer struct {
-	service *Service
-	client  *clientInfo
-	peer    Peer
-	life    *lifecycle
-	outbox  *outbox
-	stalls  *stalls
-	holding *holding
-	context context.Context // see newWriter
+	service   *Service
+	client    *clientInfo
+	peer      Peer
+	life      *lifecycle
+	outbox    *output
+	stalls    *stalls
+	holding   *holding
+	consumers *consumerSet
+	counters  *counters
+	context   context.Context // see newWriter
 
 	bodies  Bodies
 	slot    slots.Slot
@@ -45,8 +48,8 @@ type writer struct {
 	epoch uint32
 	stale []delivery
 
-	tally *tally // counts for the current batch
-	now   int64  // when the current batch was taken, in Unix nanoseconds
+	tally tally // counts for the current batch
+	now   int64 // when the current batch was taken, in Unix nanoseconds
 }
 
 // encoded is a delivery whose bytes are buffer[from:to]. The range is empty for a large delivery,
@@ -62,6 +65,8 @@ type encoded struct {
 func newWriter(ctx context.Context, c *Connection) *writer {
 	w := &writer{service: c.service, client: &c.clientInfo, peer: c.peer, life: &c.life, outbox: &c.outbox, stalls: &c.stalls}
 	w.holding = &c.holding
+	w.consumers = &c.consumers
+	w.counters = &c.counters
 	w.width = wide
 	w.context = ctx
 	w.slot.Of = c.service.slots
@@ -74,7 +79,7 @@ func (w *writer) run() {
 	var out outgoing
 	for {
 		var ok bool
-		if out, ok = w.outbox.take(out); !ok {
+		if out, ok = w.outbox.Take(out, w.reportCounts); !ok {
 			return
 		}
 		w.slot.Begin()
@@ -84,10 +89,18 @@ func (w *writer) run() {
 			// The client is gone, but the requests that it sent before still count.
 			w.life.giveUp(fmt.Errorf("write: %w", err))
 			for ok { // Drop the remaining output, so that the reader doesn't wait for it.
-				out, ok = w.outbox.take(out)
+				out, ok = w.outbox.Take(out, w.reportCounts)
 			}
 			return
 		}
+	}
+}
+
+// reportCounts moves the counts of the last batch to the shared counters. REQUIRES: the outbox's lock is held.
+func (w *writer) reportCounts(isIdle bool) {
+	w.tally.moveTo(&w.counters.sum)
+	if isIdle && cap(w.tally.entries) > 1 {
+		w.tally.entries = nil // An idle connection must stay small.
 	}
 }
 
@@ -95,21 +108,21 @@ func (w *writer) run() {
 func (w *writer) write(out *outgoing) error {
 	w.width = w.service.held.width()
 	pooled := w.width.takeBuffer()
-	w.buffer, w.tally = (*pooled)[:0], &out.tally
+	w.buffer = (*pooled)[:0]
 	*pooled = nil // If the buffer grows, a blocked write must not keep the smaller one too.
 	w.countBuffer()
-	if len(out.deliveries) > 0 || len(w.stale) > 0 {
+	if len(out.Deliveries) > 0 || len(w.stale) > 0 {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
 	var err error
-	if out.recheckStale {
+	if out.RecheckStale {
 		err = w.writeUnfinished()
 	}
-	if out.recheckStale && err == nil {
+	if out.RecheckStale && err == nil {
 		err = w.writeStale()
 	}
-	w.bodies.Expect(out)
+	w.bodies.Expect((*upcoming)(&out.Deliveries))
 	if err == nil {
 		err = w.writeSegments(out)
 	}
@@ -121,7 +134,7 @@ func (w *writer) write(out *outgoing) error {
 	w.countBuffer()
 	w.bodies.Release()
 	w.freeBody()
-	if cap(w.encoded) > idleDeliveries {
+	if cap(w.encoded) > outbox.IdleDeliveries {
 		w.encoded = nil
 	}
 	w.credit()
@@ -131,20 +144,20 @@ func (w *writer) write(out *outgoing) error {
 // writeSegments appends control bytes and deliveries in their order, and writes the
 // buffer whenever it is full.
 func (w *writer) writeSegments(out *outgoing) error {
-	control, deliveries := out.control, out.deliveries
-	for _, s := range out.segments {
-		if err := w.appendBytes(control[:s.control]); err != nil {
+	control, deliveries := out.Control, out.Deliveries
+	for _, s := range out.Segments {
+		if err := w.appendBytes(control[:s.Control]); err != nil {
 			return err
 		}
-		if s.body != nil {
-			if err := w.appendBody(s.body); err != nil {
+		if s.Body != nil {
+			if err := w.appendBody(s.Body); err != nil {
 				return err
 			}
 		}
-		if s.inOrder != nil {
-			w.buffer = s.inOrder(w.buffer)
+		if s.InOrder != nil {
+			w.buffer = s.InOrder(w.buffer)
 		}
-		for i := range deliveries[:s.deliveries] {
+		for i := range deliveries[:s.Deliveries] {
 			if err := w.encode(&deliveries[i]); err != nil {
 				return err
 			}
@@ -152,7 +165,7 @@ func (w *writer) writeSegments(out *outgoing) error {
 				return err
 			}
 		}
-		control, deliveries = control[s.control:], deliveries[s.deliveries:]
+		control, deliveries = control[s.Control:], deliveries[s.Deliveries:]
 	}
 	return nil
 }
@@ -314,7 +327,7 @@ func (w *writer) skip(to *consumer) {
 	to.granted = max(to.granted-1, 0)
 	w.addCredit(to)
 	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
-		w.outbox.freePrefetch(channel, 1)
+		w.consumers.freePrefetch(channel, 1)
 	}
 }
 

@@ -201,11 +201,11 @@ func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func(
 			err = errNoRoom
 		}
 	}
-	place := &budget.Waiter{Wake: w.outbox.wake}
+	place := &budget.Waiter{Wake: w.outbox.Wake}
 	for {
 		isOver := false
 		w.holding.writerWaits.Store(true)
-		w.stalls.wait(&w.slot, func() { isOver = w.outbox.awaitRoom(place, window, beat, end) })
+		w.stalls.wait(&w.slot, func() { isOver = w.outbox.AwaitRoom(place, window, beat, end) })
 		w.holding.writerWaits.Store(false)
 		if isOver {
 			return err

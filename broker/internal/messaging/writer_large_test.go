@@ -59,7 +59,7 @@ func writeLargeMessage(t *testing.T, s *Service, message *oneBody, connect socke
 	q := &topology.Queue{Name: "q"}
 	to := &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: &channelQueue{buffer: &groupBuffer{submitter: &c.submitter, id: 1}, channel: ch, queue: q}}
 	w := newWriter(t.Context(), c)
-	w.bodies, w.tally = message, new(tally)
+	w.bodies = message
 	done = make(chan error, 1)
 	go func() {
 		w.slot.Begin()

@@ -33,7 +33,7 @@ func TestACopyThatLagsIsNotReportedAsDamaged(t *testing.T) {
 		"541": entry.ErrContent,
 	} {
 		u := newWriterUnderTest(t)
-		u.conn.outbox.peer = codePeer{}
+		u.conn.life.peer = codePeer{}
 		u.bodies = failingBodies{err: err}
 		u.put(u.a, 1)
 		testsupport.Must(t, u.write(u.take()))

@@ -5,6 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
+// Uncounted is the size in bytes of a buffer or a submission that each connection may have outside all budgets.
+const Uncounted = 4 << 10
+
 // minInputBuffers is the number of large buffers that Table.Input always has room for.
 const minInputBuffers = 64
 

@@ -1,4 +1,4 @@
-package messaging
+package outbox
 
 import (
 	"testing"
@@ -9,30 +9,37 @@ import (
 
 // sender is a connection that submits to one group.
 type sender struct {
-	*outbox
-	to groupWindow
+	*testOutbox
+	*Windows
+	to GroupWindow
 }
 
 func newSender(shared *budget.Budget) *sender {
-	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
+	o := newOutbox()
+	return &sender{testOutbox: o, Windows: &Windows{Monitor: &o.Monitor}, to: GroupWindow{Shared: shared}}
 }
 
 // submit waits for room in the window. The method "try" does not wait, and the method "complete"
 // ends a submission.
-func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
-func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
+func (s *sender) submit(size int) { s.ReserveFor(&s.to, size) }
+
+func (s *sender) try(size int) bool {
+	s.Lock()
+	defer s.Unlock()
+	return s.TryReserve(&s.to, size)
+}
 
 func (s *sender) complete(size int) {
-	s.mu.Lock()
-	s.to.release(size)
-	s.release(&s.mu.submissions, size)
-	s.mu.Unlock()
-	s.to.shared.WakeNext()
+	s.Lock()
+	s.to.Release(size)
+	s.Release(&s.Submissions, size)
+	s.Unlock()
+	s.to.Shared.WakeNext()
 }
 
 func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
-	var all sharedWindows
-	shared := all.of(1)
+	var all SharedWindows
+	shared := all.Of(1)
 	some, other := newSender(shared), newSender(shared)
 	some.submit(maxSharedBytes - 1)
 	if !other.try(2) {
@@ -41,7 +48,7 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 	if other.try(1) {
 		t.Error("a submission was admitted although the shared window is full")
 	}
-	if !newSender(all.of(2)).try(2) || !(&sender{outbox: other.outbox, to: groupWindow{shared: all.of(2)}}).try(2) {
+	if !newSender(all.Of(2)).try(2) || !(&sender{testOutbox: other.testOutbox, Windows: other.Windows, to: GroupWindow{Shared: all.Of(2)}}).try(2) {
 		t.Error("submissions to one group block submissions to another group")
 	}
 	some.complete(maxSharedBytes - 1)
@@ -124,12 +131,12 @@ func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 		}
 		completed.complete(1)
 		expect("completed")
-		killed.kill()
+		killed.Kill()
 		expect("killed")
-		closed.mu.Lock()
-		closed.mu.closing = true
+		closed.Lock()
+		closed.closing = true
 		closed.room.Broadcast()
-		closed.mu.Unlock()
+		closed.Unlock()
 		expect("closed")
 		full.complete(maxSharedBytes)
 		expect("other")
@@ -142,10 +149,10 @@ func TestOnlySmallSubmissionsExceedTwiceTheSharedWindow(t *testing.T) {
 	if !newSender(shared).try(maxSharedBytes) {
 		t.Error("a connection's only submission waits at the bound, want it admitted")
 	}
-	if newSender(shared).try(uncounted + 1) {
+	if newSender(shared).try(budget.Uncounted + 1) {
 		t.Error("a large submission is admitted at twice the bound, want it to wait")
 	}
-	if !newSender(shared).try(uncounted) {
+	if !newSender(shared).try(budget.Uncounted) {
 		t.Error("a connection's only small submission waits, want it admitted")
 	}
 }

@@ -1,4 +1,4 @@
-package messaging
+package outbox
 
 import (
 	"sync"
@@ -24,15 +24,16 @@ func newSharedWindow() *budget.Budget {
 	return &budget.Budget{Limit: maxSharedBytes, MaxItems: maxSharedCount}
 }
 
-// sharedWindows holds the shared window of each group. Safe from any goroutine.
-type sharedWindows struct {
+// SharedWindows holds the shared window of each group. Safe from any goroutine.
+type SharedWindows struct {
 	mu struct {
 		sync.Mutex
 		byGroup map[entry.GroupID]*budget.Budget
 	}
 }
 
-func (s *sharedWindows) of(id entry.GroupID) *budget.Budget {
+// Of returns a group's shared window, which it creates if necessary.
+func (s *SharedWindows) Of(id entry.GroupID) *budget.Budget {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.byGroup == nil {
@@ -44,28 +45,28 @@ func (s *sharedWindows) of(id entry.GroupID) *budget.Budget {
 	return s.mu.byGroup[id]
 }
 
-// groupWindow counts one connection's submissions in flight to one group. Guarded by the
-// outbox's mutex.
-type groupWindow struct {
+// GroupWindow counts one connection's submissions in flight to one group. Guarded by the
+// outbox's lock.
+type GroupWindow struct {
 	count  int
-	shared *budget.Budget // counts the submissions of all connections to the group
+	Shared *budget.Budget // counts the submissions of all connections to the group
 }
 
-func (g *groupWindow) fits(size int) bool {
-	mayExceed := size <= uncounted || g.shared.Used() < 2*maxSharedBytes
-	return g.shared.HasRoom() || (g.count == 0 && mayExceed)
+func (g *GroupWindow) fits(size int) bool {
+	mayExceed := size <= budget.Uncounted || g.Shared.Used() < 2*maxSharedBytes
+	return g.Shared.HasRoom() || (g.count == 0 && mayExceed)
 }
 
-func (g *groupWindow) add(size int) {
+func (g *GroupWindow) add(size int) {
 	g.count++
-	g.shared.AddItems(1)
-	g.shared.Add(int64(size))
+	g.Shared.AddItems(1)
+	g.Shared.Add(int64(size))
 }
 
-// release removes a submission. The caller then calls shared.WakeNext, without the
-// outbox's mutex.
-func (g *groupWindow) release(size int) {
+// Release removes a submission. The caller then calls Shared.WakeNext, without the
+// outbox's lock.
+func (g *GroupWindow) Release(size int) {
 	g.count--
-	g.shared.AddItems(-1)
-	g.shared.Add(-int64(size))
+	g.Shared.AddItems(-1)
+	g.Shared.Add(-int64(size))
 }

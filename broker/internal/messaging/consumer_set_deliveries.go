@@ -1,0 +1,138 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// deliver queues a group's deliveries. Called on the group's goroutine.
+func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	var to *consumer
+	for i := range deliveries {
+		d := &deliveries[i]
+		if to == nil || to.id != d.Consumer {
+			to = cs.byID[d.Consumer]
+			if to == nil {
+				continue // The consumer's channel was closed, and closing it requeues the message.
+			}
+		}
+		next := delivery{
+			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
+			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
+		}
+		if to.noAck || to.channel.globalPrefetch.Load() == 0 {
+			cs.outbox.PutDelivery(next)
+		} else {
+			to.channel.out.sharedPrefetch.offer(next, cs.outbox)
+		}
+	}
+}
+
+// answerGet queues the answer to a Get: the message, or that the queue is empty.
+func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	var counted figures.Counters
+	switch {
+	case !r.Found:
+		counted.GetEmpty = 1
+	case s.noAck:
+		counted.GetNoAck = 1
+	default:
+		counted.Get = 1
+	}
+	s.channel.out.counts.Add(&counted)
+	cs.counters.sum.counts.Add(&counted)
+	if !r.Found {
+		if s.channel.IsOpen() {
+			cs.outbox.Put(s.channel.sink.AppendEmpty)
+		}
+		return
+	}
+	s.written = r.Written
+	d := r.Delivery
+	cs.outbox.PutDelivery(delivery{
+		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
+		remaining: declare.Count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
+	})
+}
+
+// setSharedPrefetch changes the limit of a channel's sharedPrefetch.
+func (cs *consumerSet) setSharedPrefetch(ch *Channel, limit int) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	ch.out.sharedPrefetch.set(limit, ch.unacked.len(), cs.outbox)
+}
+
+// freePrefetch makes room for n more deliveries in a channel's sharedPrefetch.
+func (cs *consumerSet) freePrefetch(ch *Channel, n int) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	ch.out.sharedPrefetch.settled(n, cs.outbox)
+}
+
+// sendParked queues the deliveries of a consumer that a prefetch has stopped.
+func (cs *consumerSet) sendParked(s *consumer) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	cs.liftWindow(s)
+	s.channel.out.sharedPrefetch.sendAllTo(s, cs.outbox)
+}
+
+// replacePump stops the goroutine of a stream's consumer, and then runs another.
+func (cs *consumerSet) replacePump(s *consumer, run func(context.Context)) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	r := s.stream
+	if r.context.Err() != nil {
+		return
+	}
+	if r.stop != nil {
+		r.stop()
+	}
+	ctx, stop := context.WithCancel(r.context)
+	earlier, stopped := r.stopped, make(chan struct{})
+	r.stop, r.stopped = stop, stopped
+	s.channel.conn.work.Go(func() {
+		defer close(stopped)
+		if earlier != nil {
+			<-earlier
+		}
+		run(ctx)
+	})
+}
+
+// stopPump ends a stream's deliveries after those that are queued now.
+func (cs *consumerSet) stopPump(r *streamConsumer) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	if r.stop != nil {
+		r.stop()
+	}
+}
+
+// deliverFromStream queues a pump's batch, unless ctx has ended. A pump is stopped under the same lock, so no
+// batch follows the stop.
+func (cs *consumerSet) deliverFromStream(ctx context.Context, to *consumer, at *streams.Cursor) bool {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	if ctx.Err() != nil {
+		return false
+	}
+	r := to.stream
+	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
+	r.credit.Add(-int64(len(at.Items)))
+	for i, item := range at.Items {
+		ref := entry.Ref{Index: uint64(i), Size: item.Size}
+		cs.outbox.PutDelivery(delivery{to: to, message: entry.MessageID(item.Offset), ref: ref, remaining: item.Records, isMark: item.IsMark})
+	}
+	return true
+}

@@ -1,0 +1,103 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// beginCancel takes a tag from its consumer, which it returns. It returns nil if no consumer has the tag.
+func (cs *consumerSet) beginCancel(ch *Channel, tag string) *consumer {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	s := ch.out.tags[tag]
+	cs.dropTag(ch, tag)
+	return s
+}
+
+// finishCancel removes a consumer that its group has detached. The answer, if any, follows its last delivery.
+func (cs *consumerSet) finishCancel(s *consumer, answer bool) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	cs.unregister(s.id)
+	cs.liftWindow(s)
+	s.channel.out.sharedPrefetch.sendAllTo(s, cs.outbox)
+	if answer {
+		cs.outbox.PutEnd(delivery{to: s, isEnd: true})
+	}
+}
+
+// endTimedOut removes a consumer that has timed out and is detached, and tells the client.
+func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	out := &s.channel.out
+	cs.unregister(s.id)
+	out.sharedPrefetch.sendAllTo(s, cs.outbox) // A new leader may have delivered more. Those deliveries time out later.
+	if out.tags[s.tag] == s {
+		cs.dropTag(s.channel, s.tag)
+		cs.tellCancelled(s.channel, s.tag)
+		s.channel.watchCancel(why, true)
+	}
+}
+
+// endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
+func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
+	s.lostBodies.Store(s.channel.conn.service.declaring.IsElsewhere(s.queue))
+	lost := s.whyLost(unseen)
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	out := &s.channel.out
+	cs.unregister(s.id)
+	if out.tags[s.tag] != s {
+		return // The client cancelled the consumer at the same time, or it was replaced.
+	}
+	cs.liftWindow(s)
+	out.sharedPrefetch.remove(s.tag)
+	cs.dropTag(s.channel, s.tag)
+	if out.deleting == s.queue.ID {
+		out.cancelled = append(out.cancelled, s.tag)
+		return
+	}
+	if lost != nil { // This comes first, so that a protocol can send its close instead of the cancel.
+		s.channel.watchCancel(lost, false)
+	}
+	cs.tellCancelled(s.channel, s.tag)
+}
+
+// tellCancelled tells the client that the broker has ended a consumer. It says nothing after the connection's
+// close, because a library would not restore that consumer on its next connection. REQUIRES: the outbox's lock is held.
+func (cs *consumerSet) tellCancelled(ch *Channel, tag string) {
+	if cs.client.hearsCancels && ch.IsOpen() && !cs.outbox.IsClosed() {
+		cs.outbox.Put(func(dst []byte) []byte { return ch.sink.AppendCancelled(dst, tag) })
+	}
+}
+
+// holdCancels delays tellCancelled for a channel's consumers of q, which is being deleted, until releaseCancels.
+func (cs *consumerSet) holdCancels(ch *Channel, q entry.QueueID) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	ch.out.deleting = q
+}
+
+func (cs *consumerSet) releaseCancels(ch *Channel) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	for _, tag := range ch.out.cancelled {
+		cs.tellCancelled(ch, tag)
+	}
+	ch.out.deleting, ch.out.cancelled = 0, nil
+}
+
+// closeChannel removes a channel's consumers, and drops its parked deliveries and all its confirms from now on.
+func (cs *consumerSet) closeChannel(ch *Channel) {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	for _, s := range ch.out.tags {
+		cs.unregister(s.id)
+		cs.dropTag(ch, s.tag)
+		cs.liftWindow(s) // The writer then drops what it holds back.
+	}
+	ch.out.tags = nil
+	ch.out.sharedPrefetch.parked = nil
+	ch.out.confirms.unsent.Close()
+}

@@ -1,0 +1,44 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// totals holds the shared counters of one connection. The outbox's lock guards it.
+type totals struct {
+	counts    figures.Counters
+	published figures.Published
+}
+
+// counters owns the shared counters of one connection and its channels. Safe from any goroutine.
+type counters struct {
+	outbox *outbox.Monitor
+	sum    totals // guarded by the outbox's lock
+}
+
+// count moves a goroutine's tally to the shared counters.
+func (c *counters) count(t *tally) {
+	if t.isEmpty() {
+		return
+	}
+	c.outbox.Lock()
+	defer c.outbox.Unlock()
+	t.moveTo(&c.sum)
+}
+
+// totals returns the connection's counters.
+func (c *counters) totals() totals {
+	c.outbox.Lock()
+	defer c.outbox.Unlock()
+	return c.sum
+}
+
+// figuresOf returns a channel's counters, the number of its consumers, and how many of its publishes have a confirm or a nack.
+func (c *counters) figuresOf(ch *Channel) (counts figures.Counters, consumers int, answered uint64) {
+	c.outbox.Lock()
+	defer c.outbox.Unlock()
+	counts = ch.out.counts
+	counts.Confirm = ch.out.confirms.stored
+	return counts, len(ch.out.tags), ch.out.confirms.total
+}

@@ -1,0 +1,193 @@
+package messaging
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// inFlight owns what a connection has handed to its groups, until they answer. It turns their answers into confirms.
+// Safe from any goroutine.
+type inFlight struct {
+	outbox   *output
+	counters *counters
+
+	// The outbox's lock guards these fields.
+	windows outbox.Windows
+	marks   []*Mark // those that have submissions in flight
+	failed  bool    // a submission has failed: see Connection.AwaitStored
+	refused bool    // a publish without a confirm was refused: see Connection.TakeRefused
+}
+
+// tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
+// MustNotWait is true. It reports whether it reserved the bytes. In both cases, it adds the
+// caller's local counts (the tally) to the shared counters.
+func (f *inFlight) tryReserve(to *outbox.GroupWindow, size int, counted *tally) bool {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	counted.moveTo(&f.counters.sum)
+	return f.windows.TryReserve(to, size)
+}
+
+// complete queues the confirms and nacks of a submission, and takes the submission out of the windows. Both happen
+// in one step, so that awaitCompleted never sees an empty window while a confirm is missing. The caller must then
+// call WakeNext on the group's shared window.
+func (f *inFlight) complete(s *submission, v verdict) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	for _, r := range s.confirms {
+		nack := v.nacksAll || r.refused
+		if v.failed {
+			r.to.failedPublish.Store(true)
+		}
+		if r.shared != nil {
+			r.shared.left--
+			r.shared.refused = r.shared.refused || nack
+			if r.shared.left > 0 {
+				continue
+			}
+			nack = r.shared.refused
+		}
+		f.putConfirms(r.to, r.first, r.last, nack)
+		if !nack {
+			f.counters.sum.counts.Confirm += r.last - r.first + 1
+		}
+	}
+	for _, ch := range s.ackers {
+		ch.out.acks.complete(s, v)
+	}
+	f.failed = f.failed || v.failed
+	f.refused = f.refused || v.untold
+	s.buffer.provisional = s.buffer.provisional || v.provisional
+	s.buffer.window.Release(s.size)
+	if len(f.marks) > 0 {
+		f.countForMarks(s)
+	}
+	f.windows.Release(&f.windows.Submissions, s.size)
+}
+
+// confirmUnroutable confirms or nacks a publish that has reached no queue.
+func (f *inFlight) confirmUnroutable(ch *Channel, tag uint64, nack bool) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	if nack {
+		ch.failedPublish.Store(true)
+	} else {
+		f.counters.sum.counts.Confirm++
+	}
+	f.putConfirms(ch, tag, tag, nack)
+}
+
+// failPublish records that a publish was not submitted. It nacks the publish, unless the tag is 0.
+func (f *inFlight) failPublish(ch *Channel, tag uint64) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	f.failed = true
+	if tag != 0 {
+		ch.failedPublish.Store(true)
+		f.putConfirms(ch, tag, tag, true)
+	}
+}
+
+// putConfirms counts and queues the confirms or nacks for the tags in [first, last]. REQUIRES: the outbox's lock is held.
+func (f *inFlight) putConfirms(ch *Channel, first, last uint64, nack bool) {
+	ch.traceConfirms(first, last, nack)
+	c := &ch.out.confirms
+	c.total += last - first + 1
+	if !nack {
+		c.stored += last - first + 1
+	}
+	f.outbox.PutConfirms(&c.unsent, first, last, nack)
+}
+
+// arePipelining reports whether all publishers in a submission keep sending without waiting for a
+// confirm.
+func (f *inFlight) arePipelining(publishes []confirmRange) bool {
+	if len(publishes) == 0 {
+		return false
+	}
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	all := true
+	for _, r := range publishes {
+		c := &r.to.out.confirms
+		all = c.pace.IsPipelining(r.to.published.Load()-c.total) && all
+	}
+	return all
+}
+
+// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all
+// deleted. A queue leaves its group before it leaves the topology, so such a publish still had a
+// route. Its body is gone and can't be returned, and an ack alone would say that a queue has it.
+// A publish to several groups is refused once the last of those groups has reported no queue.
+func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	results = slices.Clone(results)
+	for i, result := range results {
+		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < result.Op {
+			ranges = ranges[1:]
+		}
+		if result.Code != queue.NoQueue || len(ranges) == 0 || ranges[0].op > result.Op || !ranges[0].mandatory {
+			continue
+		}
+		if shared := ranges[0].shared; shared != nil {
+			shared.possible--
+			if shared.possible > 0 {
+				continue
+			}
+		}
+		results[i].Code = queue.Full
+	}
+	return results
+}
+
+// awaitCompleted waits until nothing is in flight, and the writer has taken all confirms. It returns false
+// if the connection closes first.
+func (f *inFlight) awaitCompleted() bool {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	for f.windows.Submissions.Count+f.windows.DeadLetters.Count > 0 || f.outbox.HasConfirms() {
+		if f.outbox.MustNotWait() {
+			return false
+		}
+		f.outbox.Wait()
+	}
+	return true
+}
+
+// awaitStored is like awaitCompleted, but also returns false if a submission has failed since the last call.
+func (f *inFlight) awaitStored() bool {
+	if !f.awaitCompleted() {
+		return false
+	}
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	failed := f.failed
+	f.failed = false
+	return !failed
+}
+
+// takeRefused reports whether a group has refused a publish without a confirm since the last call.
+func (f *inFlight) takeRefused() bool {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	refused := f.refused
+	f.refused = false
+	return refused
+}
+
+// takeProvisional returns those of the buffers that had provisional submissions since the last call.
+func (f *inFlight) takeProvisional(all map[entry.GroupID]*groupBuffer) (buffers []*groupBuffer) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	for _, b := range all {
+		if b.provisional {
+			b.provisional = false
+			buffers = append(buffers, b)
+		}
+	}
+	return buffers
+}

@@ -1,0 +1,61 @@
+package outbox
+
+import "sync"
+
+const (
+	// MaxControlBytes bounds the pending output for a client that publishes but does not read its
+	// confirms and returned messages. Beyond this limit the broker stops reading from the client.
+	MaxControlBytes = 4 << 20
+	// endBytes is how much the end of a consumer (see Outbox.PutEnd) counts toward MaxControlBytes. Ends are
+	// queued among the deliveries, but a consumer's credit does not limit their number. They therefore
+	// have to be limited by MaxControlBytes.
+	endBytes = 256
+	// idleControl bounds the capacity for control bytes that an idle connection keeps.
+	idleControl = 512
+	// IdleDeliveries bounds the capacity for deliveries that an idle connection keeps.
+	IdleDeliveries = 8
+)
+
+// Batch holds the output that the writer takes at once.
+type Batch[D, B any] struct {
+	Control      []byte       // output that the protocol has encoded already
+	Deliveries   []D          // the writer encodes these
+	Segments     []Segment[B] // the order in which the two are written
+	RecheckStale bool         // see Outbox.RecheckStale
+
+	ends int // the size of the consumers' ends, and of the calls of SendInOrder and SendBody, in units of endBytes
+}
+
+// Segment is one step of a batch. Invariant: exactly one field is set.
+type Segment[B any] struct {
+	Control    int                 // so many of the batch's control bytes come next
+	Deliveries int                 // so many of its deliveries come next
+	InOrder    func([]byte) []byte // see Outbox.SendInOrder
+	Body       *B                  // see Outbox.SendBody
+}
+
+// uncredited returns the size of the control bytes and consumers' ends. Unlike deliveries,
+// they are not bounded by a consumer's credit.
+func (out *Batch[D, B]) uncredited() int { return len(out.Control) + out.ends*endBytes }
+
+// reset empties the batch and keeps its memory.
+func (out *Batch[D, B]) reset() {
+	clear(out.Deliveries)
+	clear(out.Segments)
+	out.Control, out.Deliveries, out.Segments = out.Control[:0], out.Deliveries[:0], out.Segments[:0]
+	out.ends, out.RecheckStale = 0, false
+}
+
+// trim frees memory that an idle connection need not keep.
+func (out *Batch[D, B]) trim(spare *sync.Pool) {
+	if cap(out.Control) > idleControl {
+		out.Control = nil
+	}
+	if cap(out.Deliveries) > IdleDeliveries {
+		spare.Put(new(out.Deliveries))
+		out.Deliveries = nil
+	}
+	if cap(out.Segments) > IdleDeliveries {
+		out.Segments = nil
+	}
+}

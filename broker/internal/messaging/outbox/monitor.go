@@ -1,0 +1,87 @@
+package outbox
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// Monitor owns a connection's lock, and the state that ends all waits under that lock. A goroutine that waits for room
+// must not wait for a connection that closes, so each wait is a loop that also asks MustNotWait.
+type Monitor struct {
+	sync.Mutex
+	room sync.Cond // see Wait
+
+	// The lock guards these fields.
+	ending  bool // the writer ends when all is written
+	dead    bool // nothing can be written any more
+	closing bool // the connection has failed, or the client has left and none of its publishes remain
+	client  clientState
+	isOver  bool          // the client has left, or the connection has begun to end
+	ends    *atomic.Int64 // see CountEndIn
+
+	closingSignal base.Signal // see NextClosing
+	checkRead     atomic.Bool // see MustPause
+}
+
+// Wait releases the lock until the next Broadcast. REQUIRES: the lock is held.
+func (m *Monitor) Wait() { m.room.Wait() }
+
+// Broadcast is like Wake. REQUIRES: the lock is held.
+func (m *Monitor) Broadcast() { m.room.Broadcast() }
+
+// wake makes the goroutines that wait for room check their conditions again.
+func (m *Monitor) Wake() {
+	m.Lock()
+	defer m.Unlock()
+	m.room.Broadcast()
+}
+
+// MustNotWait reports whether the connection is dead, is being closed by this broker, or has to
+// release its client's resources. In these cases, requests that were already read are submitted without
+// waiting for room, because a group may lack a majority for a long time. REQUIRES: the lock is held.
+func (m *Monitor) MustNotWait() bool {
+	return m.dead || m.closing || m.client == clientLeft
+}
+
+// IsClosing reports whether the connection must not wait for anything.
+func (m *Monitor) IsClosing() bool {
+	m.Lock()
+	defer m.Unlock()
+	return m.MustNotWait()
+}
+
+// NextClosing returns a channel that is closed when IsClosing may have become true.
+func (m *Monitor) NextClosing() <-chan struct{} { return m.closingSignal.Next() }
+
+// AwaitRoom blocks until a shared window has room, MustNotWait is true, or the connection is
+// ending. It then calls the function take, which claims the room before the next waiter is woken. A
+// timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in line.
+func (m *Monitor) AwaitRoom(w *budget.Waiter, shared *budget.Budget, timeout time.Duration, take func(hasRoom bool)) bool {
+	m.Lock()
+	until := time.Now().Add(timeout)
+	if timeout > 0 {
+		defer time.AfterFunc(timeout, m.Wake).Stop()
+	}
+	hasRoom := shared.HasRoom()
+	for !hasRoom && !m.MustNotWait() && !m.ending {
+		if timeout > 0 && !time.Now().Before(until) {
+			m.Unlock()
+			return false
+		}
+		if !shared.Enlist(w) {
+			m.room.Wait()
+		}
+		hasRoom = shared.HasRoom()
+	}
+	take(hasRoom)
+	m.Unlock()
+	shared.Leave(w)
+	return true
+}
+
+// MustPause reports whether the reader must call AwaitReadable before it handles more input.
+func (m *Monitor) MustPause() bool { return m.checkRead.Load() }

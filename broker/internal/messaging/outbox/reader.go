@@ -1,0 +1,79 @@
+package outbox
+
+import "sync/atomic"
+
+// maxUnreadConsumers is how many calls of CountUnreadConsumer pause the reader.
+const maxUnreadConsumers = 8
+
+// readerState holds the reasons for which the reader pauses, besides the size of the unread output.
+type readerState struct {
+	isBlocked       bool        // see SetBlocked; guarded by the lock
+	unreadConsumers int         // see CountUnreadConsumer; guarded by the lock
+	called          atomic.Bool // see CallReader
+}
+
+// AwaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
+// while the client doesn't read its confirms and returned messages. AwaitReadable returns true if
+// the client has disconnected meanwhile. The caller must then call o.Released, and call
+// AwaitReadable again.
+func (o *Outbox[D, B]) AwaitReadable() (left bool) {
+	o.Lock()
+	defer o.Unlock()
+	for !o.MustNotWait() && o.mustNotRead() && !o.reader.called.Load() {
+		o.room.Wait()
+	}
+	left = o.client == clientLeft
+	o.checkRead.Store(left)
+	return left
+}
+
+// mustNotRead reports whether reading must pause: see AwaitReadable. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) mustNotRead() bool {
+	isBehind := o.next.uncredited()+o.writer.unwritten > MaxControlBytes || o.reader.unreadConsumers >= maxUnreadConsumers
+	return o.reader.isBlocked || isBehind
+}
+
+// SetBlocked says whether an alarm blocks the client. If readsOn is set, AwaitReadable doesn't wait for that alarm.
+// REQUIRES: the lock is held.
+func (o *Outbox[D, B]) SetBlocked(blocked, readsOn bool) {
+	o.reader.isBlocked = blocked && !readsOn
+	if blocked {
+		o.checkRead.Store(true)
+	}
+}
+
+// checkUncredited asks the reader to check for back-pressure once half of MaxControlBytes is
+// pending. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) checkUncredited() {
+	if o.next.uncredited() > MaxControlBytes/2 {
+		o.checkRead.Store(true)
+	}
+}
+
+// Unread returns the size in bytes of the confirms, returned messages and replies that the client has
+// not yet received.
+func (o *Outbox[D, B]) Unread() int {
+	o.Lock()
+	defer o.Unlock()
+	return o.next.uncredited() + o.writer.unwritten
+}
+
+// CountUnreadConsumer counts a new consumer, if the client has yet to read the writer's current batch. After a few
+// of those, the reader pauses until that batch is written.
+func (o *Outbox[D, B]) CountUnreadConsumer() {
+	o.Lock()
+	defer o.Unlock()
+	if o.writer.writing {
+		o.reader.unreadConsumers++
+		o.checkRead.Store(true)
+	}
+}
+
+// CallReader ends the reader's wait in AwaitReadable, now or the next time, until the reader calls TakeCall.
+func (o *Outbox[D, B]) CallReader() {
+	o.reader.called.Store(true)
+	o.Wake()
+}
+
+// TakeCall reports whether CallReader was called since the last TakeCall.
+func (o *Outbox[D, B]) TakeCall() bool { return o.reader.called.Swap(false) }

@@ -1,0 +1,177 @@
+package outbox
+
+import (
+	"sync"
+	"time"
+)
+
+// writerState holds the writer's goroutine, and its progress with the output.
+type writerState struct {
+	restart func()         // starts the goroutine again; nil until StartWriter
+	running sync.WaitGroup // counts that goroutine
+	ready   sync.Cond      // there is something to write, or the outbox ends
+
+	// The lock guards these fields.
+	takes        uint64 // the number of batches that Take has returned
+	writing      bool   // the latest of those batches is being written
+	unwritten    int    // the bytes of that batch: see Batch.uncredited
+	recheckStale bool   // see PutRecheck
+	rests        bool   // the writer has no goroutine. Invariant: no output waits, and neither End nor Kill was called
+}
+
+// StartWriter runs the writer's loop on a goroutine: now, and again whenever a resting writer gets work.
+func (o *Outbox[D, B]) StartWriter(run func()) {
+	o.writer.restart = func() { o.writer.running.Go(run) }
+	o.writer.restart()
+}
+
+// signal tells the writer that it has work. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) signal() {
+	if o.writer.rests {
+		o.writer.rests = false
+		o.writer.restart()
+	}
+	o.writer.ready.Signal()
+}
+
+// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. A new goroutine
+// has to grow its stack, so a writer with more than one batch per second keeps its own. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) mayRest() bool {
+	const firstBatches = 8 // the answers to a client's first requests
+	return o.writer.restart != nil && o.writer.takes <= firstBatches+uint64(time.Since(o.started)/time.Second)
+}
+
+// Take waits for something to write and returns it. It returns false when the writer's goroutine must end.
+// last is the previous batch: it has been written, and its memory is reused.
+//
+// Take first calls written under the lock, so that the writer can report its counts without locking again. The argument
+// isIdle says that there is nothing to write now.
+func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[D, B], bool) {
+	last.reset()
+	o.Lock()
+	defer o.Unlock()
+	written(o.isIdle())
+	o.writer.unwritten, o.writer.writing = 0, false
+	o.reader.unreadConsumers = 0
+	o.room.Broadcast()
+	for o.isIdle() {
+		if o.ending {
+			return Batch[D, B]{}, false
+		}
+		last.trim(o.spare)
+		o.next.trim(o.spare)
+		if o.mayRest() {
+			o.writer.rests = true
+			return Batch[D, B]{}, false
+		}
+		o.writer.ready.Wait()
+	}
+	if o.dead {
+		return Batch[D, B]{}, false
+	}
+	o.appendConfirms()
+	taken := o.next
+	taken.RecheckStale, o.writer.recheckStale = o.writer.recheckStale, false
+	o.next = last
+	o.writer.unwritten, o.writer.writing = taken.uncredited(), true
+	o.writer.takes++
+	return taken, true
+}
+
+// isIdle reports whether the writer has nothing to do. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) isIdle() bool {
+	return len(o.next.Segments) == 0 && len(o.confirms) == 0 && !o.dead && !o.writer.recheckStale
+}
+
+// RecheckStale asks the writer to recheck the deliveries that it holds back.
+func (o *Outbox[D, B]) RecheckStale() {
+	o.Lock()
+	defer o.Unlock()
+	o.PutRecheck()
+}
+
+// PutRecheck is like RecheckStale. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) PutRecheck() {
+	o.writer.recheckStale = true
+	o.signal()
+}
+
+// WrittenTime is the timeout of AwaitWritten. It is needed because a client may send a close and
+// then stop reading.
+const WrittenTime = time.Second
+
+// AwaitWritten waits until the writer has written its current batch and reported it to the groups.
+func (o *Outbox[D, B]) AwaitWritten() {
+	until := time.Now().Add(WrittenTime)
+	defer time.AfterFunc(WrittenTime, o.Wake).Stop()
+	o.Lock()
+	defer o.Unlock()
+	for taken := o.writer.takes; o.writer.writing && o.writer.takes == taken && !o.dead && time.Now().Before(until); {
+		o.room.Wait()
+	}
+}
+
+// AwaitQueued waits until the writer has written or skipped all output that is queued now. It returns false
+// if the outbox is killed first.
+func (o *Outbox[D, B]) AwaitQueued() bool {
+	o.Lock()
+	defer o.Unlock()
+	last := o.writer.takes
+	if len(o.next.Segments) > 0 {
+		last++
+	}
+	for !o.dead && (o.writer.takes < last || (o.writer.takes == last && o.writer.writing)) {
+		o.room.Wait()
+	}
+	return !o.dead
+}
+
+// drainTime is the timeout of AwaitDrained. After that, the client counts as not reading.
+const drainTime = 2 * time.Second
+
+// AwaitDrained waits until the writer has written everything that is in the outbox now. It returns
+// false if that takes longer than drainTime.
+func (o *Outbox[D, B]) AwaitDrained() bool {
+	until := time.Now().Add(drainTime)
+	defer time.AfterFunc(drainTime, o.Wake).Stop()
+	o.Lock()
+	defer o.Unlock()
+	last := o.writer.takes // the last batch to wait for
+	if len(o.next.Segments) > 0 || o.writer.recheckStale {
+		last++
+	}
+	for o.writer.takes < last || (o.writer.takes == last && o.writer.writing) {
+		if o.dead || !time.Now().Before(until) {
+			return false
+		}
+		o.room.Wait()
+	}
+	return true
+}
+
+// End lets the writer drain the outbox and then exit. Anything queued later is dropped.
+func (o *Outbox[D, B]) End() {
+	o.Lock()
+	o.ending, o.writer.rests = true, false
+	o.writer.ready.Broadcast()
+	o.room.Broadcast()
+	o.Unlock()
+}
+
+// Drain is like end, but waits until the writer has exited. It then kills the outbox.
+func (o *Outbox[D, B]) Drain() {
+	o.End()
+	o.writer.running.Wait()
+	o.Kill()
+}
+
+// Kill makes the writer exit at once, and makes the reader stop waiting.
+func (o *Outbox[D, B]) Kill() {
+	o.Lock()
+	o.dead, o.writer.rests = true, false
+	o.next = Batch[D, B]{}
+	o.closingSignal.Notify()
+	o.writer.ready.Broadcast()
+	o.room.Broadcast()
+	o.Unlock()
+}
