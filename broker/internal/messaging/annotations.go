@@ -20,7 +20,7 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 	}
 	b.annotations = queue.AppendAnnotate(b.annotations, d.channelQueue.queue.ID, d.message, a)
 	d.channelQueue.settle(d.message, to)
-	ch.freePrefetch()
+	ch.prefetch.free()
 	if len(b.annotations) >= flushBytes {
 		b.flush()
 	}

@@ -61,18 +61,16 @@ func (c *Connection) IsBlocking() bool { return c.alarm.blocking.Load() }
 
 // WillPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
 // client at its next Pause.
-func (c *Connection) WillPublish() {
-	if c.IsBlocking() {
-		c.alarm.setPublishing()
-	}
-}
+func (c *Connection) WillPublish() { c.alarm.willPublish() }
 
 // BlockAtEachAlarm makes each alarm block the client at once. It serves a protocol that must withdraw the client's
 // permission to publish: see ReadDuringAlarms.
 func (c *Connection) BlockAtEachAlarm() { c.alarm.blockAtEachAlarm() }
 
 // HoldsPublishes reports whether Commit would publish messages. An alarm then blocks it like a publish.
-func (ch *Channel) HoldsPublishes() bool { return ch.tx != nil && ch.tx.bytes > 0 }
+func (ch *Channel) HoldsPublishes() bool {
+	return ch.transactions.open != nil && ch.transactions.open.bytes > 0
+}
 
 // WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.
 // REQUIRES: the reader has not paused yet.

@@ -15,13 +15,13 @@ const maxBridgedDeliveries = 1 << 15
 // takeBridgeHeader applies entry.BridgeHeader to the publish that is arriving, and returns the
 // properties without that header. The message still goes to the one queue that its route names.
 // REQUIRES: the connection belongs to a migration, and the publish goes to the default exchange.
-func (ch *Channel) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProperties {
+func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProperties {
 	headers, _ := properties.Headers()
 	field, found := headers.Lookup(entry.BridgeHeader)
 	if !found || field.Type != 'F' {
 		return properties
 	}
-	origin, in, c := amqp.RawTable(field.Bytes), &ch.incoming, ch.conn
+	origin, in, c := amqp.RawTable(field.Bytes), &p.incoming, p.parts
 	count, _ := origin.Lookup("deliveries")
 	deliveries, _ := count.Integer()
 	var settings queue.Settings

@@ -3,9 +3,7 @@ package messaging
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -18,18 +16,6 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 		apitypes.ReasonRedeliveryLoop: s.incidents.Loops(now),
 		apitypes.ReasonUnroutable:     s.incidents.Unroutable(now),
 	}
-}
-
-// noteUnroutable counts a publish that reached no queue. Only the exchange's first such publish after
-// each look takes a lock.
-func (ch *Channel) noteUnroutable(r *routing.Route) {
-	c := ch.conn
-	if r.Counts == nil || c.isLink || ch.incoming.retained || declare.IsReplyQueue(string(r.Key)) || r.Counts.Unrouted.Add(1) > 1 {
-		return
-	}
-	exchange, key, details := string(r.Exchange), string(r.Key), ch.details()
-	latest := apitypes.Case{Vhost: c.vhost, Exchange: &exchange, RoutingKey: &key, Channel: &details}
-	c.service.incidents.AddUnroutable(&r.Counts.Unrouted, latest)
 }
 
 // noteRedelivery notes a redelivered message, if it has returned many times.

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -20,15 +20,6 @@ const (
 	channelOpen uint32 = iota
 	channelFailed
 	channelClosed
-)
-
-// channelMode says how a channel treats publishes. The mode is chosen only once.
-type channelMode = uint32
-
-const (
-	modePlain channelMode = iota
-	modeConfirm
-	modeTx
 )
 
 // Channel is an ordered stream of a client's requests. It has its own consumers, unacked deliveries,
@@ -42,53 +33,41 @@ const (
 // Such a request ends in one of three ways: the method returns an error, Sink.Failed gets an error, or
 // the callback runs. The callback may run on any goroutine. It must not block, and usually calls Send.
 type Channel struct {
-	Declarer declare.Declarer // takes the requests that declare, bind, purge and delete
+	Publisher Publisher        // takes the publishes
+	Declarer  declare.Declarer // takes the requests that declare, bind, purge and delete
 
 	conn   *Connection
 	sink   Sink
-	number uint16
-	late   bool            // see TakesLatePublishes
 	id     queue.ChannelID // unique in the cluster
+	number uint16
 	state  atomic.Uint32
 	busy   chan struct{} // nil when no request is waiting
 
-	mode        atomic.Uint32 // a channelMode
-	incoming    incoming
-	tx          *transaction
-	replies     *consumer   // the last consumer of direct replies
-	pull        *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
-	uncommitted uncommitted
+	transactions transactions
+	prefetch     prefetch
+	tracer       tracer
+	counts       channelCounts
+
+	replies *consumer   // the last consumer of direct replies
+	pull    *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
 	releases    bool // see ReleaseAtClose
-
-	prefetch       atomic.Uint32 // for consumers created from now on
-	globalPrefetch atomic.Uint32 // see SetSharedPrefetch
-	awaitsRoom     atomic.Bool   // see window.admits
-	freed          int           // deliveries settled since the last call of freePrefetch
+	released    bool // guarded by the mutex of the connection's channelSet
 
 	groups        []*groupBuffer // the groups that know the channel's id
 	channelQueues map[channelQueueKey]*channelQueue
 	rejections    rejections
 	unacked       unacked // has a lock of its own
 
-	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
-	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
-
-	traces atomic.Pointer[channelTraces] // nil until a message matches a trace
-
-	released bool          // guarded by the mutex of the connection's channelSet
-	out      channelOutput // guarded by the outbox's lock
+	out channelOutput // guarded by the outbox's lock
 }
 
 // channelOutput holds a channel's state that changes in one step with the output. The outbox's lock guards it.
 type channelOutput struct {
-	counts         figures.Counters
-	confirms       confirms
-	dying          unfinishedRejections
-	acks           unstoredAcks
-	tags           map[string]*consumer
-	sharedPrefetch sharedPrefetch
+	dying unfinishedRejections
+	acks  unstoredAcks
+	tags  map[string]*consumer
 	// The client hears of a consumer's end only after the answer to its own deletion of the queue.
 	deleting  entry.QueueID // the queue that the client is deleting on this channel
 	cancelled []string      // the tags of the channel's consumers that this deletion has ended
@@ -98,7 +77,14 @@ type channelOutput struct {
 func newChannel(c *Connection, number uint16, id queue.ChannelID, sink Sink) *Channel {
 	ch := &Channel{conn: c, sink: sink, number: number, id: id}
 	ch.Declarer = declare.Declarer{Client: &c.declaring, Channel: declaringChannel{ch}}
-	ch.out.confirms.unsent.Encoder = sink
+	ch.tracer = tracer{tracedClient: &c.tracing, number: number}
+	ch.transactions = transactions{holding: &c.holding, tracer: &ch.tracer}
+	ch.prefetch = prefetch{outbox: &c.outbox}
+	ch.counts = channelCounts{mode: &ch.Publisher.mode, connection: &c.counters}
+	ch.Publisher = Publisher{
+		parts: &c.publishing, channel: ch, transactions: &ch.transactions, tracer: &ch.tracer, counts: &ch.counts,
+		confirms: confirms{tracer: &ch.tracer, unsent: outbox.Confirms{Encoder: sink}},
+	}
 	return ch
 }
 
@@ -170,7 +156,7 @@ func (ch *Channel) Fail(e *amqp.Error) {
 	if failed {
 		ch.conn.log.Info("channel closed", "channel", ch.number, "code", e.Code, "text", e.Text)
 		ch.release(func() {})
-		ch.dropContent()
+		ch.Publisher.dropContent()
 	}
 }
 
@@ -190,9 +176,9 @@ func (ch *Channel) release(done func()) {
 	}
 	failed := ch.failedDeliveries()
 	ch.unacked.drop()
-	ch.traceClose()
+	ch.tracer.traceClose()
 	groups := ch.groups
-	ch.dropTransaction()
+	ch.transactions.drop()
 	ch.groups, ch.channelQueues = nil, nil
 	wait := base.NewCountdown(len(groups)+1, done)
 	for _, b := range groups {
@@ -215,7 +201,7 @@ func (ch *Channel) Close(answer Encode) {
 	ctx, cancel := c.service.releaseContext()
 	releasing, released := context.WithCancel(ctx)
 	ch.release(released)
-	ch.dropContent()
+	ch.Publisher.dropContent()
 	go func() {
 		defer cancel()
 		if !ch.awaitAcks(ctx) {
@@ -233,7 +219,7 @@ func (ch *Channel) Close(answer Encode) {
 // Connection.End frees the remaining channels.
 func (ch *Channel) Forget() {
 	ch.state.Store(channelClosed)
-	ch.dropContent()
+	ch.Publisher.dropContent()
 	ch.conn.channels.forget(ch)
 }
 
@@ -243,4 +229,4 @@ func (ch *Channel) Forget() {
 // the client closed its socket while the broker had paused reading. In both cases, the client published
 // while it saw an open connection. A channel accepts them only if it uses neither confirms nor
 // transactions: if its publishes were dropped, the client could not find out.
-func (ch *Channel) TakesLatePublishes() bool { return ch.late }
+func (ch *Channel) TakesLatePublishes() bool { return ch.Publisher.late }

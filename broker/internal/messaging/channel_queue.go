@@ -82,7 +82,7 @@ func (ch *Channel) getterQueue(q *topology.Queue, b *groupBuffer) *channelQueue 
 func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.ConsumerID, arguments amqp.Table) *channelQueue {
 	if !slices.Contains(ch.groups, b) {
 		ch.groups = append(ch.groups, b)
-		if n := ch.globalPrefetch.Load(); n > 0 {
+		if n := ch.prefetch.global.Load(); n > 0 {
 			b.group.Limit(ch.id, n)
 		}
 	}
@@ -131,13 +131,13 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 	}
 }
 
-// noteOutcome traces the end of a delivery, and counts it for Channel.freePrefetch.
+// noteOutcome traces the end of a delivery, and counts it for prefetch.free.
 func (s *channelQueue) noteOutcome(message entry.MessageID, to Outcome) {
-	if s.channel.hasTracedDeliveries() {
+	if s.channel.tracer.hasTracedDeliveries() {
 		s.traceOutcome(message, to)
 	}
 	if !s.get {
-		s.channel.freed++
+		s.channel.prefetch.freed++
 	}
 }
 
@@ -185,14 +185,14 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, s
 			s.stream.grant(int(n))
 		}
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
-		counted.of(s.channel).Ack += n
+		counted.of(&s.channel.counts).Ack += n
 		s.acked = s.acked[:0]
 		return s.stream.Bookmark.AppendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
-		counted.of(s.channel).Ack += entry.Count(s.acked)
+		counted.of(&s.channel.counts).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)

@@ -29,6 +29,13 @@ func (a *clientAlarm) block(reason string) {
 	a.outbox.Broadcast()
 }
 
+// willPublish is like setPublishing, but takes no lock unless that would block the client.
+func (a *clientAlarm) willPublish() {
+	if a.blocking.Load() {
+		a.setPublishing()
+	}
+}
+
 // setPublishing blocks the client until the current alarm ends, if there is one.
 func (a *clientAlarm) setPublishing() {
 	a.outbox.Lock()

@@ -81,8 +81,8 @@ func (c *Connection) Release() {
 	c.awaitWritten(withoutAcks)
 	for _, ch := range channels {
 		ch.release(wait.Done)
-		ch.late = ch.mode.Load() == modePlain && c.life.takesLatePublishes()
-		if !ch.late {
+		ch.Publisher.late = ch.Publisher.mode.Load() == modePlain && c.life.takesLatePublishes()
+		if !ch.Publisher.late {
 			ch.Forget()
 		}
 	}

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -11,31 +12,35 @@ import (
 
 // EnableConfirms makes the channel confirm its publishes from now on. It numbers them from 1.
 func (ch *Channel) EnableConfirms() error {
-	if ch.mode.Load() == modeTx {
+	if ch.Publisher.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
 	ch.conn.counters.count(&ch.conn.tally) // Flush first, so that the statistics count earlier publishes as sent without confirms.
-	ch.mode.Store(modeConfirm)
+	ch.Publisher.mode.Store(modeConfirm)
 	return nil
 }
 
 // HasFailedPublish reports whether the channel has nacked a publish, or is about to, because the cluster has not
 // answered. If not, each nack so far stands for a queue's refusal. Safe from any goroutine.
-func (ch *Channel) HasFailedPublish() bool { return ch.failedPublish.Load() }
+func (ch *Channel) HasFailedPublish() bool { return ch.Publisher.confirms.failedPublish.Load() }
 
-// confirms is a channel's state in confirm mode. The outbox's lock guards it.
+// confirms holds the confirm tags of a channel's publishes, and how many of them are answered.
 type confirms struct {
-	// confirms.total counts all tags passed to inFlight.putConfirms. confirms.stored omits the nacked tags.
-	total, stored uint64
-	unsent        outbox.Confirms
-	// pace estimates whether the publisher waits for its confirms.
-	pace raftgroup.PublisherPace
+	tracer        *tracer
+	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
+	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
+
+	// The outbox's lock guards these fields.
+	total  uint64 // the publishes that have a confirm or a nack
+	stored uint64 // those that have a confirm
+	unsent outbox.Confirms
+	pace   raftgroup.PublisherPace // estimates whether the publisher waits for its confirms
 }
 
 // confirmRange is a run of one channel's publishes in a submission. The publishes have consecutive
 // tags and are consecutive ops.
 type confirmRange struct {
-	to          *Channel
+	to          *confirms
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
 	mandatory   bool // the publishes must reach a queue: see refuseOrphans

@@ -19,7 +19,7 @@ func TestClosedChannelGetsNoConfirms(t *testing.T) {
 	confirm := func(first, last uint64) {
 		o.Lock()
 		defer o.Unlock()
-		c.inFlight.putConfirms(ch, first, last, false)
+		c.inFlight.putConfirms(&ch.Publisher.confirms, first, last, false)
 	}
 	confirm(1, 2)
 	ch.Fail(amqp.NotFound("no queue"))

@@ -25,14 +25,16 @@ type Connection struct {
 	service *Service
 	peer    Peer
 	clientInfo
-	declaring declare.Client // shared by the Declarers of all channels
+	publishing publishParts   // shared by the Publishers of all channels
+	tracing    tracedClient   // shared by the tracers of all channels
+	declaring  declare.Client // shared by the Declarers of all channels
 
 	// The reader owns these parts.
 	cpu       readerSlot       // its CPU slot, and its waits
 	access    access.Checker   // what the user may do
 	router    routing.Router   // which queues a publish goes to
 	verifier  routing.Verifier // whether the routes are up to date
-	publisher publisher        // producers' names, and rewritten properties
+	producers producers        // producers' names, and rewritten properties
 	submitter submitter        // the ops that wait for the next flush
 	tally     tally            // the counts that are not in the shared counters yet
 	quota     quota            // the connection's place within the limits
@@ -62,7 +64,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c := &Connection{service: s, peer: peer, clientInfo: newClientInfo(&client, peer)}
 	info, out := &c.clientInfo, &c.outbox
 	out.Init(info.started, &spareDeliveries)
-	c.counters = counters{outbox: &out.Monitor}
+	c.counters = counters{outbox: &out.Monitor, types: &s.routing.Types}
 	c.alarm = clientAlarm{outbox: out, peer: peer}
 	c.inFlight = inFlight{outbox: out, counters: &c.counters, windows: outbox.Windows{Monitor: &out.Monitor}}
 	c.consumers = consumerSet{outbox: out, counters: &c.counters, client: info, crowd: &s.held.Consumers}
@@ -77,16 +79,21 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 		service: s, outbox: out, inFlight: &c.inFlight, counters: &c.counters, cpu: &c.cpu, tally: &c.tally, verifier: &c.verifier,
 		consumers: &c.consumers, cancelled: c.supervisor.consumerCancelled,
 	}
-	c.publisher = publisher{service: s, client: info}
+	c.producers = producers{service: s, client: info}
 	c.access = access.Checker{
 		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Log: info.log, User: info.user, Vhost: info.vhost, ClientID: info.clientID,
 	}
 	c.access.SetIdentity(client.Identity)
 	c.router = routing.Router{Broker: &s.routing, Access: &c.access, Submitter: &c.submitter, Vhost: info.vhost, Owner: info.id}
 	c.verifier = routing.Verifier{
-		Router: &c.router, Reader: &c.submitter, Input: peer, Producers: &c.publisher, Closing: out,
+		Router: &c.router, Reader: &c.submitter, Input: peer, Producers: &c.producers, Closing: out,
 		PromisesAll: client.PromisesAll, InProcess: client.InProcess,
 	}
+	c.publishing = publishParts{
+		clientInfo: info, service: s, alarm: &c.alarm, verifier: &c.verifier, access: &c.access, producers: &c.producers, holding: &c.holding,
+		cpu: &c.cpu, router: &c.router, tally: &c.tally, submitter: &c.submitter, inFlight: &c.inFlight, outbox: out,
+	}
+	c.tracing = tracedClient{service: s, client: info, peer: peer}
 	c.declaring = declare.Client{
 		Broker: &s.declaring, Access: &c.access, Log: info.log, Vhost: info.vhost, ID: info.id,
 		IsLink: info.isLink, IsStrict: info.properties[entry.StrictDeclareProperty] == true,
@@ -248,11 +255,11 @@ func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 
 // TakeUnrefreshed reports whether a publish without a confirm may have missed a queue since the last call, because this
 // broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
-func (c *Connection) TakeUnrefreshed() bool { return c.publisher.takeUnrefreshed() }
+func (c *Connection) TakeUnrefreshed() bool { return c.producers.takeUnrefreshed() }
 
 // SetSettled gives a sequence number of an MQTT client's publishes. Each publish up to that number is stored
 // already, or the client will never repeat it. This keeps the queues' records small.
-func (c *Connection) SetSettled(sequence uint64) { c.publisher.setSettled(sequence) }
+func (c *Connection) SetSettled(sequence uint64) { c.producers.setSettled(sequence) }
 
 // Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum
 // must return to 0. If all clients hold too much, the service closes some. Safe from any goroutine.

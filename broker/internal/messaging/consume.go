@@ -114,7 +114,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	id := c.service.newConsumerID()
 	s := &consumer{
 		id: id, tag: m.Tag, channel: ch, queue: q, channelQueue: ch.newChannelQueue(q, b, id, m.Arguments),
-		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.Load(), arguments: keptArguments(m.Arguments),
+		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.perConsumer.Load(), arguments: keptArguments(m.Arguments),
 		identities: identitiesFor(m.Arguments), stream: stream,
 	}
 	s.channelQueue.window = s.newWindow()

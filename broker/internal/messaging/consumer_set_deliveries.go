@@ -28,10 +28,10 @@ func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
 			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
 		}
-		if to.noAck || to.channel.globalPrefetch.Load() == 0 {
+		if to.noAck || to.channel.prefetch.global.Load() == 0 {
 			cs.outbox.PutDelivery(next)
 		} else {
-			to.channel.out.sharedPrefetch.offer(next, cs.outbox)
+			to.channel.prefetch.shared.offer(next, cs.outbox)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 	default:
 		counted.Get = 1
 	}
-	s.channel.out.counts.Add(&counted)
+	s.channel.counts.sum.Add(&counted)
 	cs.counters.sum.counts.Add(&counted)
 	if !r.Found {
 		if s.channel.IsOpen() {
@@ -65,26 +65,12 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 	})
 }
 
-// setSharedPrefetch changes the limit of a channel's sharedPrefetch.
-func (cs *consumerSet) setSharedPrefetch(ch *Channel, limit int) {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	ch.out.sharedPrefetch.set(limit, ch.unacked.len(), cs.outbox)
-}
-
-// freePrefetch makes room for n more deliveries in a channel's sharedPrefetch.
-func (cs *consumerSet) freePrefetch(ch *Channel, n int) {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	ch.out.sharedPrefetch.settled(n, cs.outbox)
-}
-
 // sendParked queues the deliveries of a consumer that a prefetch has stopped.
 func (cs *consumerSet) sendParked(s *consumer) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
 	cs.liftWindow(s)
-	s.channel.out.sharedPrefetch.sendAllTo(s, cs.outbox)
+	s.channel.prefetch.shared.sendAllTo(s, cs.outbox)
 }
 
 // replacePump stops the goroutine of a stream's consumer, and then runs another.

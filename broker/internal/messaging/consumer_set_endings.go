@@ -20,7 +20,7 @@ func (cs *consumerSet) finishCancel(s *consumer, answer bool) {
 	defer cs.outbox.Unlock()
 	cs.unregister(s.id)
 	cs.liftWindow(s)
-	s.channel.out.sharedPrefetch.sendAllTo(s, cs.outbox)
+	s.channel.prefetch.shared.sendAllTo(s, cs.outbox)
 	if answer {
 		cs.outbox.PutEnd(delivery{to: s, isEnd: true})
 	}
@@ -32,7 +32,7 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
 	cs.unregister(s.id)
-	out.sharedPrefetch.sendAllTo(s, cs.outbox) // A new leader may have delivered more. Those deliveries time out later.
+	s.channel.prefetch.shared.sendAllTo(s, cs.outbox) // A new leader may have delivered more. Those deliveries time out later.
 	if out.tags[s.tag] == s {
 		cs.dropTag(s.channel, s.tag)
 		cs.tellCancelled(s.channel, s.tag)
@@ -52,7 +52,7 @@ func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 		return // The client cancelled the consumer at the same time, or it was replaced.
 	}
 	cs.liftWindow(s)
-	out.sharedPrefetch.remove(s.tag)
+	s.channel.prefetch.shared.remove(s.tag)
 	cs.dropTag(s.channel, s.tag)
 	if out.deleting == s.queue.ID {
 		out.cancelled = append(out.cancelled, s.tag)
@@ -98,6 +98,6 @@ func (cs *consumerSet) closeChannel(ch *Channel) {
 		cs.liftWindow(s) // The writer then drops what it holds back.
 	}
 	ch.out.tags = nil
-	ch.out.sharedPrefetch.parked = nil
-	ch.out.confirms.unsent.Close()
+	ch.prefetch.shared.parked = nil
+	ch.Publisher.confirms.unsent.Close()
 }

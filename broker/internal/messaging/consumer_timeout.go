@@ -136,8 +136,8 @@ func (ch *Channel) takeBack(of subscription) {
 			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
 		})
 		if !from.get {
-			ch.freed += int(entry.Count(ranges))
+			ch.prefetch.freed += int(entry.Count(ranges))
 		}
 	}
-	ch.freePrefetch()
+	ch.prefetch.free()
 }

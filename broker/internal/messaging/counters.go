@@ -1,7 +1,10 @@
 package messaging
 
 import (
+	"sync/atomic"
+
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
@@ -14,7 +17,15 @@ type totals struct {
 // counters owns the shared counters of one connection and its channels. Safe from any goroutine.
 type counters struct {
 	outbox *outbox.Monitor
-	sum    totals // guarded by the outbox's lock
+	types  *routing.TypeCounts // of the whole broker
+	sum    totals              // guarded by the outbox's lock
+}
+
+// channelCounts holds the shared counters of one channel.
+type channelCounts struct {
+	sum        figures.Counters // guarded by the outbox's lock
+	mode       *atomic.Uint32   // the channel's mode, because publishes with confirms are counted apart
+	connection *counters
 }
 
 // count moves a goroutine's tally to the shared counters.
@@ -38,7 +49,7 @@ func (c *counters) totals() totals {
 func (c *counters) figuresOf(ch *Channel) (counts figures.Counters, consumers int, answered uint64) {
 	c.outbox.Lock()
 	defer c.outbox.Unlock()
-	counts = ch.out.counts
-	counts.Confirm = ch.out.confirms.stored
-	return counts, len(ch.out.tags), ch.out.confirms.total
+	counts = ch.counts.sum
+	counts.Confirm = ch.Publisher.confirms.stored
+	return counts, len(ch.out.tags), ch.Publisher.confirms.total
 }

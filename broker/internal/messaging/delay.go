@@ -12,8 +12,8 @@ import (
 //
 // The headers have no effect in two cases. An unroutable message is returned unchanged. A migration
 // passes messages that have had their delay.
-func (ch *Channel) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
-	in, c := &ch.incoming, ch.conn
+func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
+	in, c := &p.incoming, p.parts
 	if len(in.Route.Targets) == 0 || c.bridge {
 		return properties
 	}
@@ -23,5 +23,5 @@ func (ch *Channel) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 	if header == 0 {
 		return properties
 	}
-	return c.publisher.withNegatedDelay(properties, header)
+	return c.producers.withNegatedDelay(properties, header)
 }

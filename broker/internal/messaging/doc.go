@@ -32,7 +32,7 @@
 // The files of the requests:
 //
 //	queues, exchanges, bindings   queues.go, exchanges.go; subscriber.go for a queue with a bound
-//	publishes and confirms        publish.go, confirms.go, assembly.go; publisher.go for idempotent producers
+//	publishes and confirms        publish.go, confirms.go, assembly.go; producers.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	a close                       channel.go, closing.go; unstored_acks.go for its promise

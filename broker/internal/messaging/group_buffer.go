@@ -79,15 +79,15 @@ func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed b
 }
 
 // enqueue appends the channel's complete publish to the ops.
-func (b *groupBuffer) enqueue(ch *Channel, r *routing.Route, t *routing.Target, properties, body []byte) {
+func (b *groupBuffer) enqueue(from *Publisher, r *routing.Route, t *routing.Target, properties, body []byte) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
-	b.ops = ch.appendOrigin(b.ops, r, t)
-	b.ops = ch.incoming.Options.AppendPublish(b.ops, t.Queues, r.Exchange, r.Key, properties, len(body))
+	b.ops = from.appendOrigin(b.ops, r, t)
+	b.ops = from.incoming.Options.AppendPublish(b.ops, t.Queues, r.Exchange, r.Key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
-	b.unproved.Add(ch.incoming.Unproved)
+	b.unproved.Add(from.incoming.Unproved)
 	b.markDirty()
 }
 
@@ -95,7 +95,7 @@ func (b *groupBuffer) enqueue(ch *Channel, r *routing.Route, t *routing.Target, 
 // other groups must confirm the publish too.
 //
 // REQUIRES: prepare was called before the publish was appended.
-func (b *groupBuffer) confirmTo(to *Channel, tag uint64, mandatory bool, shared *sharedConfirm) {
+func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared *sharedConfirm) {
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
 		last := &b.confirms[n-1]

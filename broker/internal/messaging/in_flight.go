@@ -69,32 +69,31 @@ func (f *inFlight) complete(s *submission, v verdict) {
 }
 
 // confirmUnroutable confirms or nacks a publish that has reached no queue.
-func (f *inFlight) confirmUnroutable(ch *Channel, tag uint64, nack bool) {
+func (f *inFlight) confirmUnroutable(c *confirms, tag uint64, nack bool) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
 	if nack {
-		ch.failedPublish.Store(true)
+		c.failedPublish.Store(true)
 	} else {
 		f.counters.sum.counts.Confirm++
 	}
-	f.putConfirms(ch, tag, tag, nack)
+	f.putConfirms(c, tag, tag, nack)
 }
 
 // failPublish records that a publish was not submitted. It nacks the publish, unless the tag is 0.
-func (f *inFlight) failPublish(ch *Channel, tag uint64) {
+func (f *inFlight) failPublish(c *confirms, tag uint64) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
 	f.failed = true
 	if tag != 0 {
-		ch.failedPublish.Store(true)
-		f.putConfirms(ch, tag, tag, true)
+		c.failedPublish.Store(true)
+		f.putConfirms(c, tag, tag, true)
 	}
 }
 
 // putConfirms counts and queues the confirms or nacks for the tags in [first, last]. REQUIRES: the outbox's lock is held.
-func (f *inFlight) putConfirms(ch *Channel, first, last uint64, nack bool) {
-	ch.traceConfirms(first, last, nack)
-	c := &ch.out.confirms
+func (f *inFlight) putConfirms(c *confirms, first, last uint64, nack bool) {
+	c.tracer.traceConfirms(first, last, nack)
 	c.total += last - first + 1
 	if !nack {
 		c.stored += last - first + 1
@@ -112,7 +111,7 @@ func (f *inFlight) arePipelining(publishes []confirmRange) bool {
 	defer f.outbox.Unlock()
 	all := true
 	for _, r := range publishes {
-		c := &r.to.out.confirms
+		c := r.to
 		all = c.pace.IsPipelining(r.to.published.Load()-c.total) && all
 	}
 	return all

@@ -175,15 +175,15 @@ func newLateBroker(t *testing.T, mode func(*Channel) error) *lateBroker {
 }
 
 func (b *lateBroker) begin(exchange, key string) {
-	if err := b.ch.BeginPublish([]byte(exchange), []byte(key), false); err != nil {
+	if err := b.ch.Publisher.BeginPublish([]byte(exchange), []byte(key), false); err != nil {
 		b.t.Errorf("the publish is refused: %v", err)
 	}
 }
 
 // finish ends a publish that has no properties and no body.
 func (b *lateBroker) finish() {
-	if next, _, _ := b.ch.Expects(); next == PropertiesPart {
-		testsupport.Must(b.t, b.ch.SetProperties(amqp.RawProperties{0, 0}, 0))
+	if next, _, _ := b.ch.Publisher.Expects(); next == PropertiesPart {
+		testsupport.Must(b.t, b.ch.Publisher.SetProperties(amqp.RawProperties{0, 0}, 0))
 		b.ch.conn.Flush()
 	}
 }

@@ -57,7 +57,7 @@ func stallWithHeaders(t *testing.T, s *Service, headers, body []byte) stalledRea
 	t.Cleanup(func() { client.Close() })
 	c := newClient(s, socket)
 	s.connections.add(c)
-	ch := &Channel{conn: c, sink: bareBodies{pieces{size: len(body)}}}
+	ch := newChannel(c, 1, 1, bareBodies{pieces{size: len(body)}})
 	q := &topology.Queue{Name: "q"}
 	to := &consumer{channel: ch, queue: q, maxUnwritten: 512, channelQueue: &channelQueue{buffer: &groupBuffer{}, channel: ch, queue: q}}
 	bodies := &entryBodies{oneBody: oneBody{body: body}, headers: headers}

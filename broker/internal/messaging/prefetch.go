@@ -1,105 +1,57 @@
 package messaging
 
+import "sync/atomic"
+
+// prefetch owns a channel's limits on unacked deliveries, and lets further deliveries pass when the client settles some.
+type prefetch struct {
+	outbox *output
+
+	perConsumer atomic.Uint32  // for consumers created from now on
+	global      atomic.Uint32  // a copy of shared.limit, which needs no lock
+	shared      sharedPrefetch // guarded by the outbox's lock
+	awaitsRoom  atomic.Bool    // see window.admits
+	freed       int            // deliveries settled since the last call of free; belongs to the channel's owner
+}
+
 // SetPrefetch limits the unacked deliveries of each consumer that the channel creates later. The
 // number 0 means no limit.
-func (ch *Channel) SetPrefetch(n uint32) { ch.prefetch.Store(n) }
+func (ch *Channel) SetPrefetch(n uint32) { ch.prefetch.perConsumer.Store(n) }
 
 // SetSharedPrefetch limits the unacked deliveries of all the channel's consumers together, from now
 // on. The number 0 means no limit.
 func (ch *Channel) SetSharedPrefetch(n uint32) {
-	ch.globalPrefetch.Store(n)
-	ch.conn.consumers.setSharedPrefetch(ch, int(n))
+	ch.prefetch.setShared(n, &ch.unacked)
 	for _, b := range ch.groups {
 		b.group.Limit(ch.id, n)
 	}
 }
 
-// sharedPrefetch implements SetSharedPrefetch. It limits the total number of unacked
-// deliveries over all consumers of a channel.
-//
-// Each group enforces the limit separately. If a channel consumes from several groups, the total of
-// their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks
-// make room. The struct is unused while there is no limit. Only the consumerSet calls its methods, under the outbox's lock.
-type sharedPrefetch struct {
-	limit  int
-	sent   int // number of unsettled deliveries in the outbox or at the client
-	parked []delivery
+// setShared changes the shared limit. The channel's unacked deliveries count against it.
+func (p *prefetch) setShared(n uint32, held *unacked) {
+	p.global.Store(n)
+	p.outbox.Lock()
+	defer p.outbox.Unlock()
+	p.shared.set(int(n), held.len(), p.outbox)
 }
 
-// set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
-// deliveries, and is used only if there was no limit before.
-func (s *sharedPrefetch) set(limit, unacked int, o *output) {
-	if s.limit == 0 {
-		s.sent = unacked
-	}
-	s.limit = limit
-	s.sendParked(o)
-}
-
-// offer sends a delivery or parks it.
-func (s *sharedPrefetch) offer(d delivery, o *output) {
-	if s.sent >= s.limit {
-		s.parked = append(s.parked, d)
-		return
-	}
-	s.sent++
-	o.PutDelivery(d)
-}
-
-// settled makes room for n more deliveries.
-func (s *sharedPrefetch) settled(n int, o *output) {
-	s.sent = max(s.sent-n, 0)
-	s.sendParked(o)
-}
-
-func (s *sharedPrefetch) sendParked(o *output) {
-	for len(s.parked) > 0 && (s.limit == 0 || s.sent < s.limit) {
-		o.PutDelivery(s.parked[0])
-		s.parked[0] = delivery{}
-		s.parked = s.parked[1:]
-		s.sent++
-	}
-	if len(s.parked) == 0 {
-		s.parked = nil
-	}
-}
-
-// sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
-// limit, because the deliveries must precede the consumer's end.
-func (s *sharedPrefetch) sendAllTo(to *consumer, o *output) {
-	for _, d := range s.remove(to.tag) {
-		s.sent++
-		o.PutDelivery(d)
-	}
-}
-
-// remove removes and returns the parked deliveries for a consumer tag. After a relocation, some of them may be
-// for the consumer that had the tag in the queue's former group.
-func (s *sharedPrefetch) remove(tag string) (removed []delivery) {
-	kept := s.parked[:0]
-	for _, d := range s.parked {
-		if d.to.tag == tag {
-			removed = append(removed, d)
-		} else {
-			kept = append(kept, d)
-		}
-	}
-	clear(s.parked[len(kept):])
-	s.parked = kept
-	return removed
-}
-
-// freePrefetch tells the shared prefetch how many deliveries were settled since the
+// free tells the shared prefetch how many deliveries were settled since the
 // last call. It also wakes a writer that waits for room in a window.
-func (ch *Channel) freePrefetch() {
-	if ch.awaitsRoom.Load() {
-		ch.awaitsRoom.Store(false)
-		ch.conn.Resume()
+func (p *prefetch) free() {
+	if p.awaitsRoom.Load() {
+		p.awaitsRoom.Store(false)
+		p.outbox.RecheckStale()
 	}
-	n := ch.freed
-	ch.freed = 0
-	if n == 0 || ch.globalPrefetch.Load() == 0 {
+	n := p.freed
+	p.freed = 0
+	if n == 0 || p.global.Load() == 0 {
 		return
 	}
-	ch.conn.consumers.freePrefetch(ch, n)
+	p.freeShared(n)
+}
+
+// freeShared makes room for n more deliveries within the shared limit. Safe from any goroutine.
+func (p *prefetch) freeShared(n int) {
+	p.outbox.Lock()
+	defer p.outbox.Unlock()
+	p.shared.settled(n, p.outbox)
 }

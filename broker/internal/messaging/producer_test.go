@@ -16,9 +16,9 @@ func TestAProducersPublishIsRefusedWhileItsQueueIsHeld(t *testing.T) {
 		g := &recordingGroup{}
 		c := newClient(newTestService(nil, g), io.Discard)
 		ch := testChannel(c)
-		ch.incoming.Options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
-		ch.incoming.Route = &routing.Route{Relocating: isHeld, Targets: []routing.Target{{Buffer: c.submitter.buffer(1), Queues: []entry.QueueID{1}}}}
-		if err := ch.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
+		ch.Publisher.incoming.Options = queueargs.PublishOptions{Producer: []byte("p"), Sequence: 1}
+		ch.Publisher.incoming.Route = &routing.Route{Relocating: isHeld, Targets: []routing.Target{{Buffer: c.submitter.buffer(1), Queues: []entry.QueueID{1}}}}
+		if err := ch.Publisher.enqueue(amqp.RawProperties{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}
 		c.submitter.flush()

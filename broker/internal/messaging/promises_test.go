@@ -36,11 +36,11 @@ func (u *twoGroups) Failed(err error) { u.failed = err }
 
 func (u *twoGroups) publish() {
 	s := &u.ch.conn.submitter
-	u.ch.incoming.Route = &routing.Route{Targets: []routing.Target{
+	u.ch.Publisher.incoming.Route = &routing.Route{Targets: []routing.Target{
 		{Buffer: s.buffer(1), Queues: []entry.QueueID{1}, Early: true},
 		{Buffer: s.buffer(2), Queues: []entry.QueueID{2}, Early: true},
 	}}
-	testsupport.Must(u.t, u.ch.enqueue(amqp.RawProperties{0, 0}, nil))
+	testsupport.Must(u.t, u.ch.Publisher.enqueue(amqp.RawProperties{0, 0}, nil))
 }
 
 // answer completes a submission, and waits for all that follows from it.

@@ -9,11 +9,11 @@ import (
 
 // checkProperties checks the same properties of a publish as RabbitMQ does: user_id and
 // expiration.
-func (ch *Channel) checkProperties(properties amqp.RawProperties) error {
+func (p *Publisher) checkProperties(properties amqp.RawProperties) error {
 	if properties.Flags()&(amqp.FlagExpiration|amqp.FlagUserID) == 0 {
 		return nil
 	}
-	c := ch.conn
+	c := p.parts
 	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.IsImpersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}

@@ -1,11 +1,8 @@
 package messaging
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -158,62 +155,4 @@ func (s *consumer) retarget(err error) bool {
 	to.window = s.channelQueue.window
 	c.consumers.setPlace(s, q, to)
 	return true
-}
-
-// followRelocations redirects a transaction's publishes to the current groups of their queues.
-func (tx *transaction) followRelocations(c *Connection) {
-	for tx.relocations != c.service.metadata.Relocations() && len(tx.parts) > 0 {
-		tx.relocations = c.service.metadata.Relocations()
-		parts, held := tx.parts, false
-		tx.parts = nil
-		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.
-			for i := range parts {
-				p := &parts[i]
-				for _, ops := range append(p.full, p.ops) {
-					err := queue.EachPublish(ops, func(o *queue.PublishOp) { held = tx.redirect(c, p, o, relocated) || held })
-					if err != nil {
-						c.log.Error("publishes of a transaction can't be read", "err", err)
-					}
-				}
-			}
-		}
-		if held && c.submitter.AwaitRelocation(tx.relocations) {
-			tx.relocations = 0 // Force another check.
-		}
-	}
-}
-
-// redirect appends a publish to the transaction's part for each group that now has one of the
-// publish's queues. If relocated is set, redirect handles only the queues that changed group.
-// Otherwise it handles only the queues that did not. It reports whether one of the handled queues is
-// about to be relocated.
-func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
-	if relocated && tx.fansOut {
-		// The new group may also get this publish for another queue. If both copies named their
-		// producer, the group would drop one copy as a duplicate.
-		o.DropProducer()
-	}
-	to := make(map[*groupBuffer][]entry.QueueID)
-	for _, id := range o.Queues {
-		q := c.service.routing.CurrentRecord(&topology.Queue{ID: id, Group: from.buffer.id})
-		if (q.Group != from.buffer.id) != relocated {
-			continue
-		}
-		b := c.submitter.buffer(q.Group)
-		if b == nil {
-			b = from.buffer
-		}
-		to[b], held = append(to[b], id), held || q.Next != 0
-	}
-	for _, b := range slices.SortedFunc(maps.Keys(to), func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) }) {
-		p := tx.part(b)
-		p.quorum = c.service.quorums.Load().Stronger(p.quorum, from.quorum)
-		p.delays = p.delays || from.delays
-		p.needsQueue = p.needsQueue || from.needsQueue
-		if len(p.ops) >= txEntryBytes {
-			p.full, p.ops = append(p.full, p.ops), nil
-		}
-		p.ops = o.Append(p.ops, to[b])
-	}
-	return held
 }

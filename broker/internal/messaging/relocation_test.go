@@ -165,7 +165,7 @@ func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			u := newMovingQueue(t)
-			u.ch.prefetch.Store(9)
+			u.ch.prefetch.perConsumer.Store(9)
 			testsupport.Must(t, u.ch.Consume(t.Context(), spec, func(string) {}))
 			u.ch.Await()
 			u.move()
@@ -194,11 +194,11 @@ func (u *movingQueue) commit(moved, other replicate.Quorum, o queueargs.PublishO
 	t, s := u.t, &u.ch.conn.submitter
 	testsupport.Must(t, u.ch.EnableTransactions())
 	first := &routing.Route{Targets: []routing.Target{{Buffer: s.buffer(1), Queues: []entry.QueueID{1}, Quorum: moved}}}
-	u.ch.incoming = incoming{mandatory: mandatory, Publish: routing.Publish{Options: o}}
-	testsupport.Must(t, u.ch.tx.publish(u.ch, first, []byte{0, 0}, nil))
+	u.ch.Publisher.incoming = incoming{mandatory: mandatory, Publish: routing.Publish{Options: o}}
+	testsupport.Must(t, u.ch.transactions.open.publish(&u.ch.Publisher, first, []byte{0, 0}, nil))
 	second := &routing.Route{Targets: []routing.Target{{Buffer: s.buffer(2), Queues: []entry.QueueID{2}, Quorum: other}}}
-	u.ch.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
-	testsupport.Must(t, u.ch.tx.publish(u.ch, second, []byte{0, 0}, nil))
+	u.ch.Publisher.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
+	testsupport.Must(t, u.ch.transactions.open.publish(&u.ch.Publisher, second, []byte{0, 0}, nil))
 	u.move()
 	testsupport.Must(t, u.ch.Commit(t.Context(), func() { u.committed = true }))
 	synctest.Wait()
@@ -254,7 +254,7 @@ func TestAGetFindsAQueueThatHasSwitchedUnnoticed(t *testing.T) {
 				return nil
 			})
 			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
-			if counts := u.ch.out.counts; counts.Get != 1 || counts.GetEmpty != 0 {
+			if counts := u.ch.counts.sum; counts.Get != 1 || counts.GetEmpty != 0 {
 				t.Errorf("got %d messages and %d empty answers, want the new group's message", counts.Get, counts.GetEmpty)
 			}
 		})

@@ -73,18 +73,18 @@ func (ch *Channel) ReplyQueue() string {
 
 // withReplyQueue replaces declare.ReplyTo in a request's properties by the name of the channel's
 // reply queue. The result is valid until the channel receives its next message.
-func (ch *Channel) withReplyQueue(properties amqp.RawProperties) (amqp.RawProperties, error) {
+func (p *Publisher) withReplyQueue(properties amqp.RawProperties) (amqp.RawProperties, error) {
 	if properties.Flags()&amqp.FlagReplyTo == 0 {
 		return properties, nil
 	}
 	if name, _ := properties.ReplyTo(); string(name) != declare.ReplyTo {
 		return properties, nil
 	}
-	to := ch.ReplyQueue()
+	to := p.channel.ReplyQueue()
 	if to == "" {
 		return nil, amqp.PreconditionFailed("fast reply consumer does not exist")
 	}
-	in := &ch.incoming
+	in := &p.incoming
 	in.properties = properties.AppendWithReplyTo(in.properties[:0], to)
 	return in.properties, nil
 }

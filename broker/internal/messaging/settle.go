@@ -24,9 +24,9 @@ const (
 // transaction they wait for Commit instead.
 func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
 	one := func(tag uint64, d unackedDelivery) {
-		if ch.tx != nil {
-			ch.tx.settled = append(ch.tx.settled, txSettlement{tag, d, to})
-			ch.uncommitted.settlements.Add(1)
+		if ch.transactions.open != nil {
+			ch.transactions.open.settled = append(ch.transactions.open.settled, txSettlement{tag, d, to})
+			ch.transactions.uncommitted.settlements.Add(1)
 		} else {
 			d.channelQueue.settle(d.message, to)
 		}
@@ -41,13 +41,13 @@ func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
 	if !known && !ch.unacked.mayHaveExpired(tag) {
 		return amqp.PreconditionFailed("unknown delivery tag %d", tag)
 	}
-	ch.freePrefetch()
+	ch.prefetch.free()
 	return nil
 }
 
 // RequeueAll requeues all unacked deliveries at once, even in a transaction.
 func (ch *Channel) RequeueAll() {
 	ch.unacked.takeUpTo(0, func(_ uint64, d unackedDelivery) { d.channelQueue.settle(d.message, Nacked) })
-	ch.freePrefetch()
+	ch.prefetch.free()
 	ch.conn.submitter.flush()
 }

@@ -89,18 +89,18 @@ func (ch *Channel) details() apitypes.ChannelDetails {
 }
 
 func (ch *Channel) describe() apitypes.Channel {
-	c, id, mode := ch.conn, ch.details(), ch.mode.Load()
+	c, id, mode := ch.conn, ch.details(), ch.Publisher.mode.Load()
 	d := apitypes.Channel{
 		Name: id.Name, Number: id.Number, Node: id.Node, Vhost: c.vhost, User: c.user, State: "running",
 		Connection: apitypes.ConnectionDetails{Name: c.name, PeerHost: id.PeerHost, PeerPort: id.PeerPort, UserName: id.UserName},
 		Confirm:    mode == modeConfirm, Transactional: mode == modeTx,
-		Prefetch: ch.prefetch.Load(), GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
+		Prefetch: ch.prefetch.perConsumer.Load(), GlobalPrefetch: ch.prefetch.global.Load(), Unacked: uint64(ch.unacked.len()),
 	}
-	d.Uncommitted, d.AcksPending = uint64(ch.uncommitted.publishes.Load()), uint64(ch.uncommitted.settlements.Load())
+	d.Uncommitted, d.AcksPending = uint64(ch.transactions.uncommitted.publishes.Load()), uint64(ch.transactions.uncommitted.settlements.Load())
 	var answered uint64
 	d.Counters, d.Consumers, answered = c.counters.figuresOf(ch)
 	// Read the count of publishes last, so that it is never smaller than the count of confirms.
-	d.Unconfirmed = ch.published.Load() - answered
+	d.Unconfirmed = ch.Publisher.confirms.published.Load() - answered
 	return d
 }
 

@@ -73,16 +73,16 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		case m.Puller != nil && refusal == nil:
 		case m.Puller != nil:
 			return nil, refusal
-		case ch.prefetch.Load() == 0:
+		case ch.prefetch.perConsumer.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
 		case m.NoAck:
 			return nil, amqp.NotImplemented("automatic acknowledgement not supported by stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
-		case ch.globalPrefetch.Load() > 0:
+		case ch.prefetch.global.Load() > 0:
 			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
 		case refusal != nil:
 			return nil, refusal
 		}
-		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.Load())}
+		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.perConsumer.Load())}
 	}
 	r := &streamConsumer{
 		Selection: streams.Selection{
@@ -239,7 +239,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 // pump, and tells the leader how many messages to count.
 func (w *writer) writtenFromStream(d *delivery) {
 	to, messages := d.to, max(d.remaining, 1)
-	w.tally.of(to.channel).Deliver += uint64(messages)
+	w.tally.of(&to.channel.counts).Deliver += uint64(messages)
 	to.uncredited += int(messages)
 	if to.stream.unwritten--; to.stream.unwritten == 0 {
 		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)

@@ -74,32 +74,34 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 // it, the stream would take its repetition for a duplicate. The method keeps none of its arguments.
 //
 // REQUIRES: the channel has confirms.
-func (ch *Channel) AppendToStream(q *topology.Queue, p StreamProducer, entries []chunks.Published) {
-	c, size, messages := ch.conn, 0, uint64(0)
-	c.WillPublish()
+func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, entries []chunks.Published) {
+	c, size, messages := p.parts, 0, uint64(0)
+	c.alarm.willPublish()
 	for i := range entries {
 		size, messages = size+len(entries[i].Entry), messages+uint64(entries[i].Entry.Records())
 	}
-	c.tally.appended(ch, messages, uint64(size))
+	c.tally.appended(p.counts, messages, uint64(size))
 	b := c.submitter.buffer(q.Group)
 	quorums := c.service.quorums.Load()
 	quorum := quorums.OfQueue(q)
-	if p.claim != 0 {
+	if producer.claim != 0 {
 		quorum = quorums.OfNamedProducer(q)
 	}
 	b.prepare(true, quorum, false)
-	keepsValues := p.claim != 0 || (p.Name == "" && hasValue(entries))
+	keepsValues := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
 	if !keepsValues {
-		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, p.Name, entries) })
+		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer.Name, entries) })
 	} else {
-		b.addOp(func(ops []byte) []byte { return queue.AppendClaimedToStream(ops, q.ID, p.Name, p.claim, entries) })
+		b.addOp(func(ops []byte) []byte {
+			return queue.AppendClaimedToStream(ops, q.ID, producer.Name, producer.claim, entries)
+		})
 	}
-	tag := ch.nextTag()
+	tag := p.nextTag()
 	if c.service.isTapped() {
-		ch.traceAppend(q, tag, entries)
+		p.tracer.traceAppend(q, tag, entries)
 	}
-	b.confirmTo(ch, tag, true, nil)
-	b.patient = b.patient || p.Name != ""
+	b.confirmTo(&p.confirms, tag, true, nil)
+	b.patient = b.patient || producer.Name != ""
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}

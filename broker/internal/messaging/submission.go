@@ -49,26 +49,6 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 	b.submit(s, &b.submitter.cpu.slot, b.submitter.tally)
 }
 
-// submit submits the part of a transaction that belongs to one group. It runs on a goroutine that
-// Commit starts.
-//
-// The callback is called once for each submission, with an error if no leader accepts the
-// submission in time. A part with acks is kept even after that error, and is retried in full with
-// the next leader. The reason is that the channel has already forgotten the acked messages. If the
-// acks were dropped, those messages would be delivered again as new ones.
-func (p *txPart) submit(unproved routing.UnprovedRoutes, result func(txResult)) {
-	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
-			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
-		}}
-		if i == len(p.full) {
-			s.Settlements = p.settlements
-			s.relocated = p.relocated
-		}
-		p.buffer.submit(s, new(slots.Slot), new(tally))
-	}
-}
-
 // verdict is what the outcome of a submission means for its connection.
 type verdict struct {
 	nacksAll    bool // the submission as a whole has an error

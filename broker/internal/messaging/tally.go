@@ -13,12 +13,12 @@ import (
 // lock or atomic operation per message.
 // The shared counters are:
 //
-//	channelOutput.counts    the counts of one channel
+//	channelCounts.sum       the counts of one channel
 //	totals.counts           the counts of all channels of a connection
 //	totals.published        the publishes on those channels
 //	connections.mu.ended    the counts of the connections that have ended
-//	Service.exchanges       the counts of each exchange
-//	Service.counts.types    the counts of some exchange types
+//	routing.ExchangeCounts  the counts of each exchange
+//	routing.TypeCounts      the counts of some exchange types
 //
 // The outbox's lock guards the first three. The last two have atomic counters, which all
 // connections share. These atomic counters are updated once per batch.
@@ -34,7 +34,7 @@ type tally struct {
 
 type tallied struct {
 	figures.Counters
-	channel  *Channel
+	channel  *channelCounts
 	exchange *routing.ExchangeCounts // the exchange of the publishes; nil if there were none
 	queued   uint64                  // number of destination queues, summed over the publishes
 	// These fields are set only if the exchange's type is counted.
@@ -46,10 +46,10 @@ func (t *tally) isEmpty() bool { return len(t.entries) == 0 }
 
 // of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
 // outbox's lock is not held.
-func (t *tally) of(ch *Channel) *figures.Counters { return &t.entry(ch, nil).Counters }
+func (t *tally) of(ch *channelCounts) *figures.Counters { return &t.entry(ch, nil).Counters }
 
 // published counts a publish on route r. size is the body's length in bytes.
-func (t *tally) published(ch *Channel, r *routing.Route, size uint64) {
+func (t *tally) published(ch *channelCounts, r *routing.Route, size uint64) {
 	e := t.entry(ch, r.Counts)
 	e.Publish++
 	e.queued += r.Fanout
@@ -65,7 +65,7 @@ func (t *tally) published(ch *Channel, r *routing.Route, size uint64) {
 }
 
 // appended counts messages of the stream protocol, which have so many bytes together.
-func (t *tally) appended(ch *Channel, messages, size uint64) {
+func (t *tally) appended(ch *channelCounts, messages, size uint64) {
 	e := t.entry(ch, nil)
 	e.Publish, e.queued = e.Publish+messages, e.queued+messages
 	t.sizes.Bytes += size
@@ -73,7 +73,7 @@ func (t *tally) appended(ch *Channel, messages, size uint64) {
 }
 
 // entry returns the last entry if it matches the channel and exchange, or else appends a new one.
-func (t *tally) entry(ch *Channel, exchange *routing.ExchangeCounts) *tallied {
+func (t *tally) entry(ch *channelCounts, exchange *routing.ExchangeCounts) *tallied {
 	if n := len(t.entries); n > 0 {
 		last := &t.entries[n-1]
 		if last.channel == ch && (last.exchange == exchange || exchange == nil || last.exchange == nil) {
@@ -81,7 +81,7 @@ func (t *tally) entry(ch *Channel, exchange *routing.ExchangeCounts) *tallied {
 			return last
 		}
 		if n >= maxTallied {
-			ch.conn.counters.count(t)
+			ch.connection.count(t)
 		}
 	}
 	t.entries = append(t.entries, tallied{channel: ch, exchange: exchange})
@@ -100,14 +100,14 @@ func (t *tally) moveTo(sum *totals) {
 		if e.channel.mode.Load() == modeConfirm {
 			sum.published.Confirmable += e.Publish
 		}
-		e.channel.out.counts.Add(&e.Counters)
+		e.channel.sum.Add(&e.Counters)
 		sum.counts.Add(&e.Counters)
 		if e.exchange != nil {
 			e.exchange.In.Add(e.Publish)
 			e.exchange.Out.Add(e.queued)
 		}
 		if e.exchangeType != 0 {
-			e.channel.conn.service.routing.Types.Add(e.exchangeType, e.ofType)
+			e.channel.connection.types.Add(e.exchangeType, e.ofType)
 		}
 	}
 	clear(t.entries)

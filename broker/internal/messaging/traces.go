@@ -14,10 +14,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// A channel tells traces and the firehose what its client does: see traces_publish.go and traces_delivery.go.
-// Each message is examined when its bytes pass anyway. If it matches, the channel remembers it for its next step.
+// tracer owns a channel's traced messages, and tells the traces and the firehose what the channel's client does with them:
+// see traces_publish.go and traces_delivery.go. It examines a message when the bytes pass anyway. If the message matches a
+// trace, the tracer remembers it for its next step.
+type tracer struct {
+	*tracedClient
+	number uint16                        // of the channel
+	traces atomic.Pointer[channelTraces] // nil until a message matches a trace
+}
 
-// channelTraces exists once a message of the channel has matched a trace. It is safe from any goroutine.
+// tracedClient holds what the tracers of all channels of a connection share. It never changes.
+type tracedClient struct {
+	service *Service
+	client  *clientInfo
+	peer    Peer
+}
+
+// channelTraces holds the traced messages that wait for a confirm or an ack. It is safe from any goroutine.
 type channelTraces struct {
 	client   *clientInfo
 	protocol string
@@ -29,24 +42,24 @@ type channelTraces struct {
 	}
 }
 
-// isTapped is all that a message costs while nothing is traced.
+// isTapped reports whether any trace or firehose is on. While none is, tracing costs a message only this check.
 func (s *Service) isTapped() bool { return s.config.Tap.IsOn() }
 
 // scope returns the traces of the channel's vhost, or nil.
-func (ch *Channel) scope() *traces.Scope { return ch.conn.service.config.Tap.Of(ch.conn.vhost) }
+func (tr *tracer) scope() *traces.Scope { return tr.service.config.Tap.Of(tr.client.vhost) }
 
-// tracer returns ch.traces, which it creates if necessary.
-func (ch *Channel) tracer() *channelTraces {
-	if t := ch.traces.Load(); t != nil {
+// ensureTraces returns tr.traces, which it creates if necessary.
+func (tr *tracer) ensureTraces() *channelTraces {
+	if t := tr.traces.Load(); t != nil {
 		return t
 	}
 	var described apitypes.Connection
-	ch.conn.peer.Describe(&described)
-	t := &channelTraces{client: &ch.conn.clientInfo, protocol: described.Protocol}
+	tr.peer.Describe(&described)
+	t := &channelTraces{client: tr.client, protocol: described.Protocol}
 	t.mu.publishes = make(map[uint64][]*traces.Traced)
 	t.mu.deliveries = make(map[unackedDelivery]tracedDelivery)
-	ch.traces.CompareAndSwap(nil, t)
-	return ch.traces.Load()
+	tr.traces.CompareAndSwap(nil, t)
+	return tr.traces.Load()
 }
 
 // report reports a step of the channel's client.
@@ -57,11 +70,11 @@ func (t *channelTraces) report(m *traces.Traced, step traces.Step) {
 }
 
 // copyToFirehose adds the client to a copy, and publishes it.
-func (ch *Channel) copyToFirehose(m traces.Copy, bcc entry.Keys) {
-	c := ch.conn
-	m.Vhost, m.Connection, m.User, m.Channel = c.vhost, c.name, c.user, ch.number
+func (tr *tracer) copyToFirehose(m traces.Copy, bcc entry.Keys) {
+	c := tr.client
+	m.Vhost, m.Connection, m.User, m.Channel = c.vhost, c.name, c.user, tr.number
 	m.MoreKeys = moreKeys(m.Properties, bcc)
-	c.service.config.Firehose(m)
+	tr.service.config.Firehose(m)
 }
 
 // moreKeys returns the routing keys of a message's CC and BCC.
@@ -86,8 +99,8 @@ type entryMatcher struct {
 }
 
 // newEntryMatcher returns nil if no trace follows the stream's messages.
-func (ch *Channel) newEntryMatcher(q *topology.Queue, arriving bool) *entryMatcher {
-	scope := ch.conn.service.config.Tap.OfQueue(q.Vhost, q.Name)
+func (tr *tracer) newEntryMatcher(q *topology.Queue, arriving bool) *entryMatcher {
+	scope := tr.service.config.Tap.OfQueue(q.Vhost, q.Name)
 	if !scope.HasWatches() {
 		return nil
 	}

@@ -17,25 +17,25 @@ type tracedDelivery struct {
 }
 
 // traceDelivery examines a delivery before the client can have it. Only the writer calls it.
-func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
+func (tr *tracer) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	to := d.to
-	scope := ch.conn.service.config.Tap.OfQueue(ch.conn.vhost, to.queue.Name)
+	scope := tr.service.config.Tap.OfQueue(tr.client.vhost, to.queue.Name)
 	if scope == nil || d.isMark {
 		return
 	}
 	if to.stream != nil && to.stream.WholeChunks {
-		ch.traceChunk(to, body)
+		tr.traceChunk(to, body)
 		return
 	}
-	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body, Client: ch.conn.clientID}
+	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body, Client: tr.client.clientID}
 	if scope.HasFirehose() && !m.IsOfFirehose() {
-		ch.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
+		tr.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
 	}
 	traced := scope.Match(&m)
 	if traced == nil {
 		return
 	}
-	t := ch.tracer()
+	t := tr.ensureTraces()
 	t.report(traced, traces.Step{
 		Kind: traces.Delivered, Queue: to.queue.Name, Number: uint64(d.message), Consumer: to.tag, Redelivered: d.redelivered,
 		Exclusive: topology.ExclusiveNames(to.queue),
@@ -44,21 +44,21 @@ func (ch *Channel) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 		return
 	}
 	t.remember(unackedDelivery{to.channelQueue, d.message}, tracedDelivery{traced, to.tag})
-	if !ch.IsOpen() { // The close may have missed this delivery.
-		ch.traceClose()
+	if !to.channel.IsOpen() { // The close may have missed this delivery.
+		tr.traceClose()
 	}
 }
 
 // traceChunk is like traceDelivery, for the stream protocol.
-func (ch *Channel) traceChunk(to *consumer, c chunks.Chunk) {
-	x := ch.newEntryMatcher(to.queue, false)
+func (tr *tracer) traceChunk(to *consumer, c chunks.Chunk) {
+	x := tr.newEntryMatcher(to.queue, false)
 	if x == nil {
 		return
 	}
 	offset := c.First()
 	for e, rest, ok := chunks.CutEntry(c.Entries()); ok; e, rest, ok = chunks.CutEntry(rest) {
 		x.match(e, func(i int, m *traces.Traced) {
-			ch.tracer().report(m, traces.Step{Kind: traces.Delivered, Queue: to.queue.Name, Number: offset + uint64(i), Consumer: to.tag})
+			tr.ensureTraces().report(m, traces.Step{Kind: traces.Delivered, Queue: to.queue.Name, Number: offset + uint64(i), Consumer: to.tag})
 		})
 		offset += uint64(e.Records())
 	}
@@ -74,9 +74,9 @@ func (t *channelTraces) remember(key unackedDelivery, d tracedDelivery) {
 	t.unacked.Store(int64(len(t.mu.deliveries)))
 }
 
-// hasTracedDeliveries must have been true before a call of traceEnd.
-func (ch *Channel) hasTracedDeliveries() bool {
-	t := ch.traces.Load()
+// hasTracedDeliveries reports whether a traced delivery is unsettled. Call traceEnd only after it has returned true.
+func (tr *tracer) hasTracedDeliveries() bool {
+	t := tr.traces.Load()
 	return t != nil && t.unacked.Load() > 0
 }
 
@@ -105,7 +105,7 @@ func (s *channelQueue) traceEnd(id entry.MessageID, kind traces.Kind, reason tra
 }
 
 func (s *channelQueue) traceStep(id entry.MessageID, step traces.Step) {
-	t := s.channel.traces.Load()
+	t := s.channel.tracer.traces.Load()
 	d, ok := t.take(unackedDelivery{s, id})
 	if !ok {
 		return
@@ -121,7 +121,7 @@ func (s *channelQueue) isDeleted() (deleted bool) {
 
 // TraceEnd must precede Settle if the broker settles a delivery in its client's place. The step says what has happened.
 func (ch *Channel) TraceEnd(tag uint64, step *traces.Step) {
-	if !ch.hasTracedDeliveries() {
+	if !ch.tracer.hasTracedDeliveries() {
 		return
 	}
 	if d, ok := ch.unacked.peek(tag); ok {
@@ -143,7 +143,7 @@ func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
 
 func (s *channelQueue) traceRequeue(id entry.MessageID, reason traces.Reason) {
 	if s.isDeleted() {
-		s.channel.traces.Load().take(unackedDelivery{s, id}) // The message has ended with its queue.
+		s.channel.tracer.traces.Load().take(unackedDelivery{s, id}) // The message has ended with its queue.
 		return
 	}
 	s.traceEnd(id, traces.Requeued, reason)
@@ -155,18 +155,18 @@ func (s *channelQueue) traceWritten(id entry.MessageID) { s.traceEnd(id, traces.
 // traceTimeout ends the deliveries that a consumer has held for too long.
 func (s *channelQueue) traceTimeout(ranges []entry.Range) {
 	for _, r := range ranges {
-		for id := r.First; id <= r.Last && s.channel.hasTracedDeliveries(); id++ {
+		for id := r.First; id <= r.Last && s.channel.tracer.hasTracedDeliveries(); id++ {
 			s.traceEnd(id, traces.Requeued, traces.ConsumerTimeout)
 		}
 	}
 }
 
 // traceClose ends all deliveries. Safe from any goroutine.
-func (ch *Channel) traceClose() {
-	if !ch.hasTracedDeliveries() {
+func (tr *tracer) traceClose() {
+	if !tr.hasTracedDeliveries() {
 		return
 	}
-	t := ch.traces.Load()
+	t := tr.traces.Load()
 	for _, d := range t.allDeliveries() {
 		d.channelQueue.traceRequeue(d.message, traces.ChannelClosed)
 	}

@@ -11,15 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// tracePublish examines the channel's complete publish, before it is submitted. The field is the stored form of its
-// properties, and the tag is its confirm tag, or 0.
-func (ch *Channel) tracePublish(r *routing.Route, tag uint64, field, body []byte) {
-	scope := ch.scope()
-	if scope == nil || uint64(len(body)) != ch.incoming.size { // The body began to arrive before the trace, and was dropped.
+// tracePublish examines a complete publish, before it is submitted. tx is its transaction or nil, and tag is its confirm
+// tag or 0. The field is the stored form of its properties.
+func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, tag uint64, field, body []byte) {
+	scope := tr.scope()
+	if scope == nil || uint64(len(body)) != in.size { // The body began to arrive before the trace, and was dropped.
 		return
 	}
-	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !ch.conn.isLink}
-	m.Client = ch.conn.clientID
+	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}
+	m.Client = tr.client.clientID
 	if m.IsOfFirehose() {
 		return
 	}
@@ -28,32 +28,32 @@ func (ch *Channel) tracePublish(r *routing.Route, tag uint64, field, body []byte
 		return
 	}
 	_, bcc := entry.CutBCC(field)
-	queues, exclusive := ch.conn.service.queueNames(r)
+	queues, exclusive := tr.service.queueNames(r)
 	if scope.HasFirehose() {
-		ch.copyToFirehose(traces.Copy{Message: m, Queues: queues}, bcc)
+		tr.copyToFirehose(traces.Copy{Message: m, Queues: queues}, bcc)
 	}
 	if traced != nil {
-		step := ch.stepOfPublish(r, queues)
+		step := tr.stepOfPublish(in, tx, r, tag, queues)
 		step.Exclusive = exclusive
-		step.Exchanges = ch.passedExchanges(r, m.Properties, bcc, queues)
-		ch.reportPublish(traced, tag, step)
+		step.Exchanges = tr.passedExchanges(r, m.Properties, bcc, queues)
+		tr.reportPublish(tx, traced, tag, step)
 	}
 }
 
-func (ch *Channel) stepOfPublish(r *routing.Route, queues []string) traces.Step {
-	in := &ch.incoming
+// stepOfPublish describes what happens to a publish: its queues, or why it reaches none.
+func (tr *tracer) stepOfPublish(in *incoming, tx *transaction, r *routing.Route, tag uint64, queues []string) traces.Step {
 	switch {
 	case len(queues) == 0 && in.retained:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Retained}
 	case len(r.Targets) == 0 && in.mandatory:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Returned}
-	case len(queues) == 0 && ch.conn.service.reachesHistory(r):
+	case len(queues) == 0 && tr.service.reachesHistory(r):
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.InHistory}
 	case len(queues) == 0:
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
-	case ch.tx != nil:
+	case tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	case in.Options.Sequence > 0 && ch.mode.Load() == modePlain && (in.Unrefreshed || r.Relocating): // No nack will tell.
+	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating): // No nack will tell.
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
 	case in.Options.Delay.For > 0:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.Options.Delay.For.String()}
@@ -89,10 +89,10 @@ func (s *Service) reachesHistory(r *routing.Route) (reaches bool) {
 	return reaches
 }
 
-// passedExchanges routes a publish again, so that no route has to keep its exchanges. It returns nil if that leads
-// to other queues, as it may after a random choice.
-func (ch *Channel) passedExchanges(r *routing.Route, p amqp.RawProperties, bcc entry.Keys, queues []string) (passed []string) {
-	s := ch.conn.service
+// passedExchanges returns the exchanges that a publish has passed. Routes don't keep those, so it routes the publish again.
+// It returns nil if that leads to other queues, as it may after a random choice.
+func (tr *tracer) passedExchanges(r *routing.Route, p amqp.RawProperties, bcc entry.Keys, queues []string) (passed []string) {
+	s := tr.service
 	m := topology.Message{Key: r.Key, More: moreKeys(p, bcc), Properties: p, IsLocal: s.config.Leads, Passed: &passed}
 	m.Headers = func() amqp.Table {
 		raw, _ := p.Headers()
@@ -101,7 +101,7 @@ func (ch *Channel) passedExchanges(r *routing.Route, p amqp.RawProperties, bcc e
 	}
 	var reached []*topology.Queue
 	s.metadata.View(func(state *topology.State) {
-		reached, _, _ = state.RouteMessage(ch.conn.vhost, r.Exchange, m, nil) // A deleted exchange leads nowhere.
+		reached, _, _ = state.RouteMessage(tr.client.vhost, r.Exchange, m, nil) // A deleted exchange leads nowhere.
 	})
 	names := topology.VisibleNames(reached)
 	slices.Sort(names)
@@ -112,25 +112,25 @@ func (ch *Channel) passedExchanges(r *routing.Route, p amqp.RawProperties, bcc e
 }
 
 // traceAppend is like tracePublish, for the stream protocol. As in RabbitMQ, the firehose gets no copy.
-func (ch *Channel) traceAppend(q *topology.Queue, tag uint64, entries []chunks.Published) {
-	x := ch.newEntryMatcher(q, true)
+func (tr *tracer) traceAppend(q *topology.Queue, tag uint64, entries []chunks.Published) {
+	x := tr.newEntryMatcher(q, true)
 	if x == nil {
 		return
 	}
 	for i := range entries {
 		x.match(entries[i].Entry, func(_ int, m *traces.Traced) {
-			ch.reportPublish(m, tag, traces.Step{Kind: traces.Published, Queues: []string{q.Name}})
+			tr.reportPublish(nil, m, tag, traces.Step{Kind: traces.Published, Queues: []string{q.Name}})
 		})
 	}
 }
 
 // reportPublish reports a publish, and remembers it until its confirm or the end of its transaction.
-func (ch *Channel) reportPublish(m *traces.Traced, tag uint64, step traces.Step) {
-	t := ch.tracer()
+func (tr *tracer) reportPublish(tx *transaction, m *traces.Traced, tag uint64, step traces.Step) {
+	t := tr.ensureTraces()
 	t.report(m, step)
 	switch {
-	case ch.tx != nil && m.Remember():
-		ch.tx.traced = append(ch.tx.traced, m)
+	case tx != nil && m.Remember():
+		tx.traced = append(tx.traced, m)
 	case tag != 0 && m.Remember():
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -140,15 +140,15 @@ func (ch *Channel) reportPublish(m *traces.Traced, tag uint64, step traces.Step)
 
 // traceRefusal reports a publish that fails before its body has arrived. Its properties are nil if those are
 // missing too.
-func (ch *Channel) traceRefusal(exchange, key []byte, p amqp.RawProperties, err error) {
-	if m := ch.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, Client: ch.conn.clientID, IsArriving: true}); m != nil {
-		ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: err.Error()})
+func (tr *tracer) traceRefusal(exchange, key []byte, p amqp.RawProperties, err error) {
+	if m := tr.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, Client: tr.client.clientID, IsArriving: true}); m != nil {
+		tr.ensureTraces().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: err.Error()})
 	}
 }
 
 // traceConfirms forgets the publishes with the given tags, and reports those that are nacked. Safe from any goroutine.
-func (ch *Channel) traceConfirms(first, last uint64, nack bool) {
-	t := ch.traces.Load()
+func (tr *tracer) traceConfirms(first, last uint64, nack bool) {
+	t := tr.traces.Load()
 	if t == nil {
 		return
 	}
@@ -166,21 +166,21 @@ func (ch *Channel) traceConfirms(first, last uint64, nack bool) {
 }
 
 // traceCommit forgets a transaction's publishes, and reports them if the commit has failed. It returns err.
-func (ch *Channel) traceCommit(tx *transaction, err error) error {
+func (tr *tracer) traceCommit(tx *transaction, err error) error {
 	for _, m := range tx.traced {
 		if err != nil {
 			detail := "the commit has failed, but some queues may have the message: " + err.Error()
-			ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: detail})
+			tr.ensureTraces().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: detail})
 		}
 		m.Forget()
 	}
 	return err
 }
 
-// traceRollback reports and forgets the publishes of the channel's transaction.
-func (ch *Channel) traceRollback() {
-	for _, m := range ch.tx.traced {
-		ch.tracer().report(m, traces.Step{Kind: traces.Refused, Reason: traces.RolledBack})
+// traceRollback reports and forgets the publishes of a transaction.
+func (tr *tracer) traceRollback(tx *transaction) {
+	for _, m := range tx.traced {
+		tr.ensureTraces().report(m, traces.Step{Kind: traces.Refused, Reason: traces.RolledBack})
 		m.Forget()
 	}
 }

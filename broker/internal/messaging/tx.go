@@ -43,14 +43,23 @@ type transaction struct {
 	refusal error
 }
 
+// transactions owns a channel's open transaction, and gives its memory back if it is dropped.
+type transactions struct {
+	holding *holding
+	tracer  *tracer
+
+	open        *transaction // nil unless the channel has transactions
+	uncommitted uncommitted
+}
+
 // uncommitted counts the contents of a channel's open transaction. Any goroutine may read it.
 type uncommitted struct{ publishes, settlements atomic.Uint32 }
 
-// beginTransaction gives the channel an empty transaction.
-func (ch *Channel) beginTransaction() {
-	ch.tx = new(transaction)
-	ch.uncommitted.publishes.Store(0)
-	ch.uncommitted.settlements.Store(0)
+// begin gives the channel an empty transaction.
+func (ts *transactions) begin() {
+	ts.open = new(transaction)
+	ts.uncommitted.publishes.Store(0)
+	ts.uncommitted.settlements.Store(0)
 }
 
 // txPart holds a transaction's ops for one group.
@@ -78,26 +87,26 @@ type txSettlement struct {
 
 // EnableTransactions makes the channel's publishes and settlements wait for Commit from now on.
 func (ch *Channel) EnableTransactions() error {
-	if ch.mode.Load() == modeConfirm {
+	if ch.Publisher.mode.Load() == modeConfirm {
 		return amqp.PreconditionFailed("cannot switch from confirm to tx mode")
 	}
-	if ch.tx == nil {
-		ch.beginTransaction()
+	if ch.transactions.open == nil {
+		ch.transactions.begin()
 	}
-	ch.mode.Store(modeTx)
+	ch.Publisher.mode.Store(modeTx)
 	return nil
 }
 
 // publish buffers the channel's complete publish. It returns an error if that makes the transaction too large.
-func (tx *transaction) publish(ch *Channel, r *routing.Route, properties, body []byte) error {
-	mandatory, o := ch.incoming.mandatory, &ch.incoming.Options
+func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, body []byte) error {
+	mandatory, o := from.incoming.mandatory, &from.incoming.Options
 	if len(tx.parts) == 0 {
 		tx.relocations = r.Relocations
 	}
-	tx.unproved.Add(ch.incoming.Unproved)
+	tx.unproved.Add(from.incoming.Unproved)
 	tx.fansOut = tx.fansOut || r.Movable > 1
 	switch {
-	case !ch.incoming.Unrefreshed:
+	case !from.incoming.Unrefreshed:
 	case len(r.Targets) == 0:
 		tx.refusal = partialCompletion()
 	default:
@@ -105,7 +114,7 @@ func (tx *transaction) publish(ch *Channel, r *routing.Route, properties, body [
 	}
 	before := len(tx.returns)
 	if len(r.Targets) == 0 && mandatory {
-		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
+		tx.returns = from.channel.appendReturn(tx.returns, r, properties, body)
 	}
 	added := len(tx.returns) - before
 	for i := range r.Targets {
@@ -115,28 +124,28 @@ func (tx *transaction) publish(ch *Channel, r *routing.Route, properties, body [
 			p.full, p.ops = append(p.full, p.ops), nil
 		}
 		before := len(p.ops)
-		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, p.buffer.quorumFor(t, o.MinQuorum))
+		p.quorum = from.parts.service.quorums.Load().Stronger(p.quorum, p.buffer.quorumFor(t, o.MinQuorum))
 		p.needsQueue = p.needsQueue || (mandatory && len(r.Targets) == 1)
 		p.delays = p.delays || o.Delay.For > 0
-		p.ops = ch.appendOrigin(p.ops, r, t)
+		p.ops = from.appendOrigin(p.ops, r, t)
 		p.ops = append(o.AppendPublish(p.ops, t.Queues, r.Exchange, r.Key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.Queues)*referenceBytes
 	}
-	ch.uncommitted.publishes.Add(1)
+	from.transactions.uncommitted.publishes.Add(1)
 	tx.bytes += added
-	ch.conn.Hold(added)
-	if tx.bytes > maxTxBytes+int(ch.conn.service.config.MaxMessageSize) {
+	from.parts.holding.add(added)
+	if tx.bytes > maxTxBytes+int(from.parts.service.config.MaxMessageSize) {
 		return amqp.PreconditionFailed("transaction larger than %d bytes", maxTxBytes)
 	}
 	return nil
 }
 
-// dropTransaction forgets a closing channel's open transaction, if it has one.
-func (ch *Channel) dropTransaction() {
-	if ch.tx != nil {
-		ch.traceRollback()
-		ch.conn.Hold(-ch.tx.bytes)
-		ch.tx = nil
+// drop forgets a closing channel's open transaction, if it has one.
+func (ts *transactions) drop() {
+	if ts.open != nil {
+		ts.tracer.traceRollback(ts.open)
+		ts.holding.add(-ts.open.bytes)
+		ts.open = nil
 	}
 }
 
@@ -153,14 +162,14 @@ func (tx *transaction) part(b *groupBuffer) *txPart {
 
 // Commit submits the transaction and answers when every group has applied its part.
 func (ch *Channel) Commit(ctx context.Context, answer func()) error {
-	if ch.mode.Load() != modeTx {
+	if ch.Publisher.mode.Load() != modeTx {
 		return amqp.PreconditionFailed("channel is not transactional")
 	}
-	tx := ch.tx
+	tx := ch.transactions.open
 	if tx.refusal != nil {
 		return cmp.Or(ch.Rollback(), tx.refusal)
 	}
-	ch.beginTransaction()
+	ch.transactions.begin()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
 	later := tx.takeDependent(ch.conn.service)
@@ -210,7 +219,7 @@ func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tal
 		p.relocated = s.appendRelocated(p.relocated)
 		p.ops, p.settlements = s.appendOps(p.ops, p.settlements, slot, counted)
 	}
-	ch.freePrefetch()
+	ch.prefetch.free()
 }
 
 // requireMajority makes the part complete only when no election can undo it.
@@ -258,16 +267,36 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) (all txResult)
 // Rollback drops the transaction's publishes. The deliveries that the transaction settled become
 // unacked again.
 func (ch *Channel) Rollback() error {
-	if ch.mode.Load() != modeTx {
+	if ch.Publisher.mode.Load() != modeTx {
 		return amqp.PreconditionFailed("channel is not transactional")
 	}
-	settled := ch.tx.settled
-	ch.dropTransaction()
-	ch.beginTransaction()
+	settled := ch.transactions.open.settled
+	ch.transactions.drop()
+	ch.transactions.begin()
 	for _, s := range settled {
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
 		ch.conn.supervisor.watch(from.timeout(from.queue)) // The checks may have ended meanwhile.
 	}
 	return nil
+}
+
+// submit submits the part of a transaction that belongs to one group. It runs on a goroutine that
+// Commit starts.
+//
+// The callback is called once for each submission, with an error if no leader accepts the
+// submission in time. A part with acks is kept even after that error, and is retried in full with
+// the next leader. The reason is that the channel has already forgotten the acked messages. If the
+// acks were dropped, those messages would be delivered again as new ones.
+func (p *txPart) submit(unproved routing.UnprovedRoutes, result func(txResult)) {
+	for i, ops := range append(p.full, p.ops) {
+		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
+			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
+		}}
+		if i == len(p.full) {
+			s.Settlements = p.settlements
+			s.relocated = p.relocated
+		}
+		p.buffer.submit(s, new(slots.Slot), new(tally))
+	}
 }

@@ -35,7 +35,7 @@ const leavingGrace = time.Second
 
 // PrecedeAcks says that the client's acks on other channels will follow the open transaction's commit. That commit then
 // waits for a majority, whatever the ack quorum of its queues. REQUIRES: the channel has transactions.
-func (ch *Channel) PrecedeAcks() { ch.tx.precedes = true }
+func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
 // takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
 // none must wait. REQUIRES: the parts hold only publishes.
@@ -103,7 +103,7 @@ func (p *txPart) appendDependentAcks(acks []txSettlement) {
 func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *transaction) error {
 	c := ch.conn
 	first := tx.commit(ctx, c)
-	err := ch.traceCommit(tx, first.err)
+	err := ch.tracer.traceCommit(tx, first.err)
 	if err != nil || later == nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func (tx *transaction) noteAcked(ch *Channel, counted *tally) {
 	for _, s := range tx.settled {
 		s.delivery.channelQueue.noteOutcome(s.delivery.message, Acked)
 	}
-	counted.of(ch).Ack += uint64(len(tx.settled))
-	ch.freePrefetch()
+	counted.of(&ch.counts).Ack += uint64(len(tx.settled))
+	ch.prefetch.free()
 }
 
 // outlastClient is like context.WithTimeout, but the result ends only leavingGrace after the request's context. A client

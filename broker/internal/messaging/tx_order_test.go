@@ -40,11 +40,11 @@ func (w worker) publish(to entry.GroupID, size int, sequence uint64) {
 		Relocations: w.state.Applied(),
 		Targets:     []routing.Target{{Buffer: w.ch.conn.submitter.buffer(to), Queues: []entry.QueueID{2}, Quorum: replicate.QuorumLeader}},
 	}
-	w.ch.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
+	w.ch.Publisher.incoming = incoming{Publish: routing.Publish{Options: queueargs.PublishOptions{MinQuorum: replicate.QuorumLeader}}}
 	if sequence > 0 {
-		w.ch.incoming.Options.Producer, w.ch.incoming.Options.Sequence = []byte("p"), sequence
+		w.ch.Publisher.incoming.Options.Producer, w.ch.Publisher.incoming.Options.Sequence = []byte("p"), sequence
 	}
-	testsupport.Must(w.t, w.ch.tx.publish(w.ch, r, []byte{0, 0}, make([]byte, size)))
+	testsupport.Must(w.t, w.ch.transactions.open.publish(&w.ch.Publisher, r, []byte{0, 0}, make([]byte, size)))
 }
 
 func (w worker) commit(ctx context.Context, to Outcome) {
@@ -142,7 +142,7 @@ func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorker(t)
 				w.publish(1, 0, c.sequence)
-				w.ch.tx.parts[0].needsQueue = c.mandatory
+				w.ch.transactions.open.parts[0].needsQueue = c.mandatory
 				w.commit(t.Context(), Acked)
 				whole := w.take(1, true)[0]
 				ack := queue.AppendSettleIfStored(nil, 1, []entry.Range{{First: 1, Last: 1}})
@@ -260,8 +260,8 @@ func TestTheConfirmOfALinkWaitsForAMajority(t *testing.T) {
 		u.change(ops)
 		u.ch.conn.isLink = isLink
 		testsupport.Must(t, u.ch.EnableConfirms())
-		testsupport.Must(t, u.ch.BeginPublish(nil, []byte("weak"), false))
-		testsupport.Must(t, u.ch.SetProperties(amqp.RawProperties{0, 0}, 0))
+		testsupport.Must(t, u.ch.Publisher.BeginPublish(nil, []byte("weak"), false))
+		testsupport.Must(t, u.ch.Publisher.SetProperties(amqp.RawProperties{0, 0}, 0))
 		u.ch.conn.Flush()
 		if got := u.groups[2].taken[0].Quorum; got != want {
 			t.Errorf("link: %t; the confirm waits for the quorum %v, want %v", isLink, got, want)

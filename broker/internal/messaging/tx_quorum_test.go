@@ -18,10 +18,10 @@ func TestATransactionWaitsForTheStrongestQuorumOfItsPublishes(t *testing.T) {
 		conn.service.held.SetLimits(1 << 30)
 		conn.service.SetReplicas(5)
 		tx, ch := &transaction{}, testChannel(conn)
-		ch.incoming.Options.MinQuorum = leader // No header asks for more.
+		ch.Publisher.incoming.Options.MinQuorum = leader // No header asks for more.
 		for _, quorum := range []replicate.Quorum{c.first, c.second} {
 			r := &routing.Route{Targets: []routing.Target{{Buffer: conn.submitter.buffer(1), Queues: []entry.QueueID{1}, Quorum: quorum}}}
-			testsupport.Must(t, tx.publish(ch, r, []byte{0, 0}, nil))
+			testsupport.Must(t, tx.publish(&ch.Publisher, r, []byte{0, 0}, nil))
 		}
 		if got := tx.parts[0].quorum; got != c.want {
 			t.Errorf("after publishes with the quorums %v and %v, the commit waits for %v, want %v", c.first, c.second, got, c.want)

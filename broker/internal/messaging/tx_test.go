@@ -45,7 +45,7 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	ch, tx := testChannel(c), &transaction{}
 	r := &routing.Route{Targets: []routing.Target{{Buffer: &groupBuffer{submitter: &c.submitter}, Queues: make([]entry.QueueID, 3000)}}}
 	for n := range 60_000 {
-		if err := tx.publish(ch, r, []byte{0, 0}, nil); err != nil {
+		if err := tx.publish(&ch.Publisher, r, []byte{0, 0}, nil); err != nil {
 			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
 				t.Errorf("after %d messages got %v, want error 406 after at least 1000", n, err)
 			}
@@ -63,7 +63,9 @@ func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
 		c.service.held.SetLimits(1 << 30)
 		tx, r := &transaction{}, &routing.Route{Targets: []routing.Target{{Buffer: c.submitter.buffer(1), Queues: []entry.QueueID{1}}}}
 		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
-			if err := tx.publish(&Channel{conn: c, incoming: incoming{Publish: routing.Publish{Options: o}}}, r, []byte{0, 0}, nil); err != nil {
+			ch := testChannel(c)
+			ch.Publisher.incoming = incoming{Publish: routing.Publish{Options: o}}
+			if err := tx.publish(&ch.Publisher, r, []byte{0, 0}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -81,7 +83,9 @@ func TestOnlyTheGroupOfAMandatoryPublishNeedsItsQueue(t *testing.T) {
 	tx := &transaction{}
 	for i, mandatory := range []bool{true, false} {
 		r := &routing.Route{Targets: []routing.Target{{Buffer: c.submitter.buffer(entry.GroupID(1 + i)), Queues: []entry.QueueID{1}}}}
-		if err := tx.publish(&Channel{conn: c, incoming: incoming{mandatory: mandatory}}, r, []byte{0, 0}, nil); err != nil {
+		ch := testChannel(c)
+		ch.Publisher.incoming = incoming{mandatory: mandatory}
+		if err := tx.publish(&ch.Publisher, r, []byte{0, 0}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

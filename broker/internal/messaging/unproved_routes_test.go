@@ -180,9 +180,9 @@ func TestOnlyAPublishThatCanBeRepeatedGoesAheadOfItsProof(t *testing.T) {
 			b := newLateBroker(t, (*Channel).EnableConfirms)
 			c.prepare(b)
 			b.begin("first", "")
-			b.ch.incoming.Options.Sequence = 1
-			testsupport.Must(t, b.ch.conn.verifier.Complete(&b.ch.incoming.Publish, nil, amqp.RawProperties{0, 0}, true))
-			if goesAhead := b.ch.incoming.Unproved.IsAhead(); goesAhead != c.goesAhead {
+			b.ch.Publisher.incoming.Options.Sequence = 1
+			testsupport.Must(t, b.ch.conn.verifier.Complete(&b.ch.Publisher.incoming.Publish, nil, amqp.RawProperties{0, 0}, true))
+			if goesAhead := b.ch.Publisher.incoming.Unproved.IsAhead(); goesAhead != c.goesAhead {
 				t.Errorf("%s goes ahead: %v, want %v", what, goesAhead, c.goesAhead)
 			}
 		})

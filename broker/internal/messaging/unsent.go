@@ -31,8 +31,8 @@ func (ch *Channel) failedDeliveries() map[*groupBuffer]gateway.Failed {
 			failed[from.buffer].Add(from.queue.ID, d.message)
 		}
 	}
-	if ch.tx != nil {
-		for _, s := range ch.tx.settled {
+	if ch.transactions.open != nil {
+		for _, s := range ch.transactions.open.settled {
 			add(s.delivery)
 		}
 	}

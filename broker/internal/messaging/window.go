@@ -36,7 +36,7 @@ func (w *window) admits(ch *Channel) bool {
 	if w == nil || (!w.holds && w.hasRoom()) {
 		return true
 	}
-	ch.awaitsRoom.Store(true)
+	ch.prefetch.awaitsRoom.Store(true)
 	w.holds = w.holds || !w.hasRoom() // A settlement may just have missed the flag.
 	return !w.holds
 }
@@ -55,7 +55,7 @@ func (cs *consumerSet) liftWindow(s *consumer) {
 		return
 	}
 	w.lifted.Store(true)
-	if s.channel.awaitsRoom.Load() {
+	if s.channel.prefetch.awaitsRoom.Load() {
 		cs.outbox.PutRecheck()
 	}
 }

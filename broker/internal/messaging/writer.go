@@ -19,16 +19,15 @@ import (
 // outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
 // the groups' goroutines never have to read them.
 type writer struct {
-	service   *Service
-	client    *clientInfo
-	peer      Peer
-	life      *lifecycle
-	outbox    *output
-	stalls    *stalls
-	holding   *holding
-	consumers *consumerSet
-	counters  *counters
-	context   context.Context // see newWriter
+	service  *Service
+	client   *clientInfo
+	peer     Peer
+	life     *lifecycle
+	outbox   *output
+	stalls   *stalls
+	holding  *holding
+	counters *counters
+	context  context.Context // see newWriter
 
 	bodies  Bodies
 	slot    slots.Slot
@@ -65,7 +64,6 @@ type encoded struct {
 func newWriter(ctx context.Context, c *Connection) *writer {
 	w := &writer{service: c.service, client: &c.clientInfo, peer: c.peer, life: &c.life, outbox: &c.outbox, stalls: &c.stalls}
 	w.holding = &c.holding
-	w.consumers = &c.consumers
 	w.counters = &c.counters
 	w.width = wide
 	w.context = ctx
@@ -235,7 +233,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody [
 		content.Properties = d.withCounts(content.Properties)
 	}
 	if w.service.isTapped() {
-		channel.traceDelivery(d, &content, storedBody)
+		channel.tracer.traceDelivery(d, &content, storedBody)
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
@@ -326,8 +324,8 @@ func (w *writer) answerGetEmpty(to *consumer) {
 func (w *writer) skip(to *consumer) {
 	to.granted = max(to.granted-1, 0)
 	w.addCredit(to)
-	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
-		w.consumers.freePrefetch(channel, 1)
+	if channel := to.channel; !to.noAck && channel.prefetch.global.Load() > 0 {
+		channel.prefetch.freeShared(1)
 	}
 }
 
@@ -371,10 +369,10 @@ func (w *writer) written(e *encoded) {
 		w.writtenFromStream(d)
 		return
 	}
-	if to.noAck && to.channel.hasTracedDeliveries() {
+	if to.noAck && to.channel.tracer.hasTracedDeliveries() {
 		to.channelQueue.traceWritten(d.message)
 	}
-	counts := w.tally.of(to.channel)
+	counts := w.tally.of(&to.channel.counts)
 	if d.redelivered {
 		counts.Redeliver++
 		w.service.noteRedelivery(d)

@@ -54,7 +54,7 @@ func writeLargeMessage(t *testing.T, s *Service, message *oneBody, connect socke
 	client, socket := connect(t)
 	c := newClient(s, socket)
 	s.connections.add(c)
-	ch := &Channel{conn: c, sink: pieces{size: pieceSize}, number: 1, id: 1}
+	ch := newChannel(c, 1, 1, pieces{size: pieceSize})
 	ch.state.Store(channelOpen)
 	q := &topology.Queue{Name: "q"}
 	to := &consumer{id: 1, tag: "a", channel: ch, queue: q, channelQueue: &channelQueue{buffer: &groupBuffer{submitter: &c.submitter, id: 1}, channel: ch, queue: q}}

@@ -46,7 +46,7 @@ func (ch *channel) lateFrame(f amqp.Frame) error {
 	if err != nil || id != amqp.IDBasicPublish {
 		return err
 	}
-	if next, _, _ := ch.Expects(); next != messaging.NoPart {
+	if next, _, _ := ch.Publisher.Expects(); next != messaging.NoPart {
 		return unexpectedFrame(next)
 	}
 	return ch.basicPublish(arguments)

@@ -22,7 +22,7 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	if err != nil {
 		return 0, err
 	}
-	if next, _, _ := ch.Expects(); next != messaging.NoPart {
+	if next, _, _ := ch.Publisher.Expects(); next != messaging.NoPart {
 		return id, unexpectedFrame(next)
 	}
 	switch id {

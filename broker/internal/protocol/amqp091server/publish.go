@@ -14,31 +14,31 @@ func (ch *channel) basicPublish(arguments []byte) error {
 	if m.Immediate {
 		return amqp.NotImplemented("immediate=true")
 	}
-	return ch.BeginPublish(m.Exchange, m.RoutingKey, m.Mandatory)
+	return ch.Publisher.BeginPublish(m.Exchange, m.RoutingKey, m.Mandatory)
 }
 
 // contentHeader handles a content header frame.
 func (ch *channel) contentHeader(payload []byte) error {
-	if next, _, _ := ch.Expects(); next != messaging.PropertiesPart {
+	if next, _, _ := ch.Publisher.Expects(); next != messaging.PropertiesPart {
 		return unexpectedFrame(next)
 	}
 	_, size, properties, err := amqp.ParseHeader(payload)
 	if err != nil {
 		return err
 	}
-	return ch.SetProperties(properties, size)
+	return ch.Publisher.SetProperties(properties, size)
 }
 
 // contentBody handles a content body frame.
 func (ch *channel) contentBody(payload []byte) error {
-	next, got, size := ch.Expects()
+	next, got, size := ch.Publisher.Expects()
 	if next != messaging.BodyPart {
 		return unexpectedFrame(next)
 	}
 	if got += uint64(len(payload)); got > size {
 		return amqp.UnexpectedFrame("content body of %d bytes is longer than the announced %d", got, size)
 	}
-	return ch.AddBody(payload)
+	return ch.Publisher.AddBody(payload)
 }
 
 // unexpectedFrame returns the error for a frame that arrives instead of the expected one.

@@ -204,7 +204,7 @@ func (l *link) checkRights() (err error) {
 	case l.source != "":
 		err = l.conn.Access().May(l.source, topology.Read)
 	case l.target != nil && !l.target.bySubject:
-		_, err = l.IsRouted(l.target.exchange, l.target.key)
+		_, err = l.Publisher.IsRouted(l.target.exchange, l.target.key)
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func (l *link) findTarget(ctx context.Context, target *amqp10.Fields) error {
 			return err
 		}
 	}
-	routed, err := l.IsRouted(a.exchange, a.key)
+	routed, err := l.Publisher.IsRouted(a.exchange, a.key)
 	if err == nil && a.isQueue && !routed {
 		return faultf(ofLink, "not-found", "no queue '%s' in vhost '%s'", a.key, l.conn.vhost)
 	}
@@ -84,7 +84,7 @@ func (l *link) publish(ctx context.Context, encoded []byte) error {
 	}
 	// A message that reaches no queue must come back if its client awaits an outcome, or if the link's queue is gone.
 	mandatory := !l.delivery.settled || l.sendsToQueue()
-	err := l.BeginPublish(to.exchange, to.key, mandatory)
+	err := l.Publisher.BeginPublish(to.exchange, to.key, mandatory)
 	switch {
 	case err == nil:
 		return l.finishPublish(&sections)
@@ -104,11 +104,11 @@ func (l *link) finishPublish(sections *amqp10.Message) error {
 	m := l.conn.decoder.Publish(sections)
 	l.conn.decoder.Trim()
 	l.returned = false // The next two calls may run sink.AppendReturn, which sets it.
-	if err := l.SetPropertiesWith(m.Properties, m.Sections, uint64(len(m.Body))); err != nil {
+	if err := l.Publisher.SetPropertiesWith(m.Properties, m.Sections, uint64(len(m.Body))); err != nil {
 		return err
 	}
 	if len(m.Body) > 0 {
-		if err := l.AddBody(m.Body); err != nil {
+		if err := l.Publisher.AddBody(m.Body); err != nil {
 			return err
 		}
 	}

@@ -211,7 +211,7 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 	}
 	c.out.returned = false
 	answer, err := c.ask(nil, func() error {
-		if err := cmp.Or(c.channel.EnableConfirms(), c.channel.BeginPublish([]byte(exchange), []byte(key), true)); err != nil {
+		if err := cmp.Or(c.channel.EnableConfirms(), c.channel.Publisher.BeginPublish([]byte(exchange), []byte(key), true)); err != nil {
 			return err
 		}
 		if c.conn.MustPause() {
@@ -231,10 +231,10 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 
 // addContent completes the publish that has begun.
 func (c *Client) addContent(properties amqp.RawProperties, body []byte) error {
-	if err := c.channel.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
+	if err := c.channel.Publisher.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
 		return err
 	}
-	return c.channel.AddBody(body)
+	return c.channel.Publisher.AddBody(body)
 }
 
 // Get takes a message from a queue. It returns nil if the queue is empty.

@@ -64,7 +64,7 @@ func (c *Client) Close() {
 
 // Store publishes a message, and waits until its queues have stored it. No alarm holds it up, so use it only for a
 // message that the broker has accepted earlier. The caller must have checked the sizes of the key and the properties.
-// For the last argument, see messaging.Channel.SetRetained.
+// For the last argument, see messaging.Publisher.SetRetained.
 //
 // Store returns ErrNotConfirmed if the message is in doubt, and wraps ErrRefused after a refusal.
 func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool) error {
@@ -77,9 +77,9 @@ func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body
 }
 
 func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool) error {
-	err := c.channel.BeginPublish(exchange, key, false)
+	err := c.channel.Publisher.BeginPublish(exchange, key, false)
 	if err == nil {
-		c.channel.SetRetained(retained)
+		c.channel.Publisher.SetRetained(retained)
 		err = c.addContent(properties, body)
 	}
 	if err != nil {

@@ -126,7 +126,7 @@ func (c *connection) check(m *message) (routed bool, err error) {
 	case len(m.payload) > c.server.MaxMessage:
 		return false, mqtt.Errorf(mqtt.TooLarge, "a payload has %d bytes, and the limit is %d", len(m.payload), c.server.MaxMessage)
 	}
-	return c.Plain.IsRouted(c.server.exchange, key)
+	return c.Plain.Publisher.IsRouted(c.server.exchange, key)
 }
 
 // keyOf returns a topic's routing key, which is valid until the next call.
@@ -248,17 +248,17 @@ func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties a
 	if !ch.IsOpen() && !ch.TakesLatePublishes() {
 		return nil
 	}
-	err := ch.BeginPublish(c.server.exchange, c.keyOf(topic), false)
+	err := ch.Publisher.BeginPublish(c.server.exchange, c.keyOf(topic), false)
 	if err == nil && hasDot(topic) && c.checkForm() != nil { // The key may have missed the converted bindings.
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return errFormChanged
 	}
 	if err == nil {
-		ch.SetRetained(retained)
-		err = ch.SetProperties(properties, uint64(len(payload)))
+		ch.Publisher.SetRetained(retained)
+		err = ch.Publisher.SetProperties(properties, uint64(len(payload)))
 	}
 	if err == nil && len(payload) > 0 {
-		err = ch.AddBody(payload)
+		err = ch.Publisher.AddBody(payload)
 	}
 	return err
 }

@@ -25,7 +25,7 @@ func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error 
 	if d.kind == declaredQueue {
 		// Unlike RabbitMQ, the broker declares the queue whenever it is missing, and so drops no message after
 		// a deletion. A client that has sent its message and left still needs the queue.
-		routed, err := ch.IsRouted(exchange, key)
+		routed, err := ch.Publisher.IsRouted(exchange, key)
 		if err == nil && !routed {
 			_, err = ch.declare(context.WithoutCancel(ctx), f, d)
 		}
@@ -33,7 +33,7 @@ func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error 
 			return err
 		}
 	}
-	if err := ch.BeginPublish(exchange, key, false); err != nil {
+	if err := ch.Publisher.BeginPublish(exchange, key, false); err != nil {
 		return err
 	}
 	if ch == c.confirmed {
@@ -41,7 +41,7 @@ func (c *connection) send(ctx context.Context, f *stomp.Frame, r receipt) error 
 	} else if r.wanted {
 		ch.keep(deferred{receipt: r})
 	}
-	if err := ch.SetProperties(properties, uint64(len(f.Body)+f.Rest)); err != nil {
+	if err := ch.Publisher.SetProperties(properties, uint64(len(f.Body)+f.Rest)); err != nil {
 		return err
 	}
 	c.receiving = ch
@@ -52,7 +52,7 @@ func (ch *channel) takesMessages() bool { return ch.IsOpen() || ch.TakesLatePubl
 
 func (c *connection) addBody(f *stomp.Frame) error {
 	if ch := c.receiving; len(f.Body) > 0 && ch != nil && ch.takesMessages() {
-		return ch.AddBody(f.Body)
+		return ch.Publisher.AddBody(f.Body)
 	}
 	return nil
 }

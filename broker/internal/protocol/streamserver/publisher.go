@@ -150,7 +150,7 @@ func (c *connection) publish(r *proto.Request) {
 	} else {
 		p.published.Add(messages)
 		p.frames.Add(frame{all, messages})
-		p.AppendToStream(p.stream, p.producer, entries)
+		p.Publisher.AppendToStream(p.stream, p.producer, entries)
 	}
 	clear(entries)
 	if cap(entries) <= maxKeptEntries {

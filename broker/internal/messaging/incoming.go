@@ -1,0 +1,94 @@
+package messaging
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+)
+
+// incoming is a channel's partly received publish. A body in one piece is not stored here: it is
+// copied straight from the input to the ops of its groups. The connection's reader owns this struct.
+type incoming struct {
+	routing.Publish // the next publish reuses the slice Options.Producer
+
+	expects   Part
+	mandatory bool
+	retained  bool // see SetRetained
+	// properties is a copy, and includes the BCC keys (see withBCC). Its
+	// memory is reused.
+	properties []byte
+	size, got  uint64 // announced and received size of the body, in bytes
+
+	// The slice incoming.assembled holds the pieces of the body that have been received so far.
+	// If incoming.target is set, the slice holds the ops for that target, with the body at their end.
+	assembled []byte
+	target    *routing.Target
+
+	held  int // bytes counted in heldMemory
+	large int // equals incoming.size if the size is at least largeContent; otherwise 0
+	// The flag reserved is true if memory was reserved for a large content: see awaitContents.
+	reserved bool
+}
+
+// keepOptions stores a copy of o, because o.Producer points into the protocol's input.
+func (in *incoming) keepOptions(o queueargs.PublishOptions) {
+	if o.Sequence > 0 {
+		o.Producer = append(in.Options.Producer[:0], o.Producer...)
+	} else {
+		o.Producer = in.Options.Producer[:0]
+	}
+	in.Options = o
+}
+
+// grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
+// capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
+// four times the body's size. The announced size is not allocated up front, because the client may
+// never send that much.
+func (in *incoming) grow(n int) {
+	if cap(in.assembled)-len(in.assembled) >= n {
+		return
+	}
+	rest := int(in.size-in.got) + n
+	in.assembled = slices.Grow(in.assembled, min(max(len(in.assembled), n), rest))
+}
+
+// holdContent adds the memory of the partly received publish to the connection's held memory.
+func (p *Publisher) holdContent() {
+	in := &p.incoming
+	if now := cap(in.properties) + cap(in.assembled) + in.RouteBytes; now > smallContent && now != in.held {
+		p.parts.holding.addPartial(now - in.held)
+		in.held = now
+	}
+}
+
+// releaseHeld releases the held memory of a publish that is complete or dropped.
+func (p *Publisher) releaseHeld() {
+	in := &p.incoming
+	if in.held > 0 {
+		p.parts.holding.removePartial(in.held)
+		in.held = 0
+	}
+	if in.large > 0 {
+		p.parts.holding.freeContents(in.large, in.reserved)
+		in.large = 0
+	}
+}
+
+// endContent makes the channel ready for the next request.
+func (p *Publisher) endContent() {
+	p.releaseHeld()
+	in := &p.incoming
+	properties, producer := in.properties, in.Options.Producer[:0]
+	*in = incoming{}
+	in.Options.Producer = producer
+	if cap(properties) <= smallContent {
+		in.properties = properties
+	}
+}
+
+// dropContent discards the partly received publish.
+func (p *Publisher) dropContent() {
+	p.releaseHeld()
+	p.incoming = incoming{}
+}

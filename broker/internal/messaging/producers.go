@@ -1,0 +1,165 @@
+package messaging
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// producers holds what a connection keeps from one publish to the next, whatever their channels. It names a publish's
+// producer, and rewrites properties in memory that it reuses. The reader owns it.
+type producers struct {
+	service *Service
+	client  *clientInfo
+
+	unrefreshed bool   // see Connection.TakeUnrefreshed
+	settled     uint64 // see Connection.SetSettled
+
+	// One publish may pass through all three buffers, so they can't share their memory.
+	linkProperties    []byte // see withoutLinkProducer
+	delayProperties   []byte // see withNegatedDelay
+	sectionProperties []byte // see withSections
+}
+
+func (p *producers) setSettled(sequence uint64) { p.settled = sequence }
+
+func (p *producers) noteUnrefreshed() { p.unrefreshed = true }
+
+func (p *producers) takeUnrefreshed() bool {
+	unrefreshed := p.unrefreshed
+	p.unrefreshed = false
+	return unrefreshed
+}
+
+// appendProducer appends an op with the producer's name and sequence number for the next publish to
+// target t. It appends nothing unless the producer is idempotent.
+//
+// The rest concerns relocations below topology.HoldEpochLevel. After later ones, the group itself tells
+// which queues have a publish: see producer_epochs.go in package queue.
+//
+// A group keeps one record per producer name, shared by all the group's queues. Suppose that one group
+// stored a publish and another did not. If the second group's queue is then relocated to the first
+// group (an "arrival"), the retry must not count as a duplicate there. So a publish to several queues
+// uses a new producer name after each arrival of one of those queues. As a result, the queues that
+// already have the message may get it twice. A separate name for each set of queues would also work,
+// but a topic exchange could then need a new producer for each message.
+//
+// Before the first arrival, a client keeps its plain producer name, so that its retry is recognized
+// after an upgrade or a new binding. A link never uses its plain name for a publish to several queues.
+// A link's retry may come days later, when the other queues have been unbound. That retry goes to a
+// single queue, so it has the plain name, and it must not count as a duplicate.
+//
+// The same holds for an MQTT client. But its publishes are tracked, so each queue recognizes a retry
+// under any name.
+func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
+	if o.Sequence == 0 {
+		return ops
+	}
+	user := p.client.user
+	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.isLocalLink {
+		user = queue.MoveUser
+	}
+	if p.isTracked(o) {
+		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
+	} else if o.Checksum != 0 {
+		ops = queue.AppendChecked(ops, o.Checksum)
+	}
+	if r.Movable > 1 && (t.Arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
+		var name [queueargs.MaxProducer]byte
+		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.Arrival), o.Sequence)
+	}
+	return o.AppendProducerSequence(ops, p.client.vhost, user)
+}
+
+// isTracked reports whether the queues record a publish themselves: see queue.AppendTracked.
+func (p *producers) isTracked(o *queueargs.PublishOptions) bool {
+	return o.Sequence > 0 && p.client.clientID != ""
+}
+
+// appendArrivalName appends a producer's name with an arrival (see topology.Queue.Arrival) as its
+// suffix. A zero byte before the suffix keeps the result distinct from the names that clients choose.
+// A name that is too long to take the suffix is replaced by its hash.
+func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
+	const maxSuffix = 1 + 16
+	if len(producer) > queueargs.MaxProducer-maxSuffix {
+		sum := sha256.Sum256(producer)
+		producer = sum[:]
+	}
+	return strconv.AppendUint(append(append(dst, producer...), 0), arrival, 16)
+}
+
+// withoutLinkProducer returns a publish's properties without the producer headers, if a link or
+// the MQTT server set those headers. A consumer that publishes such a message again with all its headers would otherwise
+// lose the message as a duplicate, although that consumer never chose to use producers. The result
+// is valid until the next call. REQUIRES: the publish has a producer.
+func (p *producers) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
+	if !queueargs.IsLinkProducer(producer) && p.client.clientID == "" {
+		return properties
+	}
+	return keepSmall(&p.linkProperties, queueargs.AppendWithoutProducer(p.linkProperties[:0], properties))
+}
+
+// withNegatedDelay returns the properties with the negated value of x-delay. The result is valid until the next call.
+func (p *producers) withNegatedDelay(properties amqp.RawProperties, header int64) amqp.RawProperties {
+	return keepSmall(&p.delayProperties, queueargs.AppendNegatedDelay(p.delayProperties[:0], properties, header))
+}
+
+// withSections returns the properties with entry.Content.Sections. The result is valid until the next call.
+func (p *producers) withSections(properties amqp.RawProperties, sections []byte) amqp.RawProperties {
+	return keepSmall(&p.sectionProperties, entry.AppendWithSections(p.sectionProperties[:0], properties, sections))
+}
+
+// keepSmall returns the properties. It keeps their memory for the next ones, unless that is too much for an idle client.
+func keepSmall(kept *[]byte, properties []byte) []byte {
+	if cap(properties) <= budget.Uncounted {
+		*kept = properties
+	}
+	return properties
+}
+
+// MayRecordForEachQueue reports whether a numbered publish may have the op queue.ForEachQueue. It counts the publish's
+// queues against queue.MaxQueueWindows. Links and MQTT have records of their own kind.
+func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routing.Route) bool {
+	if p.isTracked(o) || o.Checksum != 0 {
+		return false
+	}
+	for i := range r.Targets {
+		if t := &r.Targets[i]; !bufferOf(t).recorded.admit(t.Queues) {
+			return false
+		}
+	}
+	return true
+}
+
+// recordedQueues lists the queues of one group that have their own windows for a connection's producers.
+type recordedQueues struct {
+	queues    []entry.QueueID
+	publishes int // since the list was emptied; the group forgets older windows too
+}
+
+// admit adds a publish's queues, and reports whether all of them fit.
+func (r *recordedQueues) admit(queues []entry.QueueID) bool {
+	r.publishes++
+	if r.publishes > queue.ProducerWindow {
+		*r = recordedQueues{}
+	}
+	for _, q := range queues {
+		if slices.Contains(r.queues, q) {
+			continue
+		}
+		if len(r.queues) == queue.MaxQueueWindows {
+			return false
+		}
+		r.queues = append(r.queues, q)
+	}
+	return true
+}
