@@ -49,6 +49,10 @@ var arrows = []forbidden{
 		"a protocol reaches the queues only through package messaging",
 	},
 	{
+		[]string{"broker/internal/protocol"}, []string{"broker/internal/messaging/outbox", "broker/internal/messaging/routing"}, true,
+		"a protocol routes and sends only through its Connection and its Channels",
+	},
+	{
 		[]string{"broker/internal/node/placement", "broker/internal/node/peermsg"}, []string{"broker", "log", "internal/backbone"}, false,
 		"the placement and the messages between brokers need no running broker",
 	},

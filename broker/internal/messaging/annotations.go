@@ -26,8 +26,8 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 	}
 }
 
-// submitAnnotations must precede the settlements of the annotated messages. The annotations can't share the
-// submission of the other ops, because rejections are handed over before that one.
+// submitAnnotations submits the buffered annotations. They must reach the group before their messages are settled. A flush
+// hands rejections over before it submits the buffer's other ops, so the annotations need an earlier submission of their own.
 func (b *groupBuffer) submitAnnotations() {
 	if b.annotations == nil {
 		return

@@ -15,8 +15,8 @@ func (a *Assembly) Bytes() []byte { return a.bytes }
 // not, the protocol should call Expect before it reads on.
 func (a *Assembly) IsExpected() bool { return len(a.bytes) < a.expected+largeContent }
 
-// Expect waits until there is room for a message of the given size. The client then must keep sending. An earlier
-// reservation ends first, because two clients could otherwise wait for each other's.
+// Expect waits until there is room for a message of the given size, and reserves it. The client must then keep sending.
+// Expect first frees the assembly's earlier reservation, because two clients could otherwise wait for each other's memory.
 func (c *Connection) Expect(a *Assembly, size int) {
 	c.holding.freeContents(a.expected, a.isReserved)
 	a.expected, a.isReserved = size, c.holding.awaitContents(size, &c.cpu, &c.outbox)

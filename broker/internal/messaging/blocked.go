@@ -33,14 +33,17 @@ type Passage uint8
 
 // These are the passages.
 const (
+	// LatePublishes come from a connection that closes: see Channel.TakesLatePublishes.
 	LatePublishes Passage = iota
+	// Wills are the messages that the broker publishes for MQTT clients that have vanished.
 	Wills
 	// WithinWindows are the messages that a window of AMQP 1.0 had allowed before the alarm.
 	WithinWindows
 	passages
 )
 
-// allowance returns bytes. They don't grow with a large memory, because the alarm may be the disk's.
+// allowance returns how many bytes of a kind may pass during one alarm. It has a fixed upper bound however large the
+// memory is, because the alarm may be about the disk.
 func (s *Service) allowance(kind Passage) int64 {
 	if kind == WithinWindows {
 		return min(32<<20, s.held.Unfinished.Limit/2)

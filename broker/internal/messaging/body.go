@@ -4,8 +4,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A protocol may have to send a message later than its sink gets it. It then keeps no copy of a large body, but a
-// Body. The writer loads that when its turn has come, with memory reserved as for any delivery.
+// A protocol may have to send a message later than its sink gets it. Copies of large bodies would meanwhile fill the
+// memory. So the protocol keeps only a Body, which refers to the message, and later passes it to SendBody. The writer
+// then reserves memory and loads the bytes, as for any delivery.
 
 // Body is a large body that waits for Connection.SendBody. It is immutable.
 type Body struct {

@@ -184,7 +184,8 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	return declare.OrNoSuchQueue(err, s.queue)
 }
 
-// economize keeps a connection's further consumers small, while the broker has many consumers or much unread output.
+// economize saves memory while the broker has many consumers or much unread output. Each consumer after a connection's first
+// then gets the smallest limit on unwritten deliveries.
 func (s *consumer) economize() {
 	c := s.channel.conn
 	isCongested := c.service.held.width() == narrow
@@ -197,8 +198,9 @@ func (s *consumer) economize() {
 	}
 }
 
-// widenCredit makes reports of written deliveries rare, because each is a message to the leader. A client
-// can't ack a delivery that waits for the writer, so a small prefetch bounds those without any report.
+// widenCredit raises maxUnwritten if the consumer's prefetch is at most that limit. An unwritten delivery is also unacked, so
+// the prefetch alone then bounds the unwritten ones. With the higher limit, the writer reports its progress less often,
+// and each report is a message to the leader.
 func (s *consumer) widenCredit() {
 	if w := s.channelQueue.window; w != nil && int(w.limit) <= s.maxUnwritten {
 		s.maxUnwritten *= creditFactor

@@ -79,6 +79,7 @@ func (cs *consumerSet) holdCancels(ch *Channel, q entry.QueueID) {
 	ch.out.deleting = q
 }
 
+// releaseCancels sends the cancels that holdCancels has delayed.
 func (cs *consumerSet) releaseCancels(ch *Channel) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

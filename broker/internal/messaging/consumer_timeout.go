@@ -115,9 +115,9 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost returns an error if the consumer's queue has ended while the consumer was not attached to it: with the
-// broker that had it in memory, or during this broker's absence. It returns nil after a deletion of which the
-// queue's leader has told its consumers. Safe from any goroutine.
+// whyLost returns an error if the consumer's queue was lost, and nil if its leader has reported an ordinary deletion. A queue
+// counts as lost if it has ended with the broker that had it in memory, or while this broker was out of touch.
+// gateway.Receiver explains the argument. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.consumers.placeOf(s)

@@ -34,9 +34,11 @@ func (d *Delivery) History() convert.History {
 	return convert.History{Redelivered: d.Redelivered, Returns: max(d.of.deliveries, uint32(d.of.acquired)), Failures: d.of.deliveries}
 }
 
-// withCounts adds the headers that count a message's returns. As in RabbitMQ, a quorum queue has one, and a
-// classic queue has none. A queue with delayed retry has both. The queue's settings decide, and not the counts: every
-// queue counts the returns that are no failures, and some libraries refuse a header that is not text.
+// withCounts adds the headers that count how often a message has come back to its queue:
+//
+//   - A quorum queue adds x-delivery-count, as in RabbitMQ.
+//   - A queue with delayed retry adds x-delivery-count and x-acquired-count.
+//   - Other queues add none, although they count too. Some libraries refuse a header that is not text.
 func (d *delivery) withCounts(properties []byte) []byte {
 	add := func(name string, n int64) {
 		properties = amqp.RawProperties(properties).AppendWithInteger(make([]byte, 0, len(properties)+32), name, n)

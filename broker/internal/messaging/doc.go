@@ -21,7 +21,7 @@
 //		if c.State() != Running { c.Release(); leave the loop, perhaps after late publishes }
 //		if the request is a publish, or a piece of one { c.WillPublish() }
 //		if c.MustPause() { c.Pause(…) }
-//		ch.Await(), then call the request's method on the Channel ch
+//		ch.Await(), then call the request's method on ch, ch.Publisher or ch.Declarer
 //	}
 //	c.End(…)
 //
@@ -31,7 +31,7 @@
 //
 // The files of the requests:
 //
-//	queues, exchanges, bindings   queues.go, exchanges.go; subscriber.go for a queue with a bound
+//	queues, exchanges, bindings   package declare; catalog.go for lookups; subscriber.go for a queue with a bound
 //	publishes and confirms        publish.go, confirms.go, assembly.go; producers.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
@@ -42,22 +42,29 @@
 // # The parts of a connection
 //
 // A Connection (connection.go) passes the protocol's calls on to its parts, and orders the steps that need several.
-// Each part owns its state, and has the file of its name.
+// Each part owns its state, and has the file of its name, or a package.
 // The reader, which is the protocol's goroutine, owns these parts:
 //
-//	readerSlot   the reader's CPU slot, and all its waits (cpu_slot.go)
-//	access       what the user may do, and when the login expires
-//	router       which queues a publish goes to, with a cache
-//	refresh      whether the routes have the other brokers' latest changes
-//	publisher    producers' names, and the memory for rewritten properties
-//	submitter    the ops that wait for the next flush, in one groupBuffer for each group
-//	tally        the counts that are not in the shared counters yet
-//	quota        the connection's place within the limits on connections and channels
+//	readerSlot         the reader's CPU slot, and all its waits (cpu_slot.go)
+//	access.Checker     what the user may do, and when the login expires
+//	routing.Router     which queues a publish goes to, with a cache
+//	routing.Verifier   whether the routes have the other brokers' latest changes
+//	producers          producers' names, and the memory for rewritten properties
+//	submitter          the ops that wait for the next flush, in one groupBuffer for each group
+//	tally              the counts that are not in the shared counters yet
+//	quota              the connection's place within the limits on connections and channels
 //
-// All goroutines of the connection share these parts:
+// All goroutines of the connection share the other parts. These change in step with the output, and so use the outbox's lock:
+//
+//	outbox.Outbox   the ordered output, and the reasons for which the reader pauses
+//	inFlight        the submissions and dead letters that wait for their groups
+//	consumerSet     the consumers, their deliveries and their ends
+//	clientAlarm     whether an alarm blocks the client
+//	counters        the figures of the connection and its channels
+//
+// These have a lock of their own, or need none:
 //
 //	clientInfo        the client's names and settings, which never change (client.go)
-//	outbox            the output, the submissions in flight, the consumers and the counters
 //	lifecycle         the state, and the ways to leave the state Running
 //	channelSet        the channels
 //	supervisor        ends overdue consumers, and follows queues that are relocated or deleted
@@ -65,13 +72,26 @@
 //	holding           the memory of unfinished messages and transactions
 //	exclusiveQueues   whether queues end with the connection
 //
-// A part points only to the parts that it needs, and those don't point back. These are the main arrows:
+// A part points only to the parts that it needs. These are the main arrows:
 //
-//	router -> access -> submitter -> readerSlot -> stalls -> lifecycle -> outbox
+//	Verifier -> Router -> Checker -> submitter -> readerSlot -> stalls -> lifecycle -> Outbox
+//	submitter -> inFlight, consumerSet -> counters, Outbox
 //	writer -> stalls -> holding
-//	supervisor, quota -> channelSet, outbox
+//	supervisor, quota -> channelSet, consumerSet
 //
-// A Channel is not a part but a user of the parts: its requests reach them through its Connection.
+// One arrow points back: a submission uses the Verifier to check its routes before it is answered.
+//
+// # The parts of a channel
+//
+// A Channel (channel.go) runs one request at a time, and starts and ends its consumers. Its other jobs have parts:
+//
+//	Publisher          the arriving publish, and the confirm tags
+//	declare.Declarer   the requests that change the topology
+//	transactions       the open transaction (tx.go)
+//	unacked            the deliveries that the client has not settled
+//	prefetch           the limits on those deliveries
+//	rejections         the rejected messages that wait for dead-lettering
+//	tracer             the traced messages (traces.go)
 //
 // # Output
 //
@@ -88,12 +108,12 @@
 //	            marked as owned by the writer.
 //	a request   Channel.run starts a goroutine for a request that waits for the topology or a
 //	            group. That goroutine owns the channel until the request is done.
-//	groups      Each group's goroutine calls consumers.deliver, submission.complete and other
+//	groups      Each group's goroutine calls consumerSet.deliver, submission.complete and other
 //	            callbacks. The callbacks change only state that a mutex guards, and never block.
 //
 // Mutexes guard the state that these goroutines share:
 //
-//	outbox.mu           the outbox, and each channel's channelOutput; only the outbox's methods take it
+//	the outbox's lock   the outbox, the parts that share its lock, and their state in each channel
 //	channelSet.mu       a connection's channels
 //	submitter.buffers   the map of a connection's groupBuffers
 //	unacked.mu          a channel's unacked deliveries: the writer adds and the reader removes them
@@ -105,7 +125,7 @@
 //
 // # A publish, until its confirm
 //
-//  1. BeginPublish looks up the queues with the connection's router (router.go).
+//  1. Publisher.BeginPublish looks up the queues with the connection's router (package routing).
 //  2. SetProperties checks the properties, and AddBody takes the body. enqueue appends the
 //     message as an op to the groupBuffer of each target group (group_buffer.go). If the body
 //     comes in one piece, this is the only time that it is copied.
@@ -120,7 +140,7 @@
 //
 // # A delivery
 //
-//  1. The group calls consumers.deliver (outbox_consumers.go), which queues references to the messages.
+//  1. The group calls consumerSet.deliver (consumer_set_deliveries.go), which queues references to the messages.
 //  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
 //     channel's unacked deliveries and lets the Sink append it to the buffer. If the process has been
 //     paused, writer.encode first checks that the channel still owns the message (stale.go).

@@ -6,12 +6,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A queue takes its unacked messages back if it counts their broker as lost. A late ack still deletes such a
-// message, and every copy that the group has sent to this connection precedes the ack's result. So once the ack is
-// stored, the connection has seen the last of the message. MQTT's QoS 2 relies on that, and asks here for the
-// exceptions.
+// With QoS 2, an MQTT client must not get a message twice. But a queue takes its unacked messages back if it counts their
+// broker as lost, and then delivers them again. So the protocol remembers each message until no further copy can come.
+//
+// That is usually so once the message's ack is stored, for two reasons:
+//
+//  1. Even a late ack deletes the message.
+//  2. Each copy that the group has sent to this connection arrives before the ack's result.
+//
+// MayComeAgain reports the exceptions: the channel has ignored the ack, the writer may still hold a copy back, or the
+// queue has moved to another group.
 
-// Handout holds the circumstances of a delivery.
+// Handout records which group made a delivery, and when.
 type Handout struct {
 	queue *topology.Queue // the record that names the delivering group
 	epoch uint32          // see delivery.epoch
@@ -25,10 +31,11 @@ func (ch *Channel) MayComeAgain(ctx context.Context, tag uint64, h Handout) bool
 	return isIgnored || mayBeHeldBack || ch.conn.mayHaveLeft(ctx, h.queue)
 }
 
-// mayHaveLeft reports whether a queue has left the group that q names. That group passes a message that it has
-// taken back on to the next one. An ack follows it, but may come too late.
+// mayHaveLeft reports whether a queue has left the group that q names. If so, a message that this group has taken back
+// moves to the next group. That group may deliver it before the ack has followed.
 //
-// A queue switches only after all brokers have seen it held. So only a held queue's record may be outdated.
+// The local topology may lag. But a move begins with a hold (topology.Queue.Next), and the queue switches groups only after
+// all brokers have seen that hold. So only a held queue needs a refresh.
 func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
 	now := c.service.routing.CurrentRecord(q)
 	if now.Next != 0 {

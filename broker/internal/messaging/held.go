@@ -152,5 +152,6 @@ func (s *Service) closeQuietHolders() {
 	}
 }
 
-// isHeldUp reports whether the broker keeps the client from sending. An alarm may close a window without a stall.
+// isHeldUp reports whether the broker keeps the client from sending. It does so during a stall. It also does so while an alarm
+// blocks the client, even if the reader goes on: see ReadDuringAlarms.
 func (c *Connection) isHeldUp() bool { return c.stalls.now() || c.BlockState() == Blocked }

@@ -8,9 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/buffers"
 )
 
-// A reader keeps its buffer while it waits for the rest of a frame, for a group, or for an alarm's end. So the
-// buffers above the smallest size have a budget. Beyond half of it, readers don't read ahead. Beyond all of it,
-// a frame that needs such a buffer waits. Each counts with the largest size, so that nobody waits while holding one.
+// A reader keeps its buffer while it waits for the rest of a frame, for a group, or for an alarm's end. Thousands of waiting
+// readers could fill the memory. So all buffers above the smallest size share a budget:
+//
+//   - Once half of it is used, readers stop reading ahead.
+//   - Once all of it is used, a frame that needs a large buffer waits.
+//
+// Each large buffer counts with the largest size at once. Otherwise a reader might wait for more memory while it holds
+// some, and two readers could wait for each other.
 
 // inputBuffer is a connection's part of heldMemory.Input.
 type inputBuffer struct {
@@ -22,6 +27,7 @@ type inputBuffer struct {
 // InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its slot.
 func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
 
+// inputBudget implements buffers.Budget.
 type inputBudget struct{ c *Connection }
 
 func (b inputBudget) MayReadAhead() bool {

@@ -7,8 +7,10 @@ import (
 )
 
 // The cluster deletes the in-memory queues of a broker that it can't reach. If that broker was only paused or
-// partitioned, its clients are still connected. No library expects an exclusive queue to end under its connection,
-// and many ignore a cancel. But all recover from a broker's stop, so these clients get the error of a stop.
+// partitioned, its clients are still connected, and would wait for messages for ever: no library expects an exclusive
+// queue to end before its connection, and many ignore a cancel.
+//
+// All libraries recover from a broker's stop. So the broker closes these connections with the error of a stop.
 
 // QueuesLost closes the connections that own or consume queues which the topology has dropped from this
 // broker's memory. It doesn't block. It costs O(connections + consumers) unless all the queues are exclusive.
@@ -33,7 +35,7 @@ func (s *Service) QueuesLost(queues []*topology.Queue) {
 	}
 }
 
-// closeForLost is safe from any goroutine.
+// closeForLost closes the connection, and names the lost queue as the reason. Safe from any goroutine.
 func (c *Connection) closeForLost(q *topology.Queue) {
 	var hasVhost bool
 	c.service.metadata.View(func(state *topology.State) { _, hasVhost = state.Vhost(q.Vhost) })

@@ -19,6 +19,7 @@ func (c *Connection) Mark() *Mark {
 // AwaitConfirms is like Connection.AwaitConfirms, for the publishes before the mark. The reader must not call it.
 func (m *Mark) AwaitConfirms() bool { return m.inFlight.awaitMark(m) }
 
+// addMark returns a mark for the submissions that are in flight now. The argument is the number of the latest one.
 func (f *inFlight) addMark(last uint64) *Mark {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
@@ -39,6 +40,7 @@ func (f *inFlight) countForMarks(s *submission) {
 	f.marks = slices.DeleteFunc(f.marks, func(m *Mark) bool { return m.left == 0 })
 }
 
+// awaitMark implements Mark.AwaitConfirms.
 func (f *inFlight) awaitMark(m *Mark) bool {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

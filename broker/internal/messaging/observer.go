@@ -26,7 +26,8 @@ func (c *Connection) announce(begins bool) {
 	}
 }
 
-// announce is silent for the protocols whose clients know nothing of channels.
+// announce tells the ClientObserver that the channel begins or ends. It does so only for AMQP 0-9-1, because the clients of
+// other protocols know nothing of channels.
 func (ch *Channel) announce(begins bool) {
 	if c := ch.conn; c.isObserved() && strings.HasSuffix(c.protocolName(), "AMQP 0-9-1") {
 		c.service.config.Clients.OnChannel(ch.describe(), begins)

@@ -9,9 +9,11 @@ import (
 )
 
 // A client that stops reading keeps the output that the broker has encoded for it. Other clients can't wait for
-// that memory, because it may never be freed. So beyond a budget they go on with narrow buffers instead. Only
-// if thousands of those exceed the limit does the broker end the connections whose clients take nothing.
-// Headers can't go in pieces, so large ones wait until the output is within that limit again.
+// that memory, because it may never be freed. So the budget Output takes effect in steps:
+//
+//  1. Beyond a quarter of the budget, all writers go on with narrow buffers, and send bodies in small pieces.
+//  2. Beyond the whole budget, a message with large headers waits, because headers can't be sent in pieces.
+//  3. While the budget stays exceeded, the broker ends each connection whose client reads nothing for quietTime.
 
 // width says how much output a writer collects. All sizes are in bytes.
 type width struct {
@@ -68,6 +70,7 @@ func (c *Connection) HasRoomForHeaders(size int) bool {
 // AfterRoomForHeaders runs f in a goroutine of its own, once large headers have room. Safe from any goroutine.
 func (c *Connection) AfterRoomForHeaders(f func()) { c.service.held.Output.AfterRoom(f) }
 
+// holdOutput adds n bytes to the budget Output. If that is exceeded, it schedules closeStalledReaders.
 func (s *Service) holdOutput(n int) {
 	memory := &s.held.Output
 	memory.Add(int64(n))
@@ -110,7 +113,7 @@ func (w *writer) awaitOutputRoom() (goesOn bool, err error) {
 	return w.afterWait(w.awaitRoom(&w.service.held.Output, w.client.heartbeat/2, func() {}))
 }
 
-// countBuffer brings the writer's share of outputMemory up to date.
+// countBuffer brings the writer's share of the budget Output up to date.
 func (w *writer) countBuffer() {
 	if grown := cap(w.buffer) - w.counted; grown != 0 {
 		w.service.holdOutput(grown)

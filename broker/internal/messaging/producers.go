@@ -126,8 +126,11 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 	return properties
 }
 
-// MayRecordForEachQueue reports whether a numbered publish may have the op queue.ForEachQueue. It counts the publish's
-// queues against queue.MaxQueueWindows. Links and MQTT have records of their own kind.
+// MayRecordForEachQueue implements routing.Producers.
+//
+// A group usually remembers a sequence number once for all its queues. If a publish has missed a new queue, the group would
+// drop the retry as a duplicate. The op queue.ForEachQueue makes each queue remember the number instead. That works for
+// up to queue.MaxQueueWindows queues of a group. It doesn't work for links and MQTT, which have other records.
 func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routing.Route) bool {
 	if p.isTracked(o) || o.Checksum != 0 {
 		return false

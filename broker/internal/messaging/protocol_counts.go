@@ -18,7 +18,7 @@ func (all protocolCounts) add(c *Connection, sum *totals) {
 	all[c.countsAs] = p
 }
 
-// countedByProtocol is like counted.
+// countedByProtocol returns the open connections, and the counters of the ended ones by protocol.
 func (r *connections) countedByProtocol() ([]*Connection, protocolCounts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

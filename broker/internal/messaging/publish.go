@@ -247,9 +247,10 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	return nil
 }
 
-// refuseLate refuses a publish of a closing connection, which can't wait for a relocation. The queue's next
-// group may have taken the queue's records already, and would then not recognize the retry. A sealed queue
-// refuses such a publish too, but a weak ack quorum would have confirmed it by then.
+// refuseLate refuses a publish to a queue that is moving. Other publishes wait for the move, but a closing connection can't.
+//
+// Submitting the publish would not be safe. The queue's next group may have copied the producers' records already, and would
+// then not recognize a retry. The former group refuses such a publish too, but a weak ack quorum would have confirmed it by then.
 func (p *Publisher) refuseLate(tag uint64) { p.parts.inFlight.failPublish(&p.confirms, tag) }
 
 // enqueueAssembled submits a message whose body was assembled inside its op. A small message is not

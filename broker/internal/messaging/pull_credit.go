@@ -95,6 +95,8 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 	return dst
 }
 
+// mayAnswer reports whether a due answer to SetCredit can be sent. The group must hold no more credit than the client has
+// left, and none after a drain. Otherwise an unwanted delivery could follow the answer.
 func (s *consumer) mayAnswer() bool {
 	l := s.channel.pull
 	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || (!l.drain && s.granted <= l.left()))
@@ -120,7 +122,12 @@ func (s *consumer) beginPulling() {
 	}
 }
 
-// regulate gives the group more credit or takes it back, and settles the written deliveries that need no ack.
+// regulate brings the group's credit in line with the client's:
+//
+//  1. It grants the missing credit, up to maxUnwritten. Each grant is a message to the leader, so it puts a small one off,
+//     unless that is the client's last credit, or the client drains.
+//  2. The same message settles the written deliveries that need no ack.
+//  3. It takes credit back if the client drains, or has lowered its credit.
 func (s *consumer) regulate() {
 	l, grant := s.channel.pull, 0
 	free := s.isCurrent() && !s.asking && !s.exhausted
@@ -156,7 +163,8 @@ func (s *consumer) reclaim(drain bool) {
 	}
 }
 
-// afterPull takes the place of the credit for written deliveries.
+// afterPull runs after each written batch. It renews the group's credit. It also queues ResumeCredit if an answer is ready,
+// or if the consumer's replacement may begin.
 func (s *consumer) afterPull() {
 	s.regulate()
 	if s.mayAnswer() || (s == s.channel.pull.former && s.stale == 0) {

@@ -58,15 +58,16 @@ func (q *quota) addChannel() *amqp.Error {
 // removeChannel undoes addChannel.
 func (q *quota) removeChannel() { q.changeUse(0, -1, noLimit) }
 
-// An alarm doesn't stop consumers, because they end it. But channels and consumers take memory too, so they
-// have a budget. Beyond it, a connection may grow only to its share, so that a greedy one locks nobody out.
+// An alarm doesn't stop consumers, because they free the memory of messages. But channels and consumers take memory too, so
+// they have a budget. A broker that has used it up is crowded. If it then refused everyone, one greedy client could lock the
+// others out. So it refuses only the connections that have their share already: see checkCrowded.
 const (
 	crowdedTotal = 1 << 16 // the largest budget during a memory alarm
 	crowdedShare = 8       // so many channels and consumers always fit into a connection's share
 	weightBytes  = 768     // the memory of one channel or consumer, roughly
 )
 
-// Some consumers count as several. That of a stream has a goroutine, and that of an exclusive queue has a queue for itself.
+// Some consumers count as several. A stream's consumer has a goroutine, and an exclusive queue exists only for its consumer.
 const streamWeight, exclusiveWeight = 16, 8
 
 func (s *consumer) weight() int64 {
@@ -83,7 +84,8 @@ func (s *consumer) weight() int64 {
 func (s *Service) crowd() int64       { return s.held.Consumers.Used() / weightBytes }
 func (s *Service) crowdBudget() int64 { return s.held.Consumers.Limit / weightBytes }
 
-// checkCrowded returns an error if the connection may add neither a channel nor a consumer.
+// checkCrowded returns an error if the connection may add neither a channel nor a consumer. At a crowded broker, each
+// connection may still have crowdedShare of them. Without a memory alarm, it may also use its equal part of a quarter of the budget.
 func (q *quota) checkCrowded() *amqp.Error {
 	s := q.service
 	budget, hasAlarm := s.crowdBudget(), s.memoryAlarm.Load()

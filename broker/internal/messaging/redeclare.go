@@ -2,9 +2,10 @@ package messaging
 
 import "sync/atomic"
 
-// redeclarePace recognizes a client that declares its queue before each publish, and waits for nothing else.
-// Its publishes arrive one by one, and an entry for each would cost the brokers more than all its other work.
-// So they may linger: see raftgroup.Submission.MayWait. The next declaration counts them all the same.
+// redeclarePace recognizes a client that declares its queue before each publish, and waits for nothing else. Its publishes
+// arrive one by one, and a log entry for each would cost the brokers more than all its other work. So they may linger,
+// which means that the group waits briefly to put several into one entry: see raftgroup.Submission.MayWait. The answer to the
+// next declaration still counts the lingering messages.
 //
 // A publish lingers only if the one before it is still in flight. A client that waits for its consumer, or that
 // publishes rarely, is never delayed. Safe from any goroutine.

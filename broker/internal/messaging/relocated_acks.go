@@ -11,12 +11,17 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// An ack or a rejection goes to the group that delivered its message. If that group had given this broker up,
-// it has requeued the message, which may have followed its queue to another group. So once the queue has begun
-// to move, the settlement follows it too, group by group, and counts as stored only after the last.
+// An ack or a rejection goes to the group that delivered its message. But the message may no longer be there. A group that
+// counts this broker as lost requeues the message, and a move of the queue then takes it to another group.
+// So once a queue has begun to move, a settlement takes these steps:
 //
-// The local topology is recent enough for that, although this broker may have been partitioned. A queue switches
-// groups only after every broker has seen its hold, and the earlier submissions of all brokers are applied.
+//  1. The delivering group stores it.
+//  2. The broker sends it to the queue's next group, and repeats that while the queue moves on.
+//  3. The settlement counts as stored when the last group has answered.
+//
+// The local topology is recent enough for step 2, even after a network partition. A move begins with a hold
+// (topology.Queue.Next). The queue switches groups only after every broker has seen that hold, and the earlier
+// submissions of all brokers are applied.
 
 var errUnknownGroup = errors.New("this broker doesn't know the queue's new group yet")
 
@@ -81,7 +86,7 @@ func (s *channelQueue) hasRelocated() bool {
 	return s.moved
 }
 
-// appendRelocated must precede appendOps.
+// appendRelocated appends the pending acks, if they must follow their queue. It must precede appendOps, which takes them.
 func (s *channelQueue) appendRelocated(acks []relocatedAcks) []relocatedAcks {
 	if !s.hasRelocated() || len(s.acked)+len(s.refused) == 0 {
 		return acks

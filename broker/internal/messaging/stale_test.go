@@ -122,7 +122,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	testsupport.Must(t, u.flush())
 	u.expectWritten("")
 	u.owner = gateway.Owned
-	u.expect("2 ended") // The writer rechecks without a call of recheckStale.
+	u.expect("2 ended") // The writer rechecks without a call of RecheckStale.
 
 	// If no deliveries are held back, cancel-ok is sent at once.
 	u.cancel(u.a)

@@ -100,7 +100,8 @@ func (s *stalls) checkHangup(n int) {
 	s.service.closeQuietHolders()
 }
 
-// mustLook reports whether the reader must call stalls.look. That may answer pings, so the client must read.
+// mustLook reports whether the reader must call the function of Connection.WhileBlocked. That function may answer pings. Its
+// answers must not pile up, so it is not called while the client has much unread output.
 func (s *stalls) mustLook() bool {
 	if s.look.Load() == nil || !s.life.isRunning() {
 		return false

@@ -5,11 +5,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Some answers promise that all earlier publishes and settlements are stored, although these were submitted
-// without a promise: STOMP's receipt for DISCONNECT, for example. The completion of their submissions does
-// not prove that. A submission is provisional if it has completed before its fsync (see routing.PromisesNothing), or at an
-// ack quorum below the majority. AwaitStored then sends an empty submission after it. A group's log has no
-// gaps, so that one completes only when all earlier ones are on the disks of a majority.
+// Some answers promise that all earlier publishes and settlements are stored: STOMP's receipt for DISCONNECT, for example.
+// But those were submitted without a promise. So a submission may have completed before its fsync (see
+// routing.PromisesNothing), or at an ack quorum below the majority. A failure can still undo such a provisional submission.
+//
+// Connection.AwaitStored therefore takes three steps:
+//
+//  1. It waits until all submissions have completed.
+//  2. It sends a barrier, which is an empty submission, to each group that had a provisional one.
+//  3. It waits for the barriers. A group's log has no gaps, so all earlier submissions are then on the disks of a majority.
 
 // isProvisional reports whether a power failure may still undo a submission that has succeeded. An outcome
 // has no index if it only reports a weak quorum.

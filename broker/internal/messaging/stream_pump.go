@@ -75,8 +75,10 @@ func (p *pump) fail(err error) {
 	c.Fail(damaged.OfKind(amqp.KindStreamDamaged))
 }
 
-// endRead waits until the cursor's batch is written, and gives the place in streamReads back. A batch that
-// waits for a closed window must not stop the other consumers, so it counts as held memory instead. The cursor may be nil.
+// endRead waits until the cursor's batch is written, and gives the pump's place in streamReads back. The cursor may be nil.
+//
+// A client may keep its window closed for any time, and a batch that waits for it must not stop the connection's other
+// consumers. So such a batch gives its place back at once, and counts as the connection's held memory instead.
 func (p *pump) endRead(at *streams.Cursor) {
 	c, r := p.channel.conn, p.stream
 	release := func() { <-c.streamReads }

@@ -72,7 +72,8 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 	return results
 }
 
-// complete takes a submission's outcome. Called on the group's goroutine.
+// complete takes a submission's outcome, on the group's goroutine. Usually it answers at once. But acks may have to follow
+// their queue, and routes may need a check. Those steps wait for other brokers, so they get a goroutine of their own.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)

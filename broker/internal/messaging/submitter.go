@@ -111,7 +111,8 @@ func (s *submitter) hasWork() bool { return len(s.dirty) > 0 || !s.tally.isEmpty
 // noteFreedKeys records that a buffered settlement frees a key of a queue that deduplicates.
 func (s *submitter) noteFreedKeys() { s.freesKeys = true }
 
-// flushFreedKeys must precede each publish. A buffer submits acks after publishes, where they would free a key too late.
+// flushFreedKeys must precede each publish. A client may ack a message, and then publish another with the same deduplication
+// key. A buffer puts acks behind publishes, so the queue would drop the new message. Such acks are therefore submitted first.
 func (s *submitter) flushFreedKeys() {
 	if s.freesKeys {
 		s.flush()

@@ -7,8 +7,9 @@ import (
 )
 
 // The broker makes a queue in memory for some subscriptions. If such a subscriber stalls, its queue would grow
-// until an alarm blocks every producers. So a connection's queues share a bound, at which it ends. Dropping only
-// some messages would be gentler, but the subscriber could not notice that.
+// until an alarm blocks every publisher. So these queues of a connection share a limit on their size. Beyond it, the broker
+// closes the connection and deletes the queues. Dropping only some messages would be gentler, but the subscriber could not
+// notice that.
 
 // Subscriber is a connection's side of its bound: see bounds.Bound.
 type Subscriber struct {

@@ -17,6 +17,9 @@ import (
 // The groups' answers to the channel's end don't prove that. A gateway without a leader gives that answer itself, a
 // standalone broker gives it before its fsync, and an ack may still have to follow its queue to another group.
 // Connection.AwaitStored would prove it, but would also wait for the groups of all other channels.
+//
+// So each channel counts its submissions with acks, and its close waits for them. If one has failed or was provisional,
+// the close also sends a barrier to that group, and waits for it: see stored.go.
 
 // unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's lock guards the
 // fields, except that inFlight may rise without it.
@@ -35,7 +38,8 @@ func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 	return append(ackers, s.channel)
 }
 
-// complete takes the outcome of a submission with acks. A group keeps the acks of one that has timed flight.
+// complete takes the outcome of a submission with acks. After a timeout the acks still go to their group, so a barrier can
+// prove them later. But they no longer follow a queue that has moved, so such acks count as lost.
 func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
 	switch {
@@ -83,6 +87,7 @@ func (f *inFlight) awaitAckOutcomes(ctx context.Context, u *unstoredAcks) (doubt
 	return doubtful, true
 }
 
+// endBarrier takes the result of a barrier that awaitAckOutcomes has asked for.
 func (f *inFlight) endBarrier(u *unstoredAcks, err error) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

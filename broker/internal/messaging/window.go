@@ -2,9 +2,9 @@ package messaging
 
 import "sync/atomic"
 
-// window keeps a consumer to its prefetch when its group can't. The group doesn't count the messages that the
-// client holds from the queue's former group, or that it has taken back from a broker that was partitioned. So it
-// delivers too many, and the writer holds those back until the client has settled others.
+// window counts a consumer's unacked deliveries, and enforces its prefetch when its group can't. The group doesn't count
+// two kinds of messages that the client still holds: those from the queue's former group, and those that it has taken back
+// during a network partition. So it delivers too many. The writer holds the excess back until the client has settled others.
 //
 // A consumer passes its window on to its replacement. The nil window has no limit.
 type window struct {

@@ -33,7 +33,7 @@ func (m *Monitor) Wait() { m.room.Wait() }
 // Broadcast is like Wake. REQUIRES: the lock is held.
 func (m *Monitor) Broadcast() { m.room.Broadcast() }
 
-// wake makes the goroutines that wait for room check their conditions again.
+// Wake makes the goroutines that wait for room check their conditions again.
 func (m *Monitor) Wake() {
 	m.Lock()
 	defer m.Unlock()

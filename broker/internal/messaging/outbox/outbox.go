@@ -30,7 +30,7 @@ func (o *Outbox[D, B]) Init(started time.Time, spare *sync.Pool) {
 	o.writer.ready.L = &o.Mutex
 }
 
-// send queues control bytes.
+// Send queues control bytes.
 func (o *Outbox[D, B]) Send(encode func([]byte) []byte) {
 	o.Lock()
 	defer o.Unlock()
@@ -66,7 +66,7 @@ func (o *Outbox[D, B]) SendIfIdle(encode func([]byte) []byte) {
 	}
 }
 
-// SendClose is like SendIf, for the connection's close. Whatever isFirst returns, the reader waits for nothing from now on.
+// SendClose is like SendIf, for the connection's close. Even if isFirst returns false, the reader waits for nothing from now on.
 func (o *Outbox[D, B]) SendClose(isFirst func() bool, encode func([]byte) []byte) (sent bool) {
 	o.Lock()
 	defer o.Unlock()

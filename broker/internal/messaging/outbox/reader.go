@@ -14,7 +14,7 @@ type readerState struct {
 
 // AwaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
 // while the client doesn't read its confirms and returned messages. AwaitReadable returns true if
-// the client has disconnected meanwhile. The caller must then call o.Released, and call
+// the client has disconnected meanwhile. The caller must then call Released, and call
 // AwaitReadable again.
 func (o *Outbox[D, B]) AwaitReadable() (left bool) {
 	o.Lock()

@@ -158,7 +158,7 @@ func (o *Outbox[D, B]) End() {
 	o.Unlock()
 }
 
-// Drain is like end, but waits until the writer has exited. It then kills the outbox.
+// Drain is like End, but waits until the writer has exited. It then kills the outbox.
 func (o *Outbox[D, B]) Drain() {
 	o.End()
 	o.writer.running.Wait()

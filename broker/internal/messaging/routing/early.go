@@ -5,10 +5,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A standalone broker applies a submission before its fsync if the submission promises nothing (see
-// raftgroup.Submission.Early). These are a client's publishes without a confirm, and its acks and
-// requeues, for classic queues. Transactions, links, idempotent producers and deduplication wait for
-// the disk.
+// A standalone broker may apply a submission before its fsync, so that consumers need not wait for the disk: see
+// raftgroup.Submission.Early. A power failure can undo such an early submission, so it must promise nothing.
+//
+// Only a classic queue's publishes without confirms, its acks and its requeues can be early. Transactions, links,
+// idempotent producers and deduplication always wait for the disk.
 
 // PromisesNothing reports whether a queue lets publishes and settlements take effect before their fsync.
 func PromisesNothing(q *topology.Queue) bool {

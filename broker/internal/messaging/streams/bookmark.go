@@ -55,7 +55,7 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, b.name)
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
 	marks.turn = new(int64(info.Turn))
-	// An operator can't see a reader that is about to reconnect, so the operator's offset goes before its place.
+	// An operator may have set the offset while the reader was disconnected. That offset then wins over the reader's own.
 	wasSet := info.HasOffset && int64(info.Turn) > b.formerTurn
 	if err != nil || (b.reconnects && !wasSet) {
 		return err
