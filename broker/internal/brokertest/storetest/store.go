@@ -99,7 +99,7 @@ func (s *Store) run(id entry.GroupID, loop *raftgroup.Loop, server *gateway.Serv
 // Declare declares a durable queue in the vhost "/".
 func (s *Store) Declare(name string) *topology.Queue {
 	s.t.Helper()
-	q, _, err := s.Declarer.DeclareQueue(s.t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true})
+	q, _, err := s.Declarer.DeclareQueue(s.t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true, Type: "classic"})
 	testsupport.Must(s.t, err)
 	return q
 }

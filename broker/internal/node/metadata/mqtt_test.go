@@ -3,6 +3,7 @@ package metadata
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -15,7 +16,7 @@ func smallStore(t *testing.T) *Store {
 	testsupport.Must(t, err)
 	state := topology.New()
 	testsupport.Must(t, state.Apply(1, topology.AppendSubmission(topology.AppendBatch(nil, 0), 1, 1, ops), new(topology.Effects)))
-	return New(Config{MaxTopology: 5000, MaxRetained: 9000}, state)
+	return New(Config{Cluster: new(cluster.Cluster), MaxTopology: 5000, MaxRetained: 9000}, state)
 }
 
 func TestMQTTHasLimitsOfItsOwn(t *testing.T) {

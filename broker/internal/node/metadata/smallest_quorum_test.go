@@ -3,6 +3,7 @@ package metadata
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -30,7 +31,7 @@ func TestSmallestQuorumIsTrackedPerGroup(t *testing.T) {
 }
 
 func TestSmallestQuorumAssumesTheWorstUntilCaughtUp(t *testing.T) {
-	m := New(Config{Layout: placement.NewLayout(placement.LayoutConfig{Self: "a", Cluster: []string{"a", "b", "c", "d", "e"}, Replicas: 5}, nil, 0)}, topology.New())
+	m := New(Config{Cluster: new(cluster.Cluster), Layout: placement.NewLayout(placement.LayoutConfig{Self: "a", Cluster: []string{"a", "b", "c", "d", "e"}, Replicas: 5}, nil, 0)}, topology.New())
 	if n, assumed := m.SmallestQuorum(1); n != 2 || !assumed {
 		t.Errorf("SmallestQuorum = %d, %t before the topology has caught up, want an assumed 2", n, assumed)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Policies owns the way from a changed policy to the groups, and the warnings about a queue's settings.
+// Policies owns the updates that the groups need after a policy has changed. It also warns of risky settings.
 //
 // Some settings of a queue come from policies, and the queue's group must know them. The group's leader
 // updates those settings when the topology changes. The Reconciler repeats that after an election, and at each sweep.
