@@ -12,26 +12,26 @@ import (
 const ageStep = int64(time.Second)
 
 // noteTime records the time of the entry being applied, if the entry needs its own timestamp.
-func (m *Machine) noteTime() {
-	if m.now <= 0 {
+func (es *liveEntries) noteTime() {
+	if es.current.now <= 0 {
 		return
 	}
-	if last, ok := m.entryTimes.last(); m.needsTime || !ok || m.now-last >= ageStep {
-		m.entryTimes.put(m.applied, m.now)
+	if last, ok := es.times.last(); es.needsTime || !ok || es.current.now-last >= ageStep {
+		es.times.put(es.current.index, es.current.now)
 	}
 }
 
 // forgetTime removes a released entry's timestamp. If the next entry has no timestamp of its own,
 // that entry inherits the removed timestamp.
-func (m *Machine) forgetTime(index uint64) {
-	at, ok := m.entryTimes.get(index)
+func (es *liveEntries) forgetTime(index uint64) {
+	at, ok := es.times.get(index)
 	if !ok {
 		return
 	}
-	m.entryTimes.delete(index)
-	if next, _, ok := m.entries.next(index + 1); ok {
-		if _, known := m.entryTimes.get(next); !known {
-			m.entryTimes.put(next, at)
+	es.times.delete(index)
+	if next, _, ok := es.counts.next(index + 1); ok {
+		if _, known := es.times.get(next); !known {
+			es.times.put(next, at)
 		}
 	}
 }
@@ -39,20 +39,22 @@ func (m *Machine) forgetTime(index uint64) {
 // EnqueuedAt returns when a message was enqueued, in Unix nanoseconds and accurate to a second, or 0 if
 // unknown. For a message that was relocated from another group, it returns the time at which the
 // message arrived in this group.
-func (m *Machine) EnqueuedAt(message Message) int64 {
-	at, _ := m.entryTimes.floor(message.Ref.Index)
+func (m *Machine) EnqueuedAt(message Message) int64 { return m.entries.enqueuedAt(message) }
+
+func (es *liveEntries) enqueuedAt(message Message) int64 {
+	at, _ := es.times.floor(message.Ref.Index)
 	return at
 }
 
 // readySince is like EnqueuedAt, but for a message that was delayed it returns when the message
 // became ready.
-func (m *Machine) readySince(q *queueState, message Message) int64 {
+func (es *liveEntries) readySince(q *queueState, message Message) int64 {
 	if q.delayed != nil {
 		if at, ok := q.delayed.readySince.get(uint64(message.ID)); ok {
 			return at
 		}
 	}
-	return m.EnqueuedAt(message)
+	return es.enqueuedAt(message)
 }
 
 // maxSkippedPauses is how many paused messages Oldest skips in each priority before it gives up.
@@ -61,7 +63,7 @@ const maxSkippedPauses = 256
 // Oldest returns the readySince of a queue's oldest message that does not pause for a retry. It
 // returns 0 if it finds no such message. O(priorities).
 func (m *Machine) Oldest(q entry.QueueID) int64 {
-	s := m.find(q)
+	s := m.queues.find(q)
 	if s == nil {
 		return 0
 	}
@@ -74,7 +76,7 @@ func (m *Machine) Oldest(q entry.QueueID) int64 {
 			}
 			id, r, ok = s.messages.next(id + 1)
 		}
-		if at := m.readySince(s, r.message(id)); ok && at > 0 {
+		if at := m.entries.readySince(s, r.message(id)); ok && at > 0 {
 			oldest = min(oldest, at)
 		}
 	})

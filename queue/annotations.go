@@ -64,7 +64,7 @@ func Annotated(c entry.Content, a entry.Annotations) entry.Content {
 
 // Annotations returns the annotations of a message, or "".
 func (m *Machine) Annotations(q entry.QueueID, id entry.MessageID) entry.Annotations {
-	if s := m.find(q); s != nil {
+	if s := m.queues.find(q); s != nil {
 		return s.annotationsOf(uint64(id))
 	}
 	return ""
@@ -84,8 +84,13 @@ func (q *queueState) annotationBytes() int {
 	return q.annotations.bytes
 }
 
+// annotator owns the annotations of all queues, and keeps them within their limits.
+type annotator struct {
+	bytes int // the sum of annotations.bytes in all queues
+}
+
 // annotate applies an Annotate. If the queue or the group has no room, the message keeps its former annotations.
-func (m *Machine) annotate(q *queueState, op *Op, fx *Effects) {
+func (an *annotator) annotate(q *queueState, op *Op, fx *Effects) {
 	id := op.Number
 	former := q.annotationsOf(id)
 	merged, complete := former.Merge(op.annotations)
@@ -93,7 +98,7 @@ func (m *Machine) annotate(q *queueState, op *Op, fx *Effects) {
 		return
 	}
 	growth := costOf(merged) - costOf(former)
-	hasRoom := q.annotationBytes()+growth <= maxQueueAnnotations && m.annotated+growth <= maxGroupAnnotations
+	hasRoom := q.annotationBytes()+growth <= maxQueueAnnotations && an.bytes+growth <= maxGroupAnnotations
 	if !hasRoom || !complete {
 		fx.Unannotated = append(fx.Unannotated, q.id)
 	}
@@ -104,17 +109,17 @@ func (m *Machine) annotate(q *queueState, op *Op, fx *Effects) {
 		q.annotations = newAnnotations()
 	}
 	q.annotations.byID.put(id, merged)
-	m.countAnnotations(q, growth)
+	an.count(q, growth)
 }
 
-func (m *Machine) countAnnotations(q *queueState, bytes int) {
+func (an *annotator) count(q *queueState, bytes int) {
 	q.annotations.bytes += bytes
-	m.annotated += bytes
+	an.bytes += bytes
 }
 
-// removeAnnotations forgets the annotations of the messages first…last. REQUIRES: q.annotations is not nil.
-func (m *Machine) removeAnnotations(q *queueState, first, last uint64) {
-	q.annotations.byID.deleteRange(first, last, func(_ uint64, a entry.Annotations) { m.countAnnotations(q, -costOf(a)) })
+// remove forgets the annotations of the messages first…last. REQUIRES: q.annotations is not nil.
+func (an *annotator) remove(q *queueState, first, last uint64) {
+	q.annotations.byID.deleteRange(first, last, func(_ uint64, a entry.Annotations) { an.count(q, -costOf(a)) })
 	if q.annotations.byID.live == 0 {
 		q.annotations = nil
 	}
@@ -139,12 +144,12 @@ func (q *queueImage) annotationsOf(id uint64) (a entry.Annotations) {
 	return a
 }
 
-// restoreAnnotations reads what annotationsImage.append wrote.
-func (m *Machine) restoreAnnotations(in *blockReader, q *queueState) {
+// restore reads what annotationsImage.append wrote.
+func (an *annotator) restore(in *blockReader, q *queueState) {
 	q.annotations = newAnnotations()
 	readTable(in, &q.annotations.byID, q.has, func() entry.Annotations {
 		a := readAnnotations(in.next())
-		m.countAnnotations(q, costOf(a))
+		an.count(q, costOf(a))
 		return a
 	})
 	if q.annotations.byID.live == 0 {

@@ -31,8 +31,8 @@ func TestNewerAnnotationsReplaceAndDisplaceOlderOnes(t *testing.T) {
 		}
 	}
 	s.apply(1, AppendAnnotate(AppendSettle(nil, 1, one(1)), 1, 1, annotation("late", "1")))
-	if s.m.annotated != 0 || s.m.find(1).annotations != nil {
-		t.Errorf("an empty queue has %d bytes of annotations, want none", s.m.annotated)
+	if s.m.annotator.bytes != 0 || s.m.queues.find(1).annotations != nil {
+		t.Errorf("an empty queue has %d bytes of annotations, want none", s.m.annotator.bytes)
 	}
 }
 

@@ -94,11 +94,11 @@ func (q *queueState) number() uint64 {
 // op captures the queue's current state, so publishes must be held back until the other group has
 // the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
-	q := m.find(id)
+	q := m.queues.find(id)
 	if q == nil {
 		return dst, false
 	}
-	return q.appendAdoption(dst, Adopt, &arrival{number: number, producers: m.recentProducers(q)}), true
+	return q.appendAdoption(dst, Adopt, &arrival{number: number, producers: m.producers.forAdopt(q)}), true
 }
 
 // appendAdoption completes an arrival with the queue's state, and appends it as an op Adopt or TakeOver.
@@ -121,14 +121,14 @@ func (q *queueState) appendAdoption(dst []byte, kind Kind, a *arrival) []byte {
 	return varint.AppendBytes(dst, b.Bytes())
 }
 
-// recentProducers returns the producers that may still retry a publish to q.
-func (m *Machine) recentProducers(q *queueState) (producers []formerProducer) {
-	for p := m.producers.newest; p != nil && len(producers) < maxFormerProducers && m.now-p.seen < int64(formerProducerMemory); p = p.prev {
+// forAdopt returns the producers that may still retry a publish to q.
+func (ps *producers) forAdopt(q *queueState) (producers []formerProducer) {
+	for p := ps.newest; p != nil && len(producers) < maxFormerProducers && ps.current.now-p.seen < int64(formerProducerMemory); p = p.prev {
 		if vhost, _, _ := splitProducer([]byte(p.key)); string(vhost) == q.settings.Vhost {
 			producers = append(producers, formerProducer{key: p.key, window: p.window})
 		}
 	}
-	if q.arrival != nil && m.now-q.arrival.since < int64(formerProducerMemory) {
+	if q.arrival != nil && ps.current.now-q.arrival.since < int64(formerProducerMemory) {
 		producers = append(producers, q.arrival.producers...)
 	}
 	producers = producers[:min(len(producers), maxFormerProducers)]
@@ -159,7 +159,7 @@ func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 
 // Departed reports whether a Depart was applied to a queue.
 func (m *Machine) Departed(id entry.QueueID) bool {
-	q := m.find(id)
+	q := m.queues.find(id)
 	return q != nil && q.departed
 }
 
@@ -180,7 +180,7 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 	case Seal, Unseal:
 		if op.Number > q.fence.epoch {
 			q.fence = fence{epoch: op.Number, sealed: op.Kind == Seal}
-			m.touch(q, fx)
+			m.current.touch(q, fx)
 		}
 	case Depart:
 		m.depart(q, op, fx)
@@ -188,12 +188,12 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 		if q.arriving() {
 			q.arrival.complete = true
 			fx.Arrived = append(fx.Arrived, q.id)
-			m.touch(q, fx)
+			m.current.touch(q, fx)
 		}
 	case Carried:
 		m.applyCarried(q, op, fx)
 	case DelayedArrived:
-		m.applyDelayedArrived(q, fx)
+		q.applyDelayedArrived(fx)
 	case Abandon:
 		if q.number() == op.Number && q.fence.epoch == 0 {
 			m.removeQueue(q, fx)
@@ -202,6 +202,16 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 		if q.fence.epoch <= op.Number && q.length() == 0 {
 			m.removeQueue(q, fx)
 		}
+	}
+}
+
+// depart applies a Depart. The paused messages become ready for the consumer that relocates them.
+// They keep their state, which that consumer reads with Machine.RetryState.
+func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
+	if q.departed = q.departed || q.number() == op.Number; q.departed && q.retries != nil {
+		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{Last: math.MaxUint64}})})
+		fx.DueChanged = append(fx.DueChanged, q.id)
+		m.current.touch(q, fx)
 	}
 }
 
@@ -217,11 +227,10 @@ func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Adopt, Code: Exists})
 		return checkAdopted(op, settings)
 	}
-	q := m.newQueue(op.Queue, settings)
-	m.lastUsed = nil
+	q := m.queues.add(op.Queue, settings)
 	fx.Created = append(fx.Created, op.Queue)
-	err = q.restoreAdopted(op.arrival, m.now)
-	m.countStreams(q, 1)
+	err = q.restoreAdopted(op.arrival, m.current.now)
+	m.receipts.count(q, 1)
 	return err
 }
 
@@ -254,7 +263,7 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 // enqueueRelocated enqueues a message that comes from the queue's former group.
 func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := m.queues.find(op.QueueAt(i))
 		if q == nil || q.arrival == nil || q.arrival.arrivedIDs.Has(op.Former) {
 			continue
 		}
@@ -325,14 +334,14 @@ func (q *queueState) hadPublish(op *Op) bool {
 // tooOldForQueue reports whether it refused the publish.
 func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := m.queues.find(op.QueueAt(i))
 		if q == nil || q.arrival == nil {
 			continue
 		}
-		q.forgetFormerProducers(m.now)
+		q.forgetFormerProducers(m.current.now)
 		if _, known := q.wasEnqueued(op); !known {
 			vhost, name, _ := op.Producer()
-			m.refuse(ordinal, op, TooOld, fx)
+			m.sessions.refuse(ordinal, op, TooOld, fx)
 			fx.TooOld = append(fx.TooOld, SequencedPublish{Vhost: string(vhost), Producer: string(name), Sequence: op.Sequence})
 			return true
 		}
@@ -354,19 +363,17 @@ func (d *Dispatcher) arrived(fx *Effects) {
 		}
 		if dq.order != nil {
 			owner, _ := dq.owners.get(id)
-			d.trackOwner(dq, id, owner)
+			d.owners.track(dq, id, owner)
 		}
 		// The message may have expired in the former group, or have been requeued too often there.
 		l.checked = max(l.checked, id)
 		if dq.state.settings.LimitsDeliveries {
-			d.removeByCount(dq, entry.Range{First: m.Message, Last: m.Message})
+			d.remover.removeByCount(dq, entry.Range{First: m.Message, Last: m.Message})
 		}
 	}
 	for _, q := range fx.Arrived {
-		if dq := d.find(q); dq != nil && dq.active != nil && d.recovered {
-			d.activate(dq.active)
-			d.newlyActive = append(d.newlyActive, dq.active.ID)
-			d.joinServiceQueue(dq.active)
+		if dq := d.find(q); dq != nil {
+			d.single.confirmArrived(dq)
 		}
 	}
 }

@@ -44,13 +44,13 @@ func newSide() *side {
 func (s *side) apply(now time.Duration, ops []byte) *Effects {
 	payload := AppendSubmission(AppendBatch(nil, int64(now)), 0, 0, ops)
 	fx := new(Effects)
-	must(s.m.Apply(s.m.applied+1, payload, fx))
+	must(s.m.Apply(s.m.current.index+1, payload, fx))
 	var b Batch
 	must(b.Open(payload))
 	for b.NextSubmission() {
 		for op := (Op{}); b.NextOp(&op); {
 			if op.Kind == Enqueue {
-				s.contents[entry.Ref{Index: s.m.applied, Offset: op.Offset, Size: op.Size}] = string(payload[op.Offset : op.Offset+op.Size])
+				s.contents[entry.Ref{Index: s.m.current.index, Offset: op.Offset, Size: op.Size}] = string(payload[op.Offset : op.Offset+op.Size])
 			}
 		}
 	}
@@ -145,7 +145,7 @@ func TestRelocationKeepsAllMessagesInOrder(t *testing.T) {
 		must(p.old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: relocatedQueue, Prefetch: uint32(1 + p.random.IntN(5))}))
 		p.publish(p.now, 1+p.random.IntN(10))
 		arrived := false
-		for len(held) > 0 || !arrived || p.old.m.find(relocatedQueue).messages.live > 0 {
+		for len(held) > 0 || !arrived || p.old.m.queues.find(relocatedQueue).messages.live > 0 {
 			if p.random.IntN(3) == 0 {
 				p.restart()
 			}
@@ -234,7 +234,7 @@ func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	ops, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 	now.apply(2*time.Minute, AppendCreate(ops, 3, Settings{Vhost: "/"}))
 	fx := now.apply(2*time.Minute, publishes([]entry.QueueID{relocatedQueue, 3}, "p", 9000, 9001))
-	there := func(q entry.QueueID) int { return now.m.find(q).messages.live }
+	there := func(q entry.QueueID) int { return now.m.queues.find(q).messages.live }
 	if there(relocatedQueue) != 1 || there(3) != 2 || fx.Duplicates != 1 {
 		t.Errorf("got %d messages in the relocated queue, %d in the other queue and %d duplicates, want 1, 2 and 1", there(relocatedQueue), there(3), fx.Duplicates)
 	}
@@ -245,11 +245,11 @@ func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	third := newSide()
 	third.apply(3*time.Minute, again)
 	third.apply(3*time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 9000, 9001, 9002))
-	if n := third.m.find(relocatedQueue).messages.live; n != 1 {
+	if n := third.m.queues.find(relocatedQueue).messages.live; n != 1 {
 		t.Errorf("the queue has %d messages after its second relocation, want 1", n)
 	}
 	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{relocatedQueue}, "p", 3))
-	if q := third.m.find(relocatedQueue); q.messages.live != 2 || q.arrival.producers != nil {
+	if q := third.m.queues.find(relocatedQueue); q.messages.live != 2 || q.arrival.producers != nil {
 		t.Error("the former group's producers are still remembered after a day")
 	}
 }
@@ -261,16 +261,16 @@ func TestAStaleAbandonIsIgnored(t *testing.T) {
 	there, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 	now.apply(0, there)
 	back, _ := now.m.AppendAdopt(nil, relocatedQueue, 8)
-	if fx := old.apply(0, back); len(fx.Results[0].Ops) != 1 || fx.Results[0].Ops[0].Code != Exists || old.m.find(relocatedQueue).number() != 0 {
+	if fx := old.apply(0, back); len(fx.Results[0].Ops) != 1 || fx.Results[0].Ops[0].Code != Exists || old.m.queues.find(relocatedQueue).number() != 0 {
 		t.Errorf("Adopt of an existing queue has results %+v, want Exists and the queue unchanged", fx.Results)
 	}
 	old.apply(0, append(AppendAbandon(nil, relocatedQueue, 0), back...))
 	old.apply(0, AppendAbandon(nil, relocatedQueue, 0))
-	if old.m.find(relocatedQueue) == nil {
+	if old.m.queues.find(relocatedQueue) == nil {
 		t.Error("a stale Abandon removed the queue that was relocated back")
 	}
 	now.apply(0, AppendAbandon(nil, relocatedQueue, 7))
-	if now.m.find(relocatedQueue) != nil {
+	if now.m.queues.find(relocatedQueue) != nil {
 		t.Error("Abandon did not remove the queue that was relocated away")
 	}
 }

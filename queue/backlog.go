@@ -161,7 +161,7 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	}
 }
 
-// expiry returns when a cursor's message expires: see Machine.expiry.
+// expiry returns when a cursor's message expires: see liveEntries.expiry.
 func (b *Backlog) expiry(c *backlogCursor) int64 {
 	if at, ok := c.queue.expirations.find(c.id); ok {
 		return at

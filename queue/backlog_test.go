@@ -13,7 +13,7 @@ import (
 
 // applyOps applies ops as one submission at the given time.
 func (m *Machine) applyOps(now time.Duration, ops []byte) {
-	must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, int64(now)), 0, 0, ops), new(Effects)))
+	must(m.Apply(m.current.index+1, AppendSubmission(AppendBatch(nil, int64(now)), 0, 0, ops), new(Effects)))
 }
 
 // backlog returns the messages that a backup of m would contain.
@@ -134,7 +134,7 @@ func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
 			t.Fatalf("seed %d: the backlogs differ:\noriginal %+v\nrestored %+v", seed, before, after)
 		}
 		for q := range settings {
-			other.queues[q].check(t.Fatalf)
+			other.queues.byID[q].check(t.Fatalf)
 		}
 		restored(t, other)
 	}
@@ -177,7 +177,7 @@ func randomChanges(random *rand.Rand, m *Machine) (ops []byte) {
 
 // priorityOf returns a message's priority, or 0 if its queue has no priorities.
 func priorityOf(m *Machine, one *Backlogged) (priority uint8) {
-	q := m.queues[one.Queue]
+	q := m.queues.byID[one.Queue]
 	m.Each(one.Queue, 0, func(it Message) bool {
 		if it.Ref == one.Ref {
 			priority = uint8(len(q.lower) - int(uint64(it.ID)>>rankShift))

@@ -255,7 +255,7 @@ func BenchmarkRestoreDelayed1M(b *testing.B) {
 				ops = AppendDelay(ops, Delay{For: time.Duration(1+i*i%600_011) * unit})
 				ops = append(AppendEnqueue(ops, []entry.QueueID{1}, 130), make([]byte, 130)...)
 				if i%500 == 499 {
-					must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), new(Effects)))
+					must(m.Apply(m.current.index+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), new(Effects)))
 					ops = ops[:0]
 				}
 			}

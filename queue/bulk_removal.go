@@ -2,9 +2,13 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// A purge or a deletion takes effect at its entry, whatever the queue's length. It cuts whole chunks out of the queue's
-// tables, and leaves it to Free to count their messages off their entries. Replicas free at different times. That changes
-// only which entries have a timestamp of their own, so an age may differ by ageStep.
+// Removing millions of messages one by one would stall the group. So a large purge or deletion has two steps:
+//
+//  1. Its entry takes whole chunks out of the queue's tables. The messages are gone from then on.
+//  2. Later calls of Free release the log entries of those messages, a few chunks at a time.
+//
+// Replicas take step 2 at different times. That changes only which entries have a timestamp of their own, so a message's
+// age may differ between replicas by ageStep.
 
 const (
 	// bulkChunks is the size of a table from which it is cut. A smaller one is emptied at once.
@@ -14,12 +18,12 @@ const (
 )
 
 // cutMessages removes most messages of the ranges, if the queue is long. The caller removes the rest.
-func (m *Machine) cutMessages(q *queueState, ranges []entry.Range) {
+func (es *liveEntries) cutMessages(q *queueState, ranges []entry.Range) {
 	cut := q.messages.cut(ranges)
 	bytes := sumOfCut(cut, &q.messages, q.bytes, func(r record) uint64 { return uint64(r.size) })
 	q.bytes -= bytes
-	m.removedBytes += bytes
-	m.unfreed = append(m.unfreed, cut...)
+	es.removedBytes += bytes
+	es.unfreed = append(es.unfreed, cut...)
 	q.bodyBytes -= sumOfCut(q.bodySizes.cut(ranges), q.bodySizes, q.bodyBytes, func(size uint32) uint64 { return uint64(size - 1) })
 	q.expirations.cut(ranges)
 	q.orderKeys.cut(ranges)
@@ -46,7 +50,8 @@ func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
 	return cut
 }
 
-// sumOfCut returns the share of the cut chunks in a sum over the whole table. It reads only the smaller side.
+// sumOfCut returns the sum of a value over the removed chunks. whole is that sum over the table before the removal. If
+// fewer chunks remain than were removed, it is faster to add up those, and to subtract them from whole.
 func sumOfCut[V comparable](cut []*chunk[V], rest *table[V], whole uint64, of func(V) uint64) uint64 {
 	sum := func(chunks []*chunk[V]) (sum uint64) {
 		for _, v := range pairs(chunks) {
@@ -61,27 +66,27 @@ func sumOfCut[V comparable](cut []*chunk[V], rest *table[V], whole uint64, of fu
 }
 
 // IsFreeing reports whether Free has work.
-func (m *Machine) IsFreeing() bool { return len(m.unfreed)+len(m.freed) > 0 }
+func (m *Machine) IsFreeing() bool { return len(m.entries.unfreed)+len(m.entries.freed) > 0 }
 
 // Free does a bounded part of the work that a large purge or deletion has left. It returns entries as Effects.Released does.
 func (m *Machine) Free() (released []uint64) {
-	m.free(min(len(m.unfreed), freeChunks))
-	released, m.freed = m.freed, nil
+	m.entries.free(min(len(m.entries.unfreed), freeChunks))
+	released, m.entries.freed = m.entries.freed, nil
 	return released
 }
 
 // freeAll must precede a snapshot, in which no entry may count a message that is gone.
-func (m *Machine) freeAll() { m.free(len(m.unfreed)) }
+func (es *liveEntries) freeAll() { es.free(len(es.unfreed)) }
 
-func (m *Machine) free(chunks int) {
-	for _, r := range pairs(m.unfreed[:chunks]) {
-		if m.releaseApplied(r.index(), 1) {
-			m.freed = append(m.freed, r.index())
+func (es *liveEntries) free(chunks int) {
+	for _, r := range pairs(es.unfreed[:chunks]) {
+		if es.releaseApplied(r.index(), 1) {
+			es.freed = append(es.freed, r.index())
 		}
 	}
-	clear(m.unfreed[:chunks])
-	m.unfreed = m.unfreed[chunks:]
-	if len(m.unfreed) == 0 {
-		m.unfreed = nil
+	clear(es.unfreed[:chunks])
+	es.unfreed = es.unfreed[chunks:]
+	if len(es.unfreed) == 0 {
+		es.unfreed = nil
 	}
 }

@@ -76,16 +76,17 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 // machine. The machine copies a chunk of up to 256 messages when it next changes that chunk, and does
 // the same for a producer's deduplication window. It first finishes the work of Free.
 func (m *Machine) Snapshot() *Snapshot {
-	m.freeAll()
+	m.entries.freeAll()
 	s := &Snapshot{
-		applied: m.applied, now: m.now, recipients: m.Recipients(), entryTimes: imageOf(&m.entryTimes), producers: m.producers.snapshot(),
+		applied: m.current.index, now: m.current.now, recipients: m.Recipients(),
+		entryTimes: imageOf(&m.entries.times), producers: m.producers.snapshot(),
 	}
-	for id, one := range m.sessions {
+	for id, one := range m.sessions.byID {
 		image := sessionImage{id, *one}
 		image.refused.runs = slices.Clone(one.refused.runs)
 		s.sessions = append(s.sessions, image)
 	}
-	for _, q := range m.queues {
+	for _, q := range m.queues.byID {
 		image := queueImage{count: q.messages.live, chunks: q.messages.snapshot(), expirations: imageOf(q.expirations), sizes: imageOf(q.bodySizes)}
 		image.id, image.settings, image.Level, image.lower = q.id, q.settings, q.Level, slices.Clone(q.lower)
 		image.unacked, image.capacity, image.bytes = q.unacked, q.capacity, q.bytes

@@ -77,26 +77,26 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 		previous = tag
 		switch tag {
 		case endOfSections:
-			m.restoreTrimDue(q)
+			m.streams.restoreTrimDue(q)
 			return
 		case sectionDelayed:
-			m.restoreDelayed(in, q)
+			m.delays.restore(in, q)
 		case sectionRetries:
-			m.restoreRetries(in, q)
+			m.retrier.restore(in, q)
 		case sectionDeduplication:
-			m.restoreKeys(in, q)
+			m.keys.restore(in, q)
 		case sectionGroups:
-			m.restoreOrderKeys(in, q)
+			q.restoreOrderKeys(in)
 		case sectionTracked:
 			q.received[publishers].restore(in)
 		case sectionStream:
-			m.restoreStream(in, q)
+			q.restoreStream(in)
 		case sectionStreamEpochs:
-			m.restoreStreamEpochs(in, q)
+			q.restoreStreamEpochs(in)
 		case sectionFence:
 			q.fence.restore(in)
 		case sectionAnnotations:
-			m.restoreAnnotations(in, q)
+			m.annotator.restore(in, q)
 		case sectionStreamCut:
 			q.restoreCut(in)
 		default:

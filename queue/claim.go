@@ -12,7 +12,7 @@ type Browsed struct {
 	Message
 	Redelivered bool
 	Unacked     bool  // a channel holds the message
-	EnqueuedAt  int64 // see Machine.readySince
+	EnqueuedAt  int64 // see liveEntries.readySince
 	Due         int64 // set by Machine.BrowseDelayed: when the delay or the pause ends, in Unix nanoseconds
 	Annotations entry.Annotations
 }
@@ -32,7 +32,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		}
 		m, l := r.message(id), dq.levelOf(id)
 		return fn(Browsed{
-			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.readySince(dq.state, m),
+			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.entries.readySince(dq.state, m),
 			Redelivered: d.redelivered(l, id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
 		})
 	})
@@ -54,15 +54,15 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 			}
 			if _, owned := dq.owners.get(id); !owned && r.deliveries() != droppedCount {
 				dq.requeued.delete(id)
-				d.setOwner(dq, id, settlingAs(figures.Moved))
+				d.owners.set(dq, id, settlingAs(figures.Moved))
 				claimed = entry.AppendID(claimed, entry.MessageID(id))
 			}
 			return true
 		})
 	}
-	d.retryAwaiting(dq)
+	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 	return claimed
 }
@@ -75,9 +75,9 @@ func (d *Dispatcher) Unclaim(q entry.QueueID, ranges []entry.Range) {
 	}
 	dq.requeueSettling(ranges)
 	d.makeReady(dq, ranges)
-	d.checkLength(dq)
-	d.schedule(dq)
+	d.remover.checkLength(dq)
+	d.scheduler.schedule(dq)
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 }

@@ -93,7 +93,7 @@ func (c *consumer) enlist() {
 	c.queue.consumers = append(c.queue.consumers, c)
 }
 
-// delist is the opposite of link.
+// delist is the opposite of enlist.
 func (c *consumer) delist() {
 	members := c.channel.consumers
 	last := len(members) - 1
@@ -172,19 +172,19 @@ type dispatchQueue struct {
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 
-	pending       bool // the queue is listed in Dispatcher.pending
+	pending       bool // the queue is listed in scheduler.pending
 	awaitsReserve bool // the next ready message lies above the high-water mark
 
 	// For a queue whose messages expire:
 	expiry      int64 // when Removable next checks the queue; never later than the first ready message's expiry
-	heapIndex   int   // position in Dispatcher.expiries, from 1; 0 if absent
-	newExpiring bool  // the queue is listed in Dispatcher.newExpiring
+	heapIndex   int   // position in remover.expiries, from 1; 0 if absent
+	newExpiring bool  // the queue is listed in remover.newExpiring
 
 	// For a queue of limited length:
 	unackedSizes     table[uint32] // for each message that has an owner, its body size plus 1; used only with a byte limit
 	unackedBytes     uint64        // the total body size of those messages
-	overLength       bool          // the queue is listed in Dispatcher.overLength
-	unackedChanged   bool          // the queue is listed in Dispatcher.unackedChanged
+	overLength       bool          // the queue is listed in remover.overLength
+	unackedChanged   bool          // the queue is listed in unackedReports.changed
 	proposed         totals        // changes of the unacked count that are proposed but not yet applied; negative values wrap around
 	proposedCapacity uint64        // the capacity that was reported last
 
@@ -195,7 +195,7 @@ type dispatchQueue struct {
 	atLimit, wasAtLimit bool
 
 	removable    [causeCount][]entry.Range // messages that the next call of Removable reports; they are marked as settling
-	hasRemovable bool                      // the queue is listed in Dispatcher.removable
+	hasRemovable bool                      // the queue is listed in remover.removable
 }
 
 // These constants are the owners of messages that are not ready. Consumers have slots, which are
@@ -236,28 +236,6 @@ func (dq *dispatchQueue) peek() (id uint64, r record, ok bool) {
 		return dq.peekPermuted()
 	}
 	return dq.firstReady(0, len(dq.lower))
-}
-
-// assign gives an owner to the message that peek or firstReady returned. The argument l is the
-// message's priority level.
-func (d *Dispatcher) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
-	if id < l.cursor {
-		dq.requeued.delete(id)
-	} else if dq.order == nil { // With order by key, earlier messages may still be ready.
-		l.cursor = id + 1
-	}
-	d.setOwner(dq, id, owner)
-}
-
-// setOwner records the owner of a message.
-func (d *Dispatcher) setOwner(dq *dispatchQueue, id uint64, owner uint32) {
-	dq.owners.put(id, owner)
-	if dq.state.settings.limited() {
-		d.addUnackedBytes(dq, id)
-	}
-	if dq.order != nil {
-		d.trackOwner(dq, id, owner)
-	}
 }
 
 // ready returns the number of ready messages.

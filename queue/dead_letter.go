@@ -18,12 +18,12 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := m.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
-		case !m.receive(q, deadLetters, op.Death, op.settled):
+		case !m.receipts.receive(q, deadLetters, op.Death, op.settled):
 			taken = true
-		case !q.settings.Refuses() || !q.full(m.enqueuedBodySize(op)):
+		case !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)):
 			taken = true
 			m.putDeadLetter(q, op, fx)
 		default:
@@ -33,7 +33,7 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	if !taken {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: failure})
 	}
-	m.limitStreams(deadLetters)
+	m.receipts.limit(deadLetters)
 }
 
 // AppendKeptLetter is like AppendDeadLetter, for a source that keeps its message until all targets have
@@ -48,23 +48,23 @@ func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
 func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 	failure := OK
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := m.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
 			failure = NoQueue
 		case q.received[deadLetters].has(op.Death):
-			q.received[deadLetters].prolong(op.Death.Stream, m.now) // Another target may stay full for days.
-		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
+			q.received[deadLetters].prolong(op.Death.Stream, m.current.now) // Another target may stay full for days.
+		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
 			failure = Full
 		default:
-			m.receive(q, deadLetters, op.Death, op.settled)
+			m.receipts.receive(q, deadLetters, op.Death, op.settled)
 			m.putDeadLetter(q, op, fx)
 		}
 	}
 	if failure != OK {
-		m.refuse(ordinal, op, failure, fx)
+		m.sessions.refuse(ordinal, op, failure, fx)
 	}
-	m.limitStreams(deadLetters)
+	m.receipts.limit(deadLetters)
 }
 
 // putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.

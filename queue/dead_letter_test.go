@@ -109,8 +109,8 @@ func TestDeadLettersAreDeduplicatedAfterRelocation(t *testing.T) {
 	next.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 1}, 0, 1)...))
 	next.expectLiving(t, 1, "[2]")
 	next.apply(1, AppendDelete(nil, 1, false))
-	if next.m.streamRuns[deadLetters] != 0 {
-		t.Errorf("streamRuns = %d after the queue was deleted, want 0", next.m.streamRuns[deadLetters])
+	if next.m.receipts.runs[deadLetters] != 0 {
+		t.Errorf("streamRuns = %d after the queue was deleted, want 0", next.m.receipts.runs[deadLetters])
 	}
 }
 
@@ -122,8 +122,8 @@ func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
 	s.apply(1, letter(Death{7, 90000, 1}, 89999, 1))
 	s.apply(1, letter(Death{7, 4, 1}, 0, 1)) // A late retry from a former leader.
 	s.expectLiving(t, 1, "[2 4 6 90000]")
-	if s.m.streamRuns[deadLetters] != 1 {
-		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns[deadLetters])
+	if s.m.receipts.runs[deadLetters] != 1 {
+		t.Errorf("the stream has %d runs, want 1", s.m.receipts.runs[deadLetters])
 	}
 }
 
@@ -142,8 +142,8 @@ func TestADeadLetterOfAForgottenStreamIsRedelivered(t *testing.T) {
 			s := sideWith(Settings{}, Settings{LimitsLength: true, Overflow: RejectPublish})
 			s.apply(1, AppendSettle(letter(Death{7, 1, 1}, 0, 1), 1, one(1)))
 			forget(s)
-			if s.m.streamRuns[deadLetters] != 0 {
-				t.Errorf("%d runs are remembered, want 0", s.m.streamRuns[deadLetters])
+			if s.m.receipts.runs[deadLetters] != 0 {
+				t.Errorf("%d runs are remembered, want 0", s.m.receipts.runs[deadLetters])
 			}
 			s.changeLeader()
 			s.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 3}, 0, 1)...))

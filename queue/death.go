@@ -42,9 +42,9 @@ func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ran
 }
 
 // die applies the op Die.
-func (m *Machine) die(q *queueState, op *Op) {
+func (q *queueState) die(op *Op, now int64) {
 	next := loggedDeath{op.Death, op.Cause}
-	next.At = m.now
+	next.At = now
 	for _, r := range op.Ranges {
 		q.freeKeys(r)
 		q.messages.each(uint64(r.First), func(id uint64, _ record) bool {
@@ -52,7 +52,7 @@ func (m *Machine) die(q *queueState, op *Op) {
 				return false
 			}
 			if q.deaths == nil {
-				q.deaths = &table[loggedDeath]{pool: &m.deathPool}
+				q.deaths = &table[loggedDeath]{pool: &q.pools.deaths}
 			}
 			if _, dead := q.deaths.get(id); !dead {
 				q.deaths.put(id, next)
@@ -74,7 +74,7 @@ func (q *queueState) removeDeaths(first, last uint64) {
 
 // Death returns the death of a message, or the zero value if the log has none.
 func (m *Machine) Death(q entry.QueueID, id entry.MessageID) Death {
-	s := m.find(q)
+	s := m.queues.find(q)
 	if s == nil || s.deaths == nil {
 		return Death{}
 	}
@@ -100,7 +100,7 @@ func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 		id    uint64
 	}
 	var dead []message
-	for _, q := range d.machine.queues {
+	for _, q := range d.machine.queues.byID {
 		if q.deaths != nil {
 			q.deaths.each(0, func(id uint64, death loggedDeath) bool {
 				dead = append(dead, message{death, q.id, id})
@@ -117,10 +117,10 @@ func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 		}
 		run := &runs[len(runs)-1]
 		run.Ranges, run.Last = entry.AppendID(run.Ranges, entry.MessageID(m.id)), m.Sequence
-		d.setOwner(d.open(m.queue), m.id, settlingAs(m.cause.Removal()))
+		d.owners.set(d.open(m.queue), m.id, settlingAs(m.cause.Removal()))
 	}
 	for _, run := range runs {
-		d.scheduleExpiry(d.find(run.Queue)) // The head of the queue has changed.
+		d.remover.scheduleExpiry(d.find(run.Queue)) // The head of the queue has changed.
 	}
 	return runs
 }
@@ -133,8 +133,8 @@ func (d Death) append(b []byte) []byte {
 func appendLoggedDeath(b []byte, d loggedDeath) []byte { return append(d.append(b), byte(d.cause)) }
 
 // restoreDeaths reads the deaths of a queue's messages from a checkpoint.
-func (m *Machine) restoreDeaths(in *blockReader, q *queueState) {
-	t := table[loggedDeath]{pool: &m.deathPool}
+func (q *queueState) restoreDeaths(in *blockReader) {
+	t := table[loggedDeath]{pool: &q.pools.deaths}
 	readTable(in, &t, q.has, func() loggedDeath {
 		death, cause := Death{in.uint64(), in.uvarint(), in.time()}, in.uvarint()
 		if death.Sequence == 0 || cause > uint64(Rejected) {

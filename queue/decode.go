@@ -45,7 +45,7 @@ type Op struct {
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	epoch    uint64          // enqueues with a Sequence, once Machine.isNew has run: see Machine.epochOf
+	epoch    uint64          // enqueues with a Sequence, once producers.isNew has run: see queueSet.epochOf
 	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
 	kept     bool            // enqueues: see AppendKeptLetter
 	settings []byte          // Create, Adopt, TakeOver, Configure

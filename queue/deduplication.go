@@ -160,23 +160,27 @@ func keyTTL(headers amqp.RawTable, usual time.Duration) (ttl time.Duration, reme
 	return time.Duration(min(uint64(ms), maxTTLMillis)) * time.Millisecond, ms > 0
 }
 
-// headersOf returns the headers of an enqueue's content.
-func (m *Machine) headersOf(op *Op) amqp.RawTable {
-	c, _ := entry.ParseContent(m.batch.payload[op.Offset : op.Offset+op.Size])
-	headers, _ := amqp.RawProperties(c.Properties).Headers()
-	return headers
-}
-
 // deduplicates reports whether the queue has to look at the headers of an enqueue.
 func (q *queueState) deduplicates(op *Op) bool {
 	return q.settings.Deduplication.Header != "" || op.exchanges != nil
 }
 
+// deduplicator owns the deduplication keys of all queues (queueState.keys), and checks publishes against them.
+type deduplicator struct {
+	current *currentEntry
+	entries *liveEntries // knows whether the message that holds a key has expired
+
+	pools *keyPools // nil until a queue deduplicates
+}
+
+// inUse reports whether any queue has had deduplication keys.
+func (dd *deduplicator) inUse() bool { return dd.pools != nil }
+
 // eachKey calls fn for the keys of a publish to q: one for the queue's own deduplication, whose
 // exchange is "", and one for the exchange that the publish has passed. A moved message and a
 // former dead letter have no keys here, because they repeat a message on purpose.
-func (m *Machine) eachKey(q *queueState, op *Op, fn func(exchange string, d *Deduplication, key KeyHash)) {
-	headers := m.headersOf(op)
+func (dd *deduplicator) eachKey(q *queueState, op *Op, fn func(exchange string, d *Deduplication, key KeyHash)) {
+	headers := dd.current.headersOf(op)
 	if _, died := headers.Lookup("x-death"); died {
 		return
 	}
@@ -199,13 +203,13 @@ func (m *Machine) eachKey(q *queueState, op *Op, fn func(exchange string, d *Ded
 }
 
 // isDuplicate reports whether q knows a key of a publish.
-func (m *Machine) isDuplicate(q *queueState, op *Op) (known bool) {
+func (dd *deduplicator) isDuplicate(q *queueState, op *Op) (known bool) {
 	if q.keys != nil {
-		m.eachKey(q, op, func(exchange string, d *Deduplication, key KeyHash) {
+		dd.eachKey(q, op, func(exchange string, d *Deduplication, key KeyHash) {
 			if d.whileQueued() {
-				known = known || m.isHeld(q, key)
+				known = known || dd.isHeld(q, key)
 			} else {
-				known = known || q.keys.window(exchange).has(key, m.now)
+				known = known || q.keys.window(exchange).has(key, dd.current.now)
 			}
 		})
 	}
@@ -214,13 +218,13 @@ func (m *Machine) isDuplicate(q *queueState, op *Op) (known bool) {
 
 // isHeld reports whether a queued message holds a key. If that message has expired, isHeld frees the
 // key: the message may wait behind others for long, and will never be delivered.
-func (m *Machine) isHeld(q *queueState, key KeyHash) bool {
+func (dd *deduplicator) isHeld(q *queueState, key KeyHash) bool {
 	h := q.keys.holders[key]
 	if h.count != 1 {
 		return h.count > 0
 	}
 	// The time of the current entry is not recorded yet.
-	if r, ok := q.messages.get(h.ids); ok && r.index() < m.applied && m.expiry(q, h.ids, r) <= m.now {
+	if r, ok := q.messages.get(h.ids); ok && r.index() < dd.current.index && dd.entries.expiry(q, h.ids, r) <= dd.current.now {
 		q.keys.release(h.ids, h.ids)
 		return false
 	}
@@ -235,24 +239,24 @@ func (q *queueState) freeKeys(r entry.Range) {
 	}
 }
 
-// rememberKeys adds the keys of a publish that q has accepted to its windows.
-func (m *Machine) rememberKeys(q *queueState, op *Op, fx *Effects) {
-	m.eachKey(q, op, func(exchange string, d *Deduplication, key KeyHash) {
+// remember adds the keys of a publish that q has accepted to its windows.
+func (dd *deduplicator) remember(q *queueState, op *Op, fx *Effects) {
+	dd.eachKey(q, op, func(exchange string, d *Deduplication, key KeyHash) {
 		if d.whileQueued() {
-			return // See holdKey.
+			return // See deduplicator.hold.
 		}
-		if ttl, remembered := keyTTL(m.headersOf(op), d.TTL); remembered {
-			m.keysOf(q).remember(exchange, d.Size, key, ttl, m.now)
-			m.touch(q, fx) // A delayed message has not touched the queue.
+		if ttl, remembered := keyTTL(dd.current.headersOf(op), d.TTL); remembered {
+			dd.keysOf(q).remember(exchange, d.Size, key, ttl, dd.current.now)
+			dd.current.touch(q, fx) // A delayed message has not touched the queue.
 		}
 	})
 }
 
-// holdKey records the key of a message that enters a queue. Every message counts, also one that is
+// hold records the key of a message that enters a queue. Every message counts, also one that is
 // exempt from the check. REQUIRES: the queue's Deduplication.whileQueued is true.
-func (m *Machine) holdKey(q *queueState, id uint64, op *Op) {
-	if key, ok := op.keyOf(m.headersOf(op), q.settings.Deduplication.Header); ok {
-		m.keysOf(q).hold(id, key)
+func (dd *deduplicator) hold(q *queueState, id uint64, op *Op) {
+	if key, ok := op.keyOf(dd.current.headersOf(op), q.settings.Deduplication.Header); ok {
+		dd.keysOf(q).hold(id, key)
 	}
 }
 

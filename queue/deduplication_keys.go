@@ -51,12 +51,12 @@ type keyPools struct {
 }
 
 // keysOf returns a queue's keys, which it creates if necessary.
-func (m *Machine) keysOf(q *queueState) *knownKeys {
-	if m.keyPools == nil {
-		m.keyPools = new(keyPools)
+func (dd *deduplicator) keysOf(q *queueState) *knownKeys {
+	if dd.pools == nil {
+		dd.pools = new(keyPools)
 	}
 	if q.keys == nil {
-		q.keys = &knownKeys{held: table[KeyHash]{pool: &m.keyPools.held}, pools: m.keyPools}
+		q.keys = &knownKeys{held: table[KeyHash]{pool: &dd.pools.held}, pools: dd.pools}
 	}
 	return q.keys
 }

@@ -59,20 +59,20 @@ func (w *keyWindow) oldestExpiry() int64 {
 }
 
 // SweepIf makes the dispatcher plan sweeps whenever the function reports format level 4 or higher.
-func (d *Dispatcher) SweepIf(allowed func() bool) { d.maySweep = allowed }
+func (d *Dispatcher) SweepIf(allowed func() bool) { d.timers.maySweep = allowed }
 
 // nextSweep returns the time of the next sweep, or the time "never".
-func (d *Dispatcher) nextSweep() int64 {
-	if d.sweepTimers.Len() == 0 || d.maySweep == nil || !d.maySweep() {
+func (dp *duePlanner) nextSweep() int64 {
+	if dp.sweeps.Len() == 0 || dp.maySweep == nil || !dp.maySweep() {
 		return never
 	}
-	return d.sweepTimers.first()
+	return dp.sweeps.first()
 }
 
 // scheduleSweep sets a queue's timer for the sweep of its windows.
-func (d *Dispatcher) scheduleSweep(id entry.QueueID) {
+func (dp *duePlanner) scheduleSweep(id entry.QueueID) {
 	at := int64(never)
-	if q := d.machine.find(id); q != nil && q.keys != nil {
+	if q := dp.queues.find(id); q != nil && q.keys != nil {
 		for _, w := range q.keys.windows {
 			at = min(at, w.oldestExpiry())
 		}
@@ -80,26 +80,26 @@ func (d *Dispatcher) scheduleSweep(id entry.QueueID) {
 	if at < never-2*sweepDelay {
 		at = (at/sweepDelay + 2) * sweepDelay // Whole seconds let many queues share an entry.
 	}
-	d.sweepTimers.set(id, at)
+	dp.sweeps.set(id, at)
 }
 
 // keysApplied updates the timers after an entry. Each change of a window touches its queue.
-func (d *Dispatcher) keysApplied(fx *Effects) {
-	if d.machine.keyPools == nil {
+func (dp *duePlanner) keysApplied(fx *Effects) {
+	if !dp.keys.inUse() {
 		return
 	}
 	for _, queues := range [...][]entry.QueueID{fx.Touched, fx.Deleted} {
 		for _, id := range queues {
-			d.scheduleSweep(id)
+			dp.scheduleSweep(id)
 		}
 	}
 }
 
 // appendSweeps appends the ops for the sweeps that are due. The queues share maxSweepKeys equally.
-func (d *Dispatcher) appendSweeps(dst []byte) []byte {
+func (dp *duePlanner) appendSweeps(dst []byte, now int64) []byte {
 	var due []entry.QueueID
-	for len(due) < maxDueQueues && d.nextSweep() <= min(d.now, never-1) {
-		due = append(due, heap.Pop(&d.sweepTimers).(dueTimer).queue) // Applying the op sets the timer again.
+	for len(due) < maxDueQueues && dp.nextSweep() <= min(now, never-1) {
+		due = append(due, heap.Pop(&dp.sweeps).(dueTimer).queue) // Applying the op sets the timer again.
 	}
 	for _, q := range due {
 		dst = appendSweep(dst, q, maxSweepKeys/len(due), 0)

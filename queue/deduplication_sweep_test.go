@@ -51,7 +51,7 @@ func TestExpiredKeysAreFreedWithoutAPublish(t *testing.T) {
 			if entries := s.sweep(t, 70*time.Second); entries != 3 || s.m.KnownKeys(1) != recent {
 				t.Errorf("%d sweeps leave %d keys, want 3 sweeps that leave the %d valid keys", entries, s.m.KnownKeys(1), recent)
 			}
-			if peak := s.m.find(1).keys.windows[0].peak; peak > 4*recent {
+			if peak := s.m.queues.find(1).keys.windows[0].peak; peak > 4*recent {
 				t.Errorf("the map still has room for %d keys, want at most four times its keys", peak)
 			}
 			s.expectDuplicateIn(t, "the oldest valid key", withKey(slices.Clip(c.before), int32(old+1), 1), 1)

@@ -107,7 +107,7 @@ func TestAnExpiredMessageHoldsNoKey(t *testing.T) {
 		s.expectDuplicateIn(t, "a publish after the expiry", expiring)
 		s.changeLeader()
 		s.expectDuplicateIn(t, "a publish before the expiry", expiring, 1)
-		s.apply(time.Duration(s.m.now)+time.Second, nil)
+		s.apply(time.Duration(s.m.current.now)+time.Second, nil)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestTheKeysOfAQueueAreBounded(t *testing.T) {
 	s.changeLeader()
 	s.expectDuplicateIn(t, "a key of the second window", withKey(through("1", 9), "a", 1), 1)
 	s.expectDuplicateIn(t, "a key of the first window", withKey(through("0", 9), "a", 1))
-	s.m.find(1).keys.windowed = MaxKeys // A million real keys would take too long.
+	s.m.queues.find(1).keys.windowed = MaxKeys // A million real keys would take too long.
 	s.expectDuplicateIn(t, "a new key", withKey(through("0", 9), "b", 1))
 	s.expectDuplicateIn(t, "the key that made room", withKey(through("2", 9), "a", 1))
 }

@@ -51,9 +51,9 @@ func (k *keysImage) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// restoreKeys reads what keysImage.append wrote.
-func (m *Machine) restoreKeys(in *blockReader, q *queueState) {
-	k := m.keysOf(q)
+// restore reads what keysImage.append wrote.
+func (dd *deduplicator) restore(in *blockReader, q *queueState) {
+	k := dd.keysOf(q)
 	readTable(in, &k.held, q.hasOrDelays, func() KeyHash { return readKeyHash(in.next()) })
 	k.held.each(0, func(id uint64, key KeyHash) bool {
 		k.countHolder(id, key, 1)
@@ -149,7 +149,7 @@ func AppendRemember(dst []byte, s *SeenKeys, number uint64) []byte {
 }
 
 // applyRemember applies the op Remember.
-func (m *Machine) applyRemember(q *queueState, op *Op) {
+func (dd *deduplicator) applyRemember(q *queueState, op *Op) {
 	size := uint32(MaxKeys) // The next publish through the exchange brings the real size.
 	if op.seen.Exchange == "" {
 		size = q.settings.Deduplication.Size
@@ -158,14 +158,14 @@ func (m *Machine) applyRemember(q *queueState, op *Op) {
 		return
 	}
 	for _, key := range op.seen.Keys {
-		m.keysOf(q).remember(op.seen.Exchange, size, key.Hash, key.Left, m.now)
+		dd.keysOf(q).remember(op.seen.Exchange, size, key.Hash, key.Left, dd.current.now)
 	}
 }
 
 // AppendWindows appends the ops that copy a queue's windows to the group that adopts the queue. The
 // ops follow the op of AppendAdopt, and take the same number. The argument "now" is the group's time.
 func (m *Machine) AppendWindows(dst []byte, id entry.QueueID, number uint64, now int64) []byte {
-	if q := m.find(id); q != nil && q.hasKeys() {
+	if q := m.queues.find(id); q != nil && q.hasKeys() {
 		windows := windowReader(q.snapshotKeys().windows)
 		for s := new(SeenKeys); windows.next(s, now); {
 			dst = AppendRemember(dst, s, number)

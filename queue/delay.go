@@ -79,36 +79,47 @@ func AppendDue(dst []byte, q entry.QueueID, limit int) []byte {
 	return binary.AppendUvarint(appendOp(dst, Due, q), uint64(limit))
 }
 
+// delayer owns the delayed messages of all queues (queueState.delayed), and makes them ready when they are due.
+type delayer struct {
+	current *currentEntry
+	entries *liveEntries
+	keys    *deduplicator
+	retrier *retrier // the op Due also ends the pauses of retries
+
+	pools   *delayPools // nil until a message is delayed
+	crowded []uint64    // see Machine.TakeCrowdedEntries; not part of the replicated state
+}
+
 // delay adds a message to a queue's delayed messages.
-func (m *Machine) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) {
+func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	if q.delayed == nil {
-		q.delayed = m.newDelayed()
+		q.delayed = dl.newDelayed(q)
 	}
 	d := q.delayed
 	before := d.nextDue()
-	due := m.dueOf(q, op)
+	due := dl.dueOf(q, op)
 	rank := q.rankOf(uint64(q.levelForOp(op).Last))
-	details := delayDetails{orderKey: m.enqueuedOrderKey(q, op)}
+	details := delayDetails{orderKey: dl.current.orderKeyOf(q, op)}
 	if op.Kind == EnqueueExpiring {
 		details.lifetime = milliseconds(op.Lifetime) + 1
 	}
 	if q.settings.LimitsBytes {
-		details.bodySize = m.enqueuedBodySize(op) + 1
+		details.bodySize = dl.current.bodySizeOf(op) + 1
 	}
-	d.add(d.last+1, delayedRecord{record{m.applied<<16 | deliveries, op.Offset, op.Size}, due<<8 | int64(rank)}, details)
+	d.add(d.last+1, delayedRecord{record{dl.current.index<<16 | deliveries, op.Offset, op.Size}, due<<8 | int64(rank)}, details)
 	if q.settings.Deduplication.whileQueued() {
-		m.holdKey(q, d.last, op)
+		dl.keys.hold(q, d.last, op)
 	}
-	m.current++
-	m.noteCrowded(m.applied, op.Offset)
+	dl.entries.retainCurrent()
+	dl.noteCrowded(dl.current.index, op.Offset)
 	if d.nextDue() != before {
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
 }
 
 // dueOf returns the due time of a new delayed message in milliseconds, and notes it under its stamp.
-func (m *Machine) dueOf(q *queueState, op *Op) int64 {
-	due := min((max(m.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
+func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
+	due := min((max(dl.current.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
 	if op.Delay.At > 0 {
 		due = op.Delay.At
 	}
@@ -136,26 +147,26 @@ func (m *Machine) dueOf(q *queueState, op *Op) int64 {
 
 // applyDue applies the op Due. A queue that has departed keeps its messages delayed, because its
 // next group may have a copy of them already.
-func (m *Machine) applyDue(q *queueState, limit int, fx *Effects) {
+func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	fx.DueChanged = append(fx.DueChanged, q.id)
 	if !q.mayBecomeDue() {
 		return
 	}
-	limit -= m.endPauses(q, limit, fx)
+	limit -= dl.retrier.endPauses(q, limit, fx)
 	d := q.delayed
 	if d == nil {
 		return
 	}
-	for ; limit > 0 && d.nextDue() <= m.now && d.messages.live > 0; limit-- {
-		m.makeDue(q, d.earliest[0].id, fx)
+	for ; limit > 0 && d.nextDue() <= dl.current.now && d.messages.live > 0; limit-- {
+		dl.makeDue(q, d.earliest[0].id, fx)
 	}
-	d.forgetStamps(m.now)
+	d.forgetStamps(dl.current.now)
 }
 
 // makeDue appends a delayed message to its priority level. The message keeps its reference to its
 // log entry, but gets the level's next id. With an id from the time of its publish, the message
 // would pass all waiting messages, and would lie below the high-water mark as if it was delivered.
-func (m *Machine) makeDue(q *queueState, former uint64, fx *Effects) {
+func (dl *delayer) makeDue(q *queueState, former uint64, fx *Effects) {
 	r, details := q.delayed.take(former)
 	l := q.levelOf(baseOf(r.rank()))
 	l.Last++
@@ -165,30 +176,30 @@ func (m *Machine) makeDue(q *queueState, former uint64, fx *Effects) {
 	}
 	q.putRecord(id, r.record)
 	q.bytes += uint64(r.size)
-	q.delayed.readySince.put(id, max(m.now, 1))
-	m.touch(q, fx)
+	q.delayed.readySince.put(id, max(dl.current.now, 1))
+	dl.current.touch(q, fx)
 	if q.settings.LimitsBytes {
-		m.addBodySize(q, id, details.bodySizeOr(r.size))
+		q.addBodySize(id, details.bodySizeOr(r.size))
 	}
-	m.setOrderKey(q, id, details.orderKey)
+	q.setOrderKey(id, details.orderKey)
 	lifetime, expires := details.expiration()
 	if q.settings.Expires && (!expires || q.settings.MessageTTL < lifetime) {
 		lifetime, expires = q.settings.MessageTTL, true
 	}
 	if expires { // The entry's time is the time of the publish, so the message needs an expiry time of its own.
-		m.setOwnExpiry(q, id, deadline(m.now, lifetime))
-		m.noteExpiring(q, fx)
+		q.setOwnExpiry(id, deadline(dl.current.now, lifetime))
+		dl.current.noteExpiring(q, fx)
 	}
 }
 
-// removeDelayed is the part of Machine.remove for a queue that has or had delayed messages.
-func (m *Machine) removeDelayed(q *queueState, first, last uint64, fx *Effects) {
+// remove is the part of Machine.remove for a queue that has or had delayed messages.
+func (dl *delayer) remove(q *queueState, first, last uint64, fx *Effects) {
 	d := q.delayed
 	d.readySince.deleteRange(first, last, func(uint64, int64) {})
 	if last >= uint64(FirstDelayed) && d.messages.live > 0 {
 		d.remove(first, last, func(r delayedRecord, _ delayDetails) {
-			m.removedBytes += uint64(r.size)
-			m.release(r.index(), 1, fx)
+			dl.entries.removedBytes += uint64(r.size)
+			dl.entries.release(r.index(), 1, fx)
 		})
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
@@ -211,22 +222,24 @@ func (q *queueState) describeDelayed(info *Info) {
 
 // UsesDelays reports whether a queue has had a delayed message. A checkpoint keeps that fact while
 // the queue exists.
-func (m *Machine) UsesDelays() bool { return m.delayPools != nil }
+func (m *Machine) UsesDelays() bool { return m.delays.inUse() }
+
+func (dl *delayer) inUse() bool { return dl.pools != nil }
 
 // crowdedOffset is the offset in an entry from which a message has many bytes of others before it.
 const crowdedOffset = 16 << 10
 
 // noteCrowded lists the entry of a delayed message if that entry holds many other messages.
-func (m *Machine) noteCrowded(index uint64, offset uint32) {
-	if n := len(m.crowded); offset >= crowdedOffset && (n == 0 || m.crowded[n-1] != index) {
-		m.crowded = append(m.crowded, index)
+func (dl *delayer) noteCrowded(index uint64, offset uint32) {
+	if n := len(dl.crowded); offset >= crowdedOffset && (n == 0 || dl.crowded[n-1] != index) {
+		dl.crowded = append(dl.crowded, index)
 	}
 }
 
 // TakeCrowdedEntries returns the indexes of large entries that have brought delayed messages since
 // the last call. These messages will be read one by one, so the caller can prepare for that.
 func (m *Machine) TakeCrowdedEntries() (indexes []uint64) {
-	indexes, m.crowded = m.crowded, nil
+	indexes, m.delays.crowded = m.delays.crowded, nil
 	return indexes
 }
 
@@ -243,7 +256,7 @@ type DelayedMessage struct {
 // EachDelayed calls fn for a queue's delayed messages, starting at the given id, until fn returns
 // false. The order of the ids is the order of the publishes and of the log.
 func (m *Machine) EachDelayed(q entry.QueueID, from entry.MessageID, fn func(DelayedMessage) bool) {
-	s := m.find(q)
+	s := m.queues.find(q)
 	if s == nil || s.delayed == nil {
 		return
 	}

@@ -37,16 +37,16 @@ func (d *delayedImage) append(out *blockWriter, b []byte) []byte {
 	return d.readySince.append(out, d.stamps.append(out, b, appendTime), appendTime)
 }
 
-// restoreDelayed reads what delayedImage.append wrote.
-func (m *Machine) restoreDelayed(in *blockReader, q *queueState) {
-	d := m.newDelayed()
+// restore reads what delayedImage.append wrote.
+func (dl *delayer) restore(in *blockReader, q *queueState) {
+	d := dl.newDelayed(q)
 	q.delayed = d
 	last, anyKey := in.atMost(maxDelayedID), func(uint64) bool { return true }
 	details := table[delayDetails]{pool: d.details.pool}
 	readTable(in, &details, anyKey, func() delayDetails {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
 	})
-	m.restoreDelayedMessages(in, q, &details)
+	dl.restoreMessages(in, q, &details)
 	if last < d.last || details.live != d.details.live {
 		in.fail("delayed messages")
 	}
@@ -58,16 +58,16 @@ func (m *Machine) restoreDelayed(in *blockReader, q *queueState) {
 	readTable(in, &d.readySince, q.has, in.time)
 }
 
-// restoreDelayedMessages reads the messages. It lists only the earliest message of each block, and
+// restoreMessages reads the messages. It lists only the earliest message of each block, and
 // sorts the heap once at the end. That is faster than adding the messages one by one.
-func (m *Machine) restoreDelayedMessages(in *blockReader, q *queueState, details *table[delayDetails]) {
+func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *table[delayDetails]) {
 	d := q.delayed
 	var id, index uint64 // id and entry index of the previous message
-	var run uint32       // messages in that entry that m.retain has not counted yet
+	var run uint32       // messages in that entry that dl.entries.retain has not counted yet
 	for range in.uvarint() {
 		r := in.next()
 		id += r.Uvarint()
-		at := index + r.AtMost(m.applied-index)
+		at := index + r.AtMost(dl.current.index-index)
 		offsetAndSize, deliveries := r.Uint64(), r.AtMost(maxDeliveries-1)
 		one := delayedRecord{record{at<<16 | deliveries, uint32(offsetAndSize >> 32), uint32(offsetAndSize)}, int64(r.Uint64())}
 		if r.Failed() || id <= d.last || at == 0 || one.due() <= 0 || one.due() > lastMillisecond || one.rank() > len(q.lower) {
@@ -75,11 +75,11 @@ func (m *Machine) restoreDelayedMessages(in *blockReader, q *queueState, details
 			return
 		}
 		if at != index && run > 0 {
-			m.retain(index, run)
+			dl.entries.retain(index, run)
 			run = 0
 		}
 		index, run = at, run+1
-		m.noteCrowded(index, one.offset)
+		dl.noteCrowded(index, one.offset)
 		var of delayDetails
 		if details.live > 0 {
 			of, _ = details.get(id)
@@ -93,6 +93,6 @@ func (m *Machine) restoreDelayedMessages(in *blockReader, q *queueState, details
 	}
 	heap.Init(&d.earliest)
 	if run > 0 {
-		m.retain(index, run)
+		dl.entries.retain(index, run)
 	}
 }

@@ -12,11 +12,12 @@ import (
 // returns false. It goes in id order, and starts at the given id.
 func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {
 	more := true
-	if q := m.find(id); q != nil && q.retries != nil {
+	if q := m.queues.find(id); q != nil && q.retries != nil {
 		q.retries.ends.each(uint64(from), func(id uint64, end int64) bool {
 			r, _ := q.messages.get(id)
 			more = fn(Browsed{
-				Message: r.message(id), Redelivered: true, EnqueuedAt: m.readySince(q, r.message(id)), Due: end, Annotations: q.annotationsOf(id),
+				Message: r.message(id), Redelivered: true, EnqueuedAt: m.entries.readySince(q, r.message(id)),
+				Due: end, Annotations: q.annotationsOf(id),
 			})
 			return more
 		})
@@ -30,13 +31,13 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 
 // DelayedInTransit reports whether some of a queue's delayed messages may be in another group.
 func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
-	q := m.find(id)
+	q := m.queues.find(id)
 	return q != nil && (!q.mayBecomeDue() || q.arriving()) // Paused messages travel with the ready ones.
 }
 
 // LastDelayed returns a bound for the ids that BrowseDelayed reports now. Later publishes get higher ids.
 func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {
-	if q := m.find(id); q != nil && q.delayed != nil {
+	if q := m.queues.find(id); q != nil && q.delayed != nil {
 		return entry.MessageID(q.delayed.last)
 	}
 	return FirstDelayed - 1
@@ -73,7 +74,7 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 	}
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, N: n})
 	fx.DueChanged = append(fx.DueChanged, q.id)
-	m.touch(q, fx)
+	m.current.touch(q, fx)
 }
 
 // endDelay cancels or releases one delayed or paused message.
@@ -84,7 +85,7 @@ func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *E
 		m.remove(q, uint64(id), uint64(id), fx)
 		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
 	case id >= FirstDelayed:
-		m.makeDue(q, uint64(id), fx)
+		m.delays.makeDue(q, uint64(id), fx)
 	default:
 		q.endPause(uint64(id))
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{First: id, Last: id}})})

@@ -61,7 +61,7 @@ func AppendDelayedArrived(dst []byte, q entry.QueueID) []byte {
 	return appendOp(dst, DelayedArrived, q)
 }
 
-func (m *Machine) applyDelayedArrived(q *queueState, fx *Effects) {
+func (q *queueState) applyDelayedArrived(fx *Effects) {
 	if !q.awaitsDelayed() {
 		return
 	}
@@ -87,7 +87,7 @@ func (q *queueState) mayBecomeDue() bool { return !q.departed && !q.awaitsDelaye
 // DepartedDelayed returns up to limit delayed messages of a departed queue, starting at the given
 // id. The number identifies the queue as in AppendAbandon.
 func (m *Machine) DepartedDelayed(id entry.QueueID, number uint64, from entry.MessageID, limit int) (list []DelayedMessage) {
-	if q := m.find(id); q != nil && q.departed && q.number() == number {
+	if q := m.queues.find(id); q != nil && q.departed && q.number() == number {
 		m.EachDelayed(id, from, func(one DelayedMessage) bool {
 			list = append(list, one)
 			return len(list) < limit

@@ -106,7 +106,7 @@ func TestRelocationKeepsDelayedMessagesInTheOrderOfTheirTimes(t *testing.T) {
 		}
 		p.apply(p.new, AppendDelayedArrived(nil, relocatedQueue))
 		p.new.restartFromCheckpoint()
-		if n := len(p.new.m.find(relocatedQueue).arrival.arrivedIDs.Ranges()); n != 1 {
+		if n := len(p.new.m.queues.find(relocatedQueue).arrival.arrivedIDs.Ranges()); n != 1 {
 			t.Errorf("seed %d: the new group keeps %d ranges of former ids, want 1", seed, n)
 		}
 		for end := p.now + 310*time.Millisecond; p.now < end; {

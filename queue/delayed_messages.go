@@ -73,13 +73,13 @@ type delayPools struct {
 	details pool[delayDetails]
 }
 
-func (m *Machine) newDelayed() *delayedMessages {
-	if m.delayPools == nil {
-		m.delayPools = new(delayPools)
+func (dl *delayer) newDelayed(q *queueState) *delayedMessages {
+	if dl.pools == nil {
+		dl.pools = new(delayPools)
 	}
 	d := &delayedMessages{last: uint64(FirstDelayed) - 1, lastDue: never}
-	d.messages.pool, d.details.pool = &m.delayPools.records, &m.delayPools.details
-	d.stamps.pool, d.readySince.pool = &m.times, &m.times
+	d.messages.pool, d.details.pool = &dl.pools.records, &dl.pools.details
+	d.stamps.pool, d.readySince.pool = &q.pools.times, &q.pools.times
 	return d
 }
 

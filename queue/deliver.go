@@ -30,13 +30,13 @@ type Delivery struct {
 // priority. fn must not call the dispatcher.
 func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.removeInherited()
-	for i := 0; i < len(d.pending); i++ { // d.pending may grow during the loop.
-		dq := d.pending[i]
+	for i := 0; i < len(d.scheduler.pending); i++ { // d.scheduler.pending may grow during the loop.
+		dq := d.scheduler.pending[i]
 		dq.pending = false
 		d.dispatch(dq, fn)
 	}
-	clear(d.pending)
-	d.pending = d.pending[:0]
+	clear(d.scheduler.pending)
+	d.scheduler.pending = d.scheduler.pending[:0]
 }
 
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
@@ -49,11 +49,11 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 		if dq.state.fence.sealed && !dq.state.departed {
 			break
 		}
-		id, r, ok := d.nextUnexpired(dq)
+		id, r, ok := d.remover.nextUnexpired(dq)
 		if ok && dq.ordersByKey() {
 			c, id, r, ok = d.nextByKey(dq, c)
 		}
-		if !ok || d.awaitsRoom(dq) {
+		if !ok || d.pendingUse.awaitsRoom(dq) {
 			break
 		}
 		if c.channel.full() { // As in RabbitMQ, a no-ack consumer waits too, though it uses no prefetch.
@@ -63,7 +63,7 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			continue
 		}
 		l := dq.levelOf(id)
-		if !d.mayDeliver(dq, l, id) {
+		if !d.marks.mayDeliver(dq, l, id) {
 			break
 		}
 		c.leaveList()
@@ -78,39 +78,26 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 		fn(delivery)
 	}
 	if len(dq.woken) > 0 {
-		d.wakeNext(dq)
+		d.scheduler.wakeNext(dq)
 	}
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
-}
-
-// wakeNext ends a dispatch. If a woken consumer did not use its channel's free prefetch, wakeNext
-// wakes the channel's next waiting consumer.
-func (d *Dispatcher) wakeNext(dq *dispatchQueue) {
-	for i := 0; i < len(dq.woken); i++ { // wake may append to dq.woken
-		if c := dq.woken[i]; c.woken {
-			c.woken = false
-			d.wake(c.channel)
-		}
-	}
-	clear(dq.woken)
-	dq.woken = dq.woken[:0]
 }
 
 // deliver gives a message to a consumer and describes the delivery.
 func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record, noAck bool) Delivery {
 	if noAck {
-		d.assign(dq, l, id, settlingAs(figures.TakenWithoutAck))
+		d.owners.assign(dq, l, id, settlingAs(figures.TakenWithoutAck))
 		if dq.order != nil { // The message returns if it is never written to the client.
-			d.trackOwner(dq, id, c.slot)
+			d.owners.track(dq, id, c.slot)
 		}
 	} else {
-		d.assign(dq, l, id, c.slot)
-		d.addUnacked(c)
+		d.owners.assign(dq, l, id, c.slot)
+		d.owners.addUnacked(c)
 	}
 	l.delivered = max(l.delivered, id)
-	d.checkReserve(dq, l, id)
+	d.marks.checkReserve(dq, l, id)
 	return d.describe(dq, l, c, id, r)
 }
 
@@ -146,7 +133,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	if dq == nil {
 		return Delivery{}, 0, false
 	}
-	d.expireHeads(dq, math.MaxInt)
+	d.remover.expireHeads(dq, math.MaxInt)
 	if c := d.channel(ch).getters[dq]; c != nil && !noAck {
 		if id, r, ok := c.nextLostAnswer(); ok {
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
@@ -155,47 +142,25 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	if dq.state.departed {
 		return Delivery{}, 0, false
 	}
-	d.retryAwaiting(dq)
+	d.scheduler.retryAwaiting(dq)
 	id, r, ok := dq.peek()
-	if ok && d.awaitsRoom(dq) {
+	if ok && d.pendingUse.awaitsRoom(dq) {
 		return Delivery{}, 0, false
 	}
 	if ok && dq.ordersByKey() {
-		if id, r, ok = d.nextFor(dq, d.getter(d.channel(ch), dq)); !ok && !dq.awaitsReserve {
+		if id, r, ok = d.nextFor(dq, d.owners.getter(d.channel(ch), dq)); !ok && !dq.awaitsReserve {
 			return Delivery{}, 0, false
 		}
 	}
 	l := dq.levelOf(id)
-	if ok = ok && d.mayDeliver(dq, l, id); ok {
-		delivery = d.deliver(dq, l, d.getter(d.channel(ch), dq), id, r, noAck)
+	if ok = ok && d.marks.mayDeliver(dq, l, id); ok {
+		delivery = d.deliver(dq, l, d.owners.getter(d.channel(ch), dq), id, r, noAck)
 		delivery.NoAck = noAck
 	}
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 	return delivery, dq.ready(), ok
-}
-
-// addUnacked counts a message that was given to a consumer.
-func (d *Dispatcher) addUnacked(c *consumer) {
-	c.unacked++
-	if !c.forGet {
-		c.channel.unacked++
-	}
-}
-
-// removeUnacked is the opposite of addUnacked: the consumer no longer holds the message.
-func (d *Dispatcher) removeUnacked(c *consumer) {
-	c.unacked--
-	if !c.forGet {
-		c.channel.unacked--
-		d.wake(c.channel)
-	}
-	if !c.detached {
-		d.joinServiceQueue(c)
-	} else if c.unacked == 0 {
-		d.removeConsumer(c)
-	}
 }
 
 // redelivered reports whether a client may already have seen a message of the given priority level.

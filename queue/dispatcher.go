@@ -34,40 +34,26 @@ type Dispatcher struct {
 	queues    map[entry.QueueID]*dispatchQueue
 	channels  map[ChannelID]*channel
 	consumers map[ConsumerID]*consumer
-	slots     []*consumer // indexed by slot - firstSlot; nil for a free slot
-	freeSlots []uint32
 	lastUsed  *dispatchQueue // the queue looked up last
 
 	ownerPool    pool[uint32]
 	requeuedPool pool[uint8]
 	cancelled    []Consumer // reused for the result of Applied
 
-	// Work lists. Each comment names the method that drains the list, and then says why an item is
-	// listed. A queue has one flag per list, so that it is listed only once.
-	pending        []*dispatchQueue // DispatchPending: messages or consumers may be ready
-	removable      []*dispatchQueue // Removable: the queue has messages to remove
-	inherited      []*dispatchQueue // removeInherited: an earlier leader may have left removals unfinished
-	overLength     []*dispatchQueue // dropHeads: the queue may have more ready messages than its limit allows
-	unackedChanged []*dispatchQueue // AppendUnackedReports: the reported count may be out of date
-	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
+	now       int64            // see AdvanceClock
+	lostUpTo  uint64           // see Inherit
+	inherited []*dispatchQueue // the queues in which an earlier leader may have left removals unfinished
 
-	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark (the highest deliverable id)
-	lostUpTo     uint64     // see Inherit
-	needsReserve bool       // a ready message lies above the high-water mark, and no op to raise the mark is proposed yet
-
-	// For queues with a single active consumer: see single.go.
-	recovered      bool         // the method Recovered was called
-	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
-	newlyActive    []ConsumerID // consumers activated since the last call of NewlyActive
-
-	now       int64
-	expiries  expiryHeap
-	dueTimers dueTimers
-	duePace   duePace
-
-	sweepTimers dueTimers // see deduplication_sweep.go
-	maySweep    func() bool
-	pendingUse  pendingUse
+	// A part points only to parts that are listed before it. Several keep a list of the queues that have work for them.
+	// A queue has one flag for each such list, so that it is listed only once.
+	marks      highWaterMarks
+	timers     duePlanner
+	reports    unackedReports
+	scheduler  scheduler
+	pendingUse pendingUse
+	single     activeConsumers
+	owners     ownership
+	remover    remover
 }
 
 // NewDispatcher returns a dispatcher in which all messages are ready. O(queues).
@@ -77,9 +63,14 @@ func NewDispatcher(m *Machine) *Dispatcher {
 		queues:    map[entry.QueueID]*dispatchQueue{},
 		channels:  map[ChannelID]*channel{},
 		consumers: map[ConsumerID]*consumer{},
-		now:       m.now,
+		now:       m.current.now,
 	}
-	d.pendingUse.limit = math.MaxInt64
+	d.timers = duePlanner{queues: &m.queues, delays: &m.delays, keys: &m.keys}
+	d.scheduler = scheduler{reports: &d.reports}
+	d.pendingUse = pendingUse{scheduler: &d.scheduler, reports: &d.reports, limit: math.MaxInt64}
+	d.single = activeConsumers{current: &m.current, scheduler: &d.scheduler}
+	d.owners = ownership{scheduler: &d.scheduler, reports: &d.reports}
+	d.remover = remover{now: &d.now, entries: &m.entries, owners: &d.owners}
 	d.openInherited()
 	return d
 }
@@ -102,7 +93,7 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 		return ErrExclusiveUse
 	}
 	c := &consumer{Consumer: spec, queue: dq, channel: d.channel(spec.Channel)}
-	d.addConsumer(c)
+	d.owners.addConsumer(c)
 	d.consumers[spec.ID] = c
 	dq.attached++
 	if spec.Priority == BridgePriority {
@@ -111,10 +102,10 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	dq.exclusive = spec.Exclusive
 	for rank := range dq.ranks() {
 		l := dq.levelAt(rank)
-		d.checkReserve(dq, l, dq.assignedUpTo(l))
+		d.marks.checkReserve(dq, l, dq.assignedUpTo(l))
 	}
-	d.setPrecedence(c)
-	d.joinServiceQueue(c)
+	d.single.setPrecedence(c)
+	d.scheduler.joinServiceQueue(c)
 	return nil
 }
 
@@ -127,8 +118,8 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If c was woken (see Dispatcher.wake), wakeNext will wake the channel's next consumer instead.
-	d.noteUnackedChange(c.queue)
+	c.leaveList() // If c was woken (see scheduler.wake), wakeNext will wake the channel's next consumer instead.
+	d.reports.noteChange(c.queue)
 	c.queue.attached--
 	if c.Exclusive {
 		c.queue.exclusive = false
@@ -137,10 +128,10 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 		c.queue.bridges--
 	}
 	if c.queue.active == c {
-		d.replaceActive(c.queue)
+		d.single.replace(c.queue)
 	}
 	if c.unacked == 0 {
-		d.removeConsumer(c)
+		d.owners.removeConsumer(c)
 	}
 }
 
@@ -150,7 +141,7 @@ func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 	ch := d.channel(id)
 	ch.prefetch = prefetch
 	for range ch.consumers {
-		d.wake(ch)
+		d.scheduler.wake(ch)
 	}
 }
 
@@ -158,7 +149,7 @@ func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 func (d *Dispatcher) Credit(id ConsumerID, n uint32) {
 	if c := d.consumers[id]; c != nil {
 		c.unwritten -= min(n, c.unwritten)
-		d.joinServiceQueue(c)
+		d.scheduler.joinServiceQueue(c)
 	}
 }
 
@@ -167,7 +158,7 @@ func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
 		return dq.ready()
 	}
-	if s := d.machine.find(q); s != nil {
+	if s := d.machine.queues.find(q); s != nil {
 		return uint64(s.messages.live)
 	}
 	return 0
@@ -193,7 +184,7 @@ func (d *Dispatcher) Consumers(q entry.QueueID) int {
 // PurgeArguments returns the arguments to pass to AppendPurge in order to remove the messages that are
 // ready or delayed now. These messages are purged even if they are delivered before the purge is applied.
 func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, except []entry.Range) {
-	s := d.machine.find(q)
+	s := d.machine.queues.find(q)
 	if s == nil {
 		return 0, nil
 	}
@@ -244,7 +235,7 @@ func (d *Dispatcher) open(q entry.QueueID) *dispatchQueue {
 	if dq := d.find(q); dq != nil {
 		return dq
 	}
-	s := d.machine.find(q)
+	s := d.machine.queues.find(q)
 	if s == nil {
 		return nil
 	}
@@ -265,59 +256,6 @@ func (d *Dispatcher) channel(id ChannelID) *channel {
 	return ch
 }
 
-// addConsumer gives a new consumer a place in Dispatcher.slots.
-func (d *Dispatcher) addConsumer(c *consumer) {
-	if n := len(d.freeSlots); n > 0 {
-		c.slot = d.freeSlots[n-1]
-		d.freeSlots = d.freeSlots[:n-1]
-	} else {
-		c.slot = uint32(len(d.slots)) + firstSlot
-		d.slots = append(d.slots, nil)
-	}
-	d.slots[c.slot-firstSlot] = c
-	c.enlist()
-}
-
-// removeConsumer forgets a consumer. REQUIRES: it is detached and has nothing unacked.
-func (d *Dispatcher) removeConsumer(c *consumer) {
-	d.slots[c.slot-firstSlot] = nil
-	d.freeSlots = append(d.freeSlots, c.slot)
-	c.delist()
-}
-
-// joinServiceQueue puts a consumer into its queue's serviceQueue, if the consumer can receive and is
-// not there yet.
-func (d *Dispatcher) joinServiceQueue(c *consumer) {
-	d.noteUnackedChange(c.queue)
-	if c.list == nil && c.canReceive() {
-		c.queue.consumersAt(c.Priority).push(c)
-		d.schedule(c.queue)
-	}
-}
-
-// schedule adds a queue to the work list of DispatchPending.
-func (d *Dispatcher) schedule(dq *dispatchQueue) {
-	if !dq.pending {
-		dq.pending = true
-		d.pending = append(d.pending, dq)
-	}
-}
-
-// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete
-// for messages again. It does nothing if the limit still allows no delivery.
-func (d *Dispatcher) wake(ch *channel) {
-	c := ch.waiting.first
-	if c == nil || ch.full() {
-		return
-	}
-	c.leaveList()
-	if !c.woken { // A woken consumer is already in c.queue.woken.
-		c.woken = true
-		c.queue.woken = append(c.queue.woken, c)
-	}
-	d.joinServiceQueue(c)
-}
-
 // RestoreUnacked records messages that an earlier leader delivered to a channel. The messages are
 // assigned to the reattached consumer with the given id. If the id is 0 or unknown, they count as
 // answers to Get. RestoreUnacked returns the messages that the channel can't keep because they are
@@ -329,7 +267,7 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	}
 	c := d.consumers[id]
 	if c == nil || c.queue != dq {
-		c = d.getter(d.channel(ch), dq)
+		c = d.owners.getter(d.channel(ch), dq)
 	}
 	refuse := func(first, last uint64) {
 		if n := len(refused); n > 0 && uint64(refused[n-1].Last)+1 == first {
@@ -350,9 +288,9 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 				return true
 			case !owned:
 				dq.requeued.delete(id)
-				d.setOwner(dq, id, c.slot)
-				d.addUnacked(c)
-			case owner < firstSlot || d.slots[owner-firstSlot].channel.id != ch:
+				d.owners.set(dq, id, c.slot)
+				d.owners.addUnacked(c)
+			case owner < firstSlot || d.owners.consumerAt(owner).channel.id != ch:
 				return true
 			}
 			if next < id {
@@ -368,24 +306,9 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	if !c.canReceive() {
 		c.leaveList()
 	}
-	d.retryAwaiting(dq)
+	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 	return refused
-}
-
-// getter returns the placeholder consumer that owns the messages that a channel took from a queue
-// with Get.
-func (d *Dispatcher) getter(ch *channel, dq *dispatchQueue) *consumer {
-	if c := ch.getters[dq]; c != nil {
-		return c
-	}
-	c := &consumer{Consumer: Consumer{Channel: ch.id, Queue: dq.state.id}, queue: dq, channel: ch, forGet: true}
-	if ch.getters == nil {
-		ch.getters = map[*dispatchQueue]*consumer{}
-	}
-	ch.getters[dq] = c
-	d.addConsumer(c)
-	return c
 }

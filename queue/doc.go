@@ -14,6 +14,33 @@
 //  4. Changes that consumers or the dispatcher ask for are proposed as ops of the next
 //     entry. The dispatcher never changes its Machine.
 //
+// # Parts
+//
+// Machine and Dispatcher have the exported methods, and the steps that involve several parts. Each part owns the
+// state of one job, and never points back to the whole.
+//
+//	Machine
+//	  currentEntry      current_entry.go   the index, time and payload of the entry that is being applied
+//	  queueSet          queue_set.go       the queues
+//	  liveEntries       live_entries.go    which log entries still hold messages, and their times
+//	  sessionTable      sessions.go        which submissions were applied
+//	  producers         producer.go        which numbered publishes the group has enqueued
+//	  receipts          received.go        which dead letters and tracked publishes each queue has received
+//	  deduplicator      deduplication.go   deduplication keys
+//	  annotator         annotations.go     consumers' annotations
+//	  retrier           retry_state.go     returned messages and their pauses
+//	  delayer           delay.go           delayed messages
+//	  streamWriter      stream.go          the chunks and segments of streams
+//	Dispatcher
+//	  highWaterMarks    high_water.go      which marks must be raised
+//	  duePlanner        due_timers.go      the timers for delays, pauses and expired keys
+//	  unackedReports    max_length.go      which unacked counts the log must learn
+//	  scheduler         scheduler.go       which queues the next dispatch visits
+//	  pendingUse        pending_limit.go   the memory of paused messages and held keys
+//	  activeConsumers   single.go          single active consumers
+//	  ownership         ownership.go       which consumer holds which message
+//	  remover           removal.go         messages that leave without an ack
+//
 // # Which consumer gets the next message
 //
 //  1. The ready message with the lowest id is next. A message's priority is part of its id.
@@ -31,9 +58,10 @@
 // # Index of the code
 //
 //	a committed entry is applied                    apply.go: Machine.Apply
+//	a publish reaches its queues                    enqueue.go: Machine.enqueue
 //	a policy changes a queue's settings             policy.go: Machine.configure
 //	a full queue refuses a publish                  overflow.go: Machine.refuses
-//	a producer's repeated publish is recognized     producer.go: Machine.isNew
+//	a producer's repeated publish is recognized     producer.go: producers.isNew
 //	a consumer is given the next message            deliver.go: Dispatcher.DispatchPending
 //	a consumer can receive, or is skipped           consumer.go: consumer.canReceive
 //	basic.get                                       deliver.go: Dispatcher.Get
@@ -46,19 +74,19 @@
 //	a message expired, or was requeued too often    removal.go: Dispatcher.Removable
 //	a removed message is counted by its reason      removed.go: Dispatcher.settled
 //	a discarded message is listed for traces        losses.go
-//	a queue is too long and drops its head          max_length.go: Dispatcher.dropHeads
+//	a queue is too long and drops its head          max_length.go: remover.dropHeads
 //	a message waits for its key                     order.go: Dispatcher.nextByKey
-//	the single active consumer is replaced          single.go: Dispatcher.replaceActive
+//	the single active consumer is replaced          single.go: activeConsumers.replace
 //	a gateway's link breaks, and it resumes         suspend.go: Dispatcher.Suspend, Resume
 //	a new leader learns the unacked messages        dispatcher.go: Dispatcher.RestoreUnacked
-//	a returned message pauses before its retry      retry_state.go: Machine.returnOne
-//	a consumer annotates a message                  annotations.go: Machine.annotate
+//	a returned message pauses before its retry      retry_state.go: retrier.returnOne
+//	a consumer annotates a message                  annotations.go: annotator.annotate
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a message is delayed, and becomes due           delay.go, due_timers.go
 //	a delayed message is cancelled or released      delay_end.go
 //	a backup is read, and restored                  backlog.go, restored.go
 //	a message dies, or a new leader finds it dead   death.go
-//	a publish with a known key is ignored           deduplication.go: Machine.isDuplicate
+//	a publish with a known key is ignored           deduplication.go: deduplicator.isDuplicate
 //	expired keys are freed without a publish        deduplication_sweep.go
 //	a repeated dead letter is recognized            dead_letter.go, received.go
 //	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
@@ -68,7 +96,7 @@
 //	a producer's retry follows a relocation         producer_epochs.go
 //	a deleted queue is recreated after a crash      recreate.go
 //	an auto-delete queue gets its first consumer    auto_delete.go
-//	a stream gets a chunk, or loses a segment       stream.go: Machine.seal, Machine.trim
+//	a stream gets a chunk, or loses a segment       stream.go: streamWriter.seal, streamWriter.trim
 //
 // # The states of a message
 //

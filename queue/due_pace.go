@@ -37,18 +37,18 @@ type lateQueue struct {
 }
 
 // dueApplied updates the timers and the pace after an entry.
-func (d *Dispatcher) dueApplied(fx *Effects) {
+func (dp *duePlanner) dueApplied(fx *Effects, now int64) {
 	for _, q := range fx.DueChanged {
-		d.scheduleDue(q)
+		dp.scheduleDue(q)
 	}
-	if !d.machine.UsesDelays() {
+	if !dp.delays.inUse() {
 		return
 	}
 	if slices.ContainsFunc(fx.Touched, func(id entry.QueueID) bool {
-		q := d.machine.find(id)
+		q := dp.queues.find(id)
 		return q != nil && q.nextDue() == never
 	}) {
-		d.duePace.othersUntil = d.now + int64(inUseFor)
+		dp.pace.othersUntil = now + int64(inUseFor)
 	}
 }
 

@@ -71,22 +71,34 @@ func (t *dueTimers) first() int64 {
 	return t.list[0].at
 }
 
+// duePlanner owns the leader's timers for the ops Due and Sweep. It only reads the parts of the machine.
+type duePlanner struct {
+	queues *queueSet
+	delays *delayer
+	keys   *deduplicator
+
+	due      dueTimers // for delayed and paused messages
+	pace     duePace
+	sweeps   dueTimers   // for expired deduplication keys: see deduplication_sweep.go
+	maySweep func() bool // see Dispatcher.SweepIf
+}
+
 // scheduleDue sets a queue's timer from the replicated state.
-func (d *Dispatcher) scheduleDue(id entry.QueueID) {
+func (dp *duePlanner) scheduleDue(id entry.QueueID) {
 	at := int64(never)
-	if q := d.machine.find(id); q != nil && q.mayBecomeDue() {
+	if q := dp.queues.find(id); q != nil && q.mayBecomeDue() {
 		at = q.nextDue()
 	}
-	d.dueTimers.set(id, at)
+	dp.due.set(id, at)
 	if at == never {
-		delete(d.duePace.late, id)
+		delete(dp.pace.late, id)
 	}
 }
 
 // NextDue returns when AppendDue must next be called, in Unix nanoseconds. It returns false if no
 // message is delayed, and no deduplication keys will need a sweep.
 func (d *Dispatcher) NextDue() (at int64, any bool) {
-	if at = min(d.dueTimers.first(), d.nextSweep()); at == never {
+	if at = min(d.timers.due.first(), d.timers.nextSweep()); at == never {
 		return 0, false
 	}
 	return at, true
@@ -96,13 +108,15 @@ func (d *Dispatcher) NextDue() (at int64, any bool) {
 // AdvanceClock. The caller must propose the ops, and should wait until they are applied before it
 // calls AppendDue again. The ops cover at most maxDue messages, which the queues share equally.
 // AppendDue also appends the ops that free expired deduplication keys.
-func (d *Dispatcher) AppendDue(dst []byte) []byte {
+func (d *Dispatcher) AppendDue(dst []byte) []byte { return d.timers.appendDue(dst, d.now) }
+
+func (dp *duePlanner) appendDue(dst []byte, now int64) []byte {
 	var due []dueTimer
-	for t := &d.dueTimers; len(due) < maxDueQueues && len(t.list) > 0 && t.list[0].at <= d.now; {
+	for t := &dp.due; len(due) < maxDueQueues && len(t.list) > 0 && t.list[0].at <= now; {
 		due = append(due, heap.Pop(t).(dueTimer)) // Applying the op sets the timer again.
 	}
 	for _, t := range due {
-		dst = AppendDue(dst, t.queue, d.duePace.portion(d.now, t, len(due)))
+		dst = AppendDue(dst, t.queue, dp.pace.portion(now, t, len(due)))
 	}
-	return d.appendSweeps(dst)
+	return dp.appendSweeps(dst, now)
 }

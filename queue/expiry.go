@@ -46,39 +46,31 @@ func (q *queueState) expires() bool {
 //
 // If the queue's TTL applies, nothing is stored per message. Instead, all messages of a log entry
 // share that entry's timestamp. The timestamp is freed when the entry's last message is removed.
-func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
+func (es *liveEntries) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
 	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL: see keepExpiries.
 		at := int64(never)
 		if op.Kind == EnqueueExpiring {
-			at = deadline(m.now, op.Lifetime)
+			at = deadline(es.current.now, op.Lifetime)
 		}
-		m.setOwnExpiry(q, id, at)
+		q.setOwnExpiry(id, at)
 	case q.settings.MessageTTL > 0:
-		m.needsTime = true
+		es.needsTime = true
 	}
-	m.noteExpiring(q, fx)
+	es.current.noteExpiring(q, fx)
 }
 
 // setOwnExpiry gives a message an expiry time that overrides its queue's TTL.
-func (m *Machine) setOwnExpiry(q *queueState, id uint64, at int64) {
+func (q *queueState) setOwnExpiry(id uint64, at int64) {
 	if q.expirations == nil {
-		q.expirations = &table[int64]{pool: &m.times}
+		q.expirations = &table[int64]{pool: &q.pools.times}
 	}
 	q.expirations.put(id, at)
 }
 
-// noteExpiring adds a queue to fx.Expiring, once per entry.
-func (m *Machine) noteExpiring(q *queueState, fx *Effects) {
-	if q.lastExpiring != m.applied {
-		q.lastExpiring = m.applied
-		fx.Expiring = append(fx.Expiring, q.id)
-	}
-}
-
 // expiry returns when a message expires.
-func (m *Machine) expiry(q *queueState, id uint64, r record) int64 {
+func (es *liveEntries) expiry(q *queueState, id uint64, r record) int64 {
 	if q.expirations != nil {
 		if at, ok := q.expirations.get(id); ok {
 			return at
@@ -87,14 +79,14 @@ func (m *Machine) expiry(q *queueState, id uint64, r record) int64 {
 	if !q.settings.Expires {
 		return never
 	}
-	stamp, _ := m.entryTimes.get(r.index())
+	stamp, _ := es.times.get(r.index())
 	return deadline(stamp, q.settings.MessageTTL)
 }
 
 // Expiry returns when a message expires, in Unix nanoseconds. ok is false if the message never
 // expires or is gone. A TTL of 0 gives a time far in the past.
 func (m *Machine) Expiry(q entry.QueueID, id entry.MessageID) (at int64, ok bool) {
-	s := m.find(q)
+	s := m.queues.find(q)
 	if s == nil {
 		return 0, false
 	}
@@ -102,6 +94,6 @@ func (m *Machine) Expiry(q entry.QueueID, id entry.MessageID) (at int64, ok bool
 	if !ok {
 		return 0, false
 	}
-	at = m.expiry(s, uint64(id), r)
+	at = m.entries.expiry(s, uint64(id), r)
 	return at, at != never
 }

@@ -37,29 +37,37 @@ func (a *expiryHeap) Pop() any {
 
 // AdvanceClock sets the current time for expiry, in Unix nanoseconds. The clock never goes back, and
 // is never behind the Machine's clock.
-func (d *Dispatcher) AdvanceClock(now int64) { d.now = max(d.now, now, d.machine.now) }
+func (d *Dispatcher) AdvanceClock(now int64) { d.now = max(d.now, now, d.machine.current.now) }
 
 // NextExpiry returns when Removable must next be called to expire messages, in Unix nanoseconds. It
 // returns false if no expiry is scheduled.
 func (d *Dispatcher) NextExpiry() (at int64, any bool) {
-	if len(d.expiries) == 0 {
+	if len(d.remover.expiries) == 0 {
 		return 0, false
 	}
-	return d.expiries[0].expiry, true
+	return d.remover.expiries[0].expiry, true
 }
 
 // expiry returns when a ready message has to be removed.
-func (d *Dispatcher) expiry(dq *dispatchQueue, id uint64, r record) int64 {
+func (rm *remover) expiry(dq *dispatchQueue, id uint64, r record) int64 {
 	if !dq.state.mayDie(id) {
 		return never
 	}
-	return d.machine.expiry(dq.state, id, r)
+	return rm.entries.expiry(dq.state, id, r)
+}
+
+// noteExpiring lists a queue that has got expiring messages.
+func (rm *remover) noteExpiring(dq *dispatchQueue) {
+	if !dq.newExpiring {
+		dq.newExpiring = true
+		rm.newExpiring = append(rm.newExpiring, dq)
+	}
 }
 
 // removeExpired removes the expired messages at the heads of the queues whose check time has come.
-func (d *Dispatcher) removeExpired() {
-	waiting := d.newExpiring[:0]
-	for _, dq := range d.newExpiring {
+func (rm *remover) removeExpired() {
+	waiting := rm.newExpiring[:0]
+	for _, dq := range rm.newExpiring {
 		if dq.awaitsReserve {
 			waiting = append(waiting, dq)
 		} else {
@@ -70,45 +78,45 @@ func (d *Dispatcher) removeExpired() {
 			}
 		}
 	}
-	clear(d.newExpiring[len(waiting):])
-	d.newExpiring = waiting
-	for left := maxRemovals; left > 0 && len(d.expiries) > 0 && d.expiries[0].expiry <= d.now; {
-		dq := heap.Pop(&d.expiries).(*dispatchQueue)
+	clear(rm.newExpiring[len(waiting):])
+	rm.newExpiring = waiting
+	for left := maxRemovals; left > 0 && len(rm.expiries) > 0 && rm.expiries[0].expiry <= *rm.now; {
+		dq := heap.Pop(&rm.expiries).(*dispatchQueue)
 		if dq.awaitsReserve { // The method Applied schedules the queue again once the high-water mark is raised.
 			continue
 		}
-		left -= d.expireHeads(dq, left)
-		d.scheduleExpiry(dq)
+		left -= rm.expireHeads(dq, left)
+		rm.scheduleExpiry(dq)
 	}
 }
 
 // nextUnexpired is like peek, but first removes expired messages from the head. A message with a
 // TTL of 0 is still delivered if it was enqueued after the last call of Removable.
-func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
+func (rm *remover) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
 	id, r, ok = dq.peek()
-	for ok && dq.state.expires() && d.hasExpired(dq, id, r) {
-		d.remove(dq, id, Expired)
+	for ok && dq.state.expires() && rm.hasExpired(dq, id, r) {
+		rm.remove(dq, id, Expired)
 		id, r, ok = dq.peek()
 	}
 	return id, r, ok
 }
 
 // hasExpired reports whether a ready message must be removed instead of delivered.
-func (d *Dispatcher) hasExpired(dq *dispatchQueue, id uint64, r record) bool {
-	at := d.expiry(dq, id, r)
-	return at <= d.now && (at != immediately || id <= dq.levelOf(id).checked)
+func (rm *remover) hasExpired(dq *dispatchQueue, id uint64, r record) bool {
+	at := rm.expiry(dq, id, r)
+	return at <= *rm.now && (at != immediately || id <= dq.levelOf(id).checked)
 }
 
 // expireHeads removes expired messages from the head of each priority level, up to the given limit
 // in total, and returns how many it removed.
-func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
+func (rm *remover) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	for rank := 0; rank < dq.ranks() && n < limit && dq.state.expires(); {
 		id, r, ok := dq.firstReady(rank, rank)
-		if !ok || d.expiry(dq, id, r) > d.now {
+		if !ok || rm.expiry(dq, id, r) > *rm.now {
 			rank++
 			continue
 		}
-		d.remove(dq, id, Expired)
+		rm.remove(dq, id, Expired)
 		n++
 	}
 	return n
@@ -116,33 +124,33 @@ func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 
 // remove puts a message into the state "settling". The message must be one that peek or firstReady
 // returned. The next call of Removable reports the message.
-func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
-	d.assign(dq, dq.levelOf(id), id, settlingAs(why.Removal()))
-	d.noteRemovable(dq, id, why)
+func (rm *remover) remove(dq *dispatchQueue, id uint64, why Cause) {
+	rm.owners.assign(dq, dq.levelOf(id), id, settlingAs(why.Removal()))
+	rm.noteRemovable(dq, id, why)
 }
 
 // scheduleExpiry makes Removable check the queue as soon as the first ready message of some priority
 // level expires. It must be called whenever a level's first ready message may have changed.
-func (d *Dispatcher) scheduleExpiry(dq *dispatchQueue) {
+func (rm *remover) scheduleExpiry(dq *dispatchQueue) {
 	at := int64(never)
 	for rank := range dq.ranks() {
 		if id, r, ok := dq.firstReady(rank, rank); ok {
-			at = min(at, d.expiry(dq, id, r))
+			at = min(at, rm.expiry(dq, id, r))
 		}
 	}
 	switch {
 	case at == never:
 	case dq.heapIndex == 0:
 		dq.expiry = at
-		heap.Push(&d.expiries, dq)
+		heap.Push(&rm.expiries, dq)
 	case at < dq.expiry:
 		dq.expiry = at
-		heap.Fix(&d.expiries, dq.heapIndex-1)
+		heap.Fix(&rm.expiries, dq.heapIndex-1)
 	}
 }
 
-func (d *Dispatcher) unscheduleExpiry(dq *dispatchQueue) {
+func (rm *remover) unscheduleExpiry(dq *dispatchQueue) {
 	if dq.heapIndex > 0 {
-		heap.Remove(&d.expiries, dq.heapIndex-1)
+		heap.Remove(&rm.expiries, dq.heapIndex-1)
 	}
 }

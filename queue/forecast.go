@@ -20,7 +20,7 @@ func (m *Machine) Forecast(ops []byte) iter.Seq2[entry.QueueID, bool] {
 				(op.Kind == Enqueue || op.Lifetime > 0)
 			for i := range op.Queues() {
 				id := op.QueueAt(i)
-				q := m.find(id)
+				q := m.queues.find(id)
 				if !yield(id, plain && q != nil && q.keepsAll() && !q.deduplicates(&op)) {
 					return
 				}

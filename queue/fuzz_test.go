@@ -95,7 +95,7 @@ func featureOps() [][]byte {
 
 func TestSampleHasEverySection(t *testing.T) {
 	const want = sectionTracked + 1 // and the annotations
-	if sections := sampleMachine().find(7).snapshotSections(); len(sections) != want {
+	if sections := sampleMachine().queues.find(7).snapshotSections(); len(sections) != want {
 		t.Errorf("queue 7 has %d sections, want %d", len(sections), want)
 	}
 }
@@ -145,10 +145,10 @@ func FuzzOps(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, q := range m.queues {
+		for _, q := range m.queues.byID {
 			q.check(t.Fatalf)
 		}
-		m.entries.check(t.Fatalf)
+		m.entries.counts.check(t.Fatalf)
 		m.producers.check(t.Fatalf)
 		restored(t, m)
 		// Apply the ops again, now that their queues and messages have changed or are gone.
@@ -185,7 +185,7 @@ func FuzzBatch(f *testing.F) {
 		d.DispatchPending(func(Delivery) {})
 		d.AdvanceClock(d.now + int64(time.Second))
 		d.Removable(func(entry.QueueID, Cause, []entry.Range) {})
-		for id := range m.queues {
+		for id := range m.queues.byID {
 			info, _ := m.Queue(id)
 			if dq := d.find(id); dq != nil && dq.state.retries != nil && !dq.state.departed {
 				// After a stale Requeue, a message may both pause and be unacked.

@@ -84,11 +84,11 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 // AppendTakeOver returns false if the queue is not sealed with that epoch. It also returns false while
 // messages of the queue hold deduplication keys, because the new group would not learn when an ack frees one.
 func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
-	q := m.find(id)
+	q := m.queues.find(id)
 	if q == nil || q.fence != (fence{epoch, true}) || (q.keys != nil && q.keys.held.live > 0) {
 		return dst, false
 	}
-	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producersOf(q)}), true
+	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producers.forTakeOver(q)}), true
 }
 
 // takeOver applies the op TakeOver.
@@ -107,20 +107,20 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 	if err := m.adopt(ordinal, nil, op, fx); err != nil {
 		return err
 	}
-	m.find(op.Queue).fence = fence{epoch: op.Number}
-	m.limitFormerProducers()
+	m.queues.find(op.Queue).fence = fence{epoch: op.Number}
+	m.producers.limitFormer()
 	return nil
 }
 
 // checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips
 // the rest of the submission. It also serves a repeated submission, whose first results were lost.
 func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
-	if q := m.find(op.Queue); q != nil && q.fence.epoch == op.Number {
+	if q := m.queues.find(op.Queue); q != nil && q.fence.epoch == op.Number {
 		return
 	}
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Replaced})
 	if op.Kind == InEpoch {
-		m.batch.skipOps()
+		m.current.batch.skipOps()
 	}
 }
 
@@ -128,10 +128,10 @@ func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
 // No other queue gets the publish either, so that the retry reaches each queue once.
 func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
-		if q != nil && q.fence.sealed && (op.Sequence > 0 || m.hasKey(q, op)) {
+		q := m.queues.find(op.QueueAt(i))
+		if q != nil && q.fence.sealed && (op.Sequence > 0 || m.keys.hasKey(q, op)) {
 			fx.noteRemoved(q.id, figures.Refused, 1)
-			m.refuse(ordinal, op, Relocating, fx)
+			m.sessions.refuse(ordinal, op, Relocating, fx)
 			return true
 		}
 	}
@@ -139,18 +139,18 @@ func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
 }
 
 // hasKey reports whether a publish has a deduplication key for q.
-func (m *Machine) hasKey(q *queueState, op *Op) (has bool) {
+func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 	if q.deduplicates(op) {
-		m.eachKey(q, op, func(string, *Deduplication, KeyHash) { has = true })
+		dd.eachKey(q, op, func(string, *Deduplication, KeyHash) { has = true })
 	}
 	return has
 }
 
 // repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't
 // record the reason. After Full, a caller may count on a dead letter, so a doubt gives Relocating.
-func (m *Machine) repeatedRefusal(op *Op) Code {
+func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {
+		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {
 			return Relocating
 		}
 	}

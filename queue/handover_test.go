@@ -88,7 +88,7 @@ func TestARepeatedSubmissionReportsItsReplacedHold(t *testing.T) {
 	for seq, ops := range [][]byte{late, AppendArrived(AppendInEpoch(nil, 1, 10), 1)} {
 		for attempt := range 2 {
 			var fx Effects
-			must(next.m.Apply(next.m.applied+1, AppendSubmission(AppendBatch(nil, 1), 5, uint64(seq+1), ops), &fx))
+			must(next.m.Apply(next.m.current.index+1, AppendSubmission(AppendBatch(nil, 1), 5, uint64(seq+1), ops), &fx))
 			if got := fx.Results[0].Ops; len(got) != 1 || got[0].Code != Replaced {
 				t.Errorf("attempt %d of submission %d has the results %+v, want Replaced", attempt, seq, got)
 			}

@@ -21,11 +21,19 @@ const (
 	rarelyRaised = 250 * time.Millisecond
 )
 
+// highWaterMarks owns the list of marks that must be raised, and decides by how much.
+type highWaterMarks struct {
+	lowLevels    []lowLevel // deliveries come near these levels' marks; appendReserves drains the list
+	needsReserve bool       // a ready message lies above its mark, and no op to raise the mark is proposed yet
+}
+
 // WidenMargins doubles the margins of the marks that must be raised again soon after the last time. Call
 // it before AppendReserves if the Reserve ops delay an entry that would not otherwise wait for the disk.
-func (d *Dispatcher) WidenMargins() {
-	for _, s := range d.lowLevels {
-		if l := s.level; d.now-l.raisedAt < int64(rarelyRaised) {
+func (d *Dispatcher) WidenMargins() { d.marks.widenMargins(d.now) }
+
+func (hw *highWaterMarks) widenMargins(now int64) {
+	for _, s := range hw.lowLevels {
+		if l := s.level; now-l.raisedAt < int64(rarelyRaised) {
 			l.margin = min(2*l.margin, maxMargin)
 		}
 	}
@@ -34,22 +42,24 @@ func (d *Dispatcher) WidenMargins() {
 // AppendReserves appends a Reserve op for each queue whose deliveries approach its high-water mark.
 // The caller adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
 // true, the caller proposes them at once.
-func (d *Dispatcher) AppendReserves(dst []byte) []byte {
-	for _, s := range d.lowLevels {
+func (d *Dispatcher) AppendReserves(dst []byte) []byte { return d.marks.appendReserves(dst, d.now) }
+
+func (hw *highWaterMarks) appendReserves(dst []byte, now int64) []byte {
+	for _, s := range hw.lowLevels {
 		l := s.level
 		l.low = false
 		if upto := s.queue.assignedUpTo(l) + l.margin; upto > l.reserved {
-			l.reserved, l.raisedAt = upto, d.now
+			l.reserved, l.raisedAt = upto, now
 			dst = AppendReserve(dst, s.queue.state.id, entry.MessageID(upto))
 		}
 	}
-	clear(d.lowLevels)
-	d.lowLevels, d.needsReserve = d.lowLevels[:0], false
+	clear(hw.lowLevels)
+	hw.lowLevels, hw.needsReserve = hw.lowLevels[:0], false
 	return dst
 }
 
 // NeedsReserve reports whether ready messages are waiting for the ops that AppendReserves appends.
-func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
+func (d *Dispatcher) NeedsReserve() bool { return d.marks.needsReserve }
 
 // AwaitsReserve reports whether a consumer could take a message, but its queue's next one waits for a higher mark.
 func (d *Dispatcher) AwaitsReserve(id ConsumerID) bool {
@@ -60,44 +70,35 @@ func (d *Dispatcher) AwaitsReserve(id ConsumerID) bool {
 // mayDeliver reports whether a message is at or below the high-water mark and is not withheld for a
 // relocation. If the result is false, the queue's ready messages wait, either for a higher mark or for
 // older messages to arrive from the queue's former group.
-func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
+func (hw *highWaterMarks) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
 		return false // The message is withheld until the op Arrived is applied.
 	}
 	if id <= uint64(l.ids.HighWater) {
 		return true
 	}
-	d.awaitReserve(dq, l, id)
+	hw.awaitReserve(dq, l, id)
 	return false
 }
 
 // awaitReserve records that a message waits for a higher mark.
-func (d *Dispatcher) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
+func (hw *highWaterMarks) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	dq.awaitsReserve = true
 	if l.grownAt != l.reserved {
 		l.grownAt, l.margin = l.reserved, min(2*l.margin, maxMargin)
 	}
 	if id > l.reserved {
-		d.needsReserve = true
-		d.checkReserve(dq, l, id)
-	}
-}
-
-// retryAwaiting reschedules a queue that waits for a higher mark, because its next message may have
-// changed. A message of another priority may not have to wait.
-func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
-	if dq.awaitsReserve {
-		dq.awaitsReserve = false
-		d.schedule(dq)
+		hw.needsReserve = true
+		hw.checkReserve(dq, l, id)
 	}
 }
 
 // checkReserve adds a priority level to the list for AppendReserves, once the given message id is
 // within half a margin of the level's mark.
-func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
+func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true
-		d.lowLevels = append(d.lowLevels, lowLevel{dq, l})
+		hw.lowLevels = append(hw.lowLevels, lowLevel{dq, l})
 	}
 }
 

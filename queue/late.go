@@ -48,15 +48,15 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			case isSettling(owner), dq.state.departed && owner < firstSlot: // The next group may have a copy: see AppendDepart.
 				undecided = true
 			default:
-				d.seize(dq, id, owner)
+				d.owners.seize(dq, id, owner)
 				taken = entry.AppendID(taken, entry.MessageID(id))
 			}
 			return true
 		})
 	}
-	d.retryAwaiting(dq)
+	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 	return taken, undecided
 }
@@ -66,15 +66,15 @@ func isDying(owner uint32) bool {
 }
 
 // seize takes a message from its owner, as a rejected one.
-func (d *Dispatcher) seize(dq *dispatchQueue, id uint64, owner uint32) {
+func (ow *ownership) seize(dq *dispatchQueue, id uint64, owner uint32) {
 	if owner >= firstSlot { // As in takeFrom, the consumer keeps the message's key.
 		dq.owners.put(id, settlingAs(figures.Rejected))
-		d.releaseOwner(owner)
+		ow.release(owner)
 		return
 	}
 	if owner == pausing {
 		dq.paused--
 	}
 	dq.requeued.delete(id)
-	d.setOwner(dq, id, settlingAs(figures.Rejected))
+	ow.set(dq, id, settlingAs(figures.Rejected))
 }

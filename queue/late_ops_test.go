@@ -12,7 +12,7 @@ func TestAGroupAppliesNoneOfASessionsEarlierSubmissionsAgain(t *testing.T) {
 		payload := AppendSubmission(AppendBatch(nil, 1), 5, seq, append(AppendEnqueue(nil, []entry.QueueID{1}, 1), 'a'))
 		must(s.m.Apply(s.m.Applied()+1, payload, new(Effects)))
 	}
-	if n := s.m.find(1).length(); n != 2 {
+	if n := s.m.queues.find(1).length(); n != 2 {
 		t.Errorf("BROKEN PROMISE: two repeated submissions have left %d messages, want 2", n)
 	}
 }

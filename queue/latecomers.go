@@ -20,7 +20,7 @@ type Latecomers struct {
 // and has ListPut set.
 func (l *Latecomers) Add(m *Machine, fx *Effects) {
 	for _, put := range fx.Put {
-		q := m.find(put.Queue)
+		q := m.queues.find(put.Queue)
 		if q == nil || !l.Keep(q.id, &q.settings) {
 			continue
 		}
@@ -36,7 +36,7 @@ func (l *Latecomers) Len() int { return len(l.messages) }
 // End notes the present state of the streams. A stream keeps its messages, so Add leaves them out.
 func (l *Latecomers) End(m *Machine) {
 	for _, id := range m.Queues() {
-		if q := m.find(id); q.stream != nil && l.Keep(id, &q.settings) {
+		if q := m.queues.find(id); q.stream != nil && l.Keep(id, &q.settings) {
 			l.streams.add(id, q.stream)
 		}
 	}
@@ -80,7 +80,7 @@ func (m *Machine) describePut(q *queueState, id entry.MessageID) (described Back
 	}
 	if at, expires := m.Expiry(q.id, id); expires {
 		described.Expires = true
-		described.Left = time.Duration(max(at, m.now) - m.now)
+		described.Left = time.Duration(max(at, m.current.now) - m.current.now)
 	}
 	return described, there
 }
@@ -90,7 +90,7 @@ func (m *Machine) describePutDelayed(q *queueState, id entry.MessageID) (describ
 		there = d.ID == id
 		described = Backlogged{
 			Queue: q.id, Ref: d.Ref, Expires: d.Expires, Left: d.Lifetime,
-			Delayed: true, DueIn: time.Duration(d.Due - m.now),
+			Delayed: true, DueIn: time.Duration(d.Due - m.current.now),
 		}
 		return false
 	})

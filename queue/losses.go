@@ -36,16 +36,16 @@ func (l *Losses) add(loss Loss) {
 }
 
 // turnedAway lists a publish that a queue does not store.
-func (l *Losses) turnedAway(m *Machine, q entry.QueueID, op *Op, why figures.Removal) {
+func (l *Losses) turnedAway(index uint64, q entry.QueueID, op *Op, why figures.Removal) {
 	if l != nil {
-		l.add(Loss{Queue: q, Ref: entry.Ref{Index: m.applied, Offset: op.Offset, Size: op.Size}, Why: why})
+		l.add(Loss{Queue: q, Ref: entry.Ref{Index: index, Offset: op.Offset, Size: op.Size}, Why: why})
 	}
 }
 
 // repeated lists a publish that all its queues have got before.
-func (l *Losses) repeated(m *Machine, op *Op) {
+func (l *Losses) repeated(index uint64, op *Op) {
 	for i := range op.Queues() {
-		l.turnedAway(m, op.QueueAt(i), op, figures.Duplicate)
+		l.turnedAway(index, op.QueueAt(i), op, figures.Duplicate)
 	}
 }
 

@@ -23,9 +23,8 @@ package queue
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.
 func (d *Dispatcher) Recovered() {
-	d.recovered = true
-	d.confirmActive()
-	for id, s := range d.machine.queues {
+	d.single.confirm(d.queues)
+	for id, s := range d.machine.queues.byID {
 		if s.messages.live == 0 || s.settings.GroupHeader != "" {
 			continue
 		}

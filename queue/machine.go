@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -20,45 +19,28 @@ import (
 //
 // A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
-	applied  uint64
-	now      int64
-	queues   map[entry.QueueID]*queueState
-	sessions map[entry.SessionID]*session
-	// recipients are the sessions of gateways that may have been given messages.
-	recipients map[entry.SessionID]struct{}
-	entries    table[uint32] // number of references to each entry's messages; key: the entry's index
-	current    uint32        // references to the entry that is being applied
-	entryTimes table[int64]  // batch times, by entry index; noteTime decides which entries are included
-	needsTime  bool          // true if the entry being applied has messages that expire by a queue's TTL
-	producers  producers
-	streamRuns [origins]int // number of sequence ranges in the records of all queues: see maxStreamRuns
-	annotated  int          // the sum of annotations.bytes in all queues
-	// These four fields are not part of the replicated state.
-	references   uint64           // the sum of the values in entries
-	removedBytes uint64           // see RemovedBytes
-	unfreed      []*chunk[record] // removed messages that entries still counts: see bulk_removal.go
-	freed        []uint64         // the next result of Free
+	// The machine decodes the ops, and calls these parts. A part points only to parts that are listed before it.
+	current   currentEntry
+	pools     tablePools
+	queues    queueSet
+	entries   liveEntries
+	sessions  sessionTable
+	producers producers
+	receipts  receipts
+	keys      deduplicator
+	annotator annotator
+	retrier   retrier
+	delays    delayer
+	streams   streamWriter
 
-	deathPool  pool[loggedDeath]
-	keyPools   *keyPools // nil until a queue deduplicates
-	records    pool[record]
-	counts     pool[uint32]
-	times      pool[int64]
-	delayPools *delayPools // nil until a message is delayed
-	crowded    []uint64    // see TakeCrowdedEntries; not part of the replicated state
-	hashes     pool[uint64]
-	batch      Batch
-	op         Op
-	lastUsed   *queueState   // the queue looked up last
-	puts       uint64        // counts the calls of put; not part of the replicated state
-	skew       int64         // from the op WallClock of the entry that is being applied
-	unsealed   []*queueState // the streams that may have an open chunk
-	trimDue    int64         // see NextTrim; not part of the replicated state
+	op   Op     // the op that is being applied; reused, so that decoding allocates nothing
+	puts uint64 // counts the calls of put; not part of the replicated state
 }
 
 // queueState is one queue.
 type queueState struct {
-	// mostDeliveries bounds the messages' delivery counts. It is not replicated, and spares a new leader a look at each.
+	// mostDeliveries is at least the highest delivery count among the messages. While it is within the delivery limit,
+	// a new leader need not check each message. It is not replicated.
 	mostDeliveries uint32
 
 	id       entry.QueueID
@@ -94,13 +76,7 @@ type queueState struct {
 	stream   *streamState     // nil unless the queue is a stream
 
 	annotations *annotations // nil unless a message has some
-}
-
-// session is the machine's record of a gateway's session.
-type session struct {
-	seq     uint64   // sequence number of the session's last submission
-	seen    int64    // batch time of that submission
-	refused refusals // which of its publishes were refused
+	pools       *tablePools  // shared by all queues of the group
 }
 
 // record is a message in a queue. Its id is its key in the table.
@@ -180,44 +156,29 @@ type Message struct {
 
 // NewMachine returns the state before the first entry.
 func NewMachine() *Machine {
-	m := &Machine{queues: map[entry.QueueID]*queueState{}, sessions: map[entry.SessionID]*session{}, recipients: map[entry.SessionID]struct{}{}}
-	m.entries.pool, m.entryTimes.pool = &m.counts, &m.times
-	m.producers, m.trimDue = newProducers(), math.MaxInt64
+	m := new(Machine)
+	m.queues = newQueueSet(&m.pools)
+	m.entries = newLiveEntries(&m.current, &m.pools)
+	m.sessions = newSessionTable(&m.current)
+	m.producers = newProducers(&m.current, &m.queues)
+	m.receipts = receipts{current: &m.current, queues: &m.queues}
+	m.keys = deduplicator{current: &m.current, entries: &m.entries}
+	m.retrier = retrier{current: &m.current}
+	m.delays = delayer{current: &m.current, entries: &m.entries, keys: &m.keys, retrier: &m.retrier}
+	m.streams = streamWriter{current: &m.current, queues: &m.queues, sessions: &m.sessions, trimDue: math.MaxInt64}
 	return m
 }
 
-func (m *Machine) newQueue(id entry.QueueID, s Settings) *queueState {
-	q := &queueState{id: id, settings: s}
-	q.addLowerLevels()
-	q.initStream()
-	q.messages.pool = &m.records
-	m.queues[id] = q
-	return q
-}
-
-// find returns a queue's state, or nil. It caches the last result, because most ops of an entry are
-// for the same queue.
-func (m *Machine) find(id entry.QueueID) *queueState {
-	if q := m.lastUsed; q != nil && q.id == id {
-		return q
-	}
-	q := m.queues[id]
-	if q != nil {
-		m.lastUsed = q
-	}
-	return q
-}
-
 // Applied returns the index of the last entry applied.
-func (m *Machine) Applied() uint64 { return m.applied }
+func (m *Machine) Applied() uint64 { return m.current.index }
 
 // Now returns the time that the leader put in the last batch, in Unix nanoseconds. This time never
 // decreases.
-func (m *Machine) Now() int64 { return m.now }
+func (m *Machine) Now() int64 { return m.current.now }
 
 // Queue describes a queue. It returns false if the queue does not exist.
 func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
-	q := m.find(id)
+	q := m.queues.find(id)
 	if q == nil {
 		return Info{}, false
 	}
@@ -236,12 +197,12 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 }
 
 // Queues returns the ids of all queues in ascending order. It takes O(n log n) time for n queues.
-func (m *Machine) Queues() []entry.QueueID { return slices.Sorted(maps.Keys(m.queues)) }
+func (m *Machine) Queues() []entry.QueueID { return m.queues.sortedIDs() }
 
 // Infos describes all queues, in any order.
 func (m *Machine) Infos() []Info {
-	infos := make([]Info, 0, len(m.queues))
-	for id := range m.queues {
+	infos := make([]Info, 0, len(m.queues.byID))
+	for id := range m.queues.byID {
 		info, _ := m.Queue(id)
 		infos = append(infos, info)
 	}
@@ -249,11 +210,11 @@ func (m *Machine) Infos() []Info {
 }
 
 // UnsortedQueues yields the ids of all queues in any order.
-func (m *Machine) UnsortedQueues() iter.Seq[entry.QueueID] { return maps.Keys(m.queues) }
+func (m *Machine) UnsortedQueues() iter.Seq[entry.QueueID] { return maps.Keys(m.queues.byID) }
 
 // QueuesWith is like Queues, for those whose settings meet a condition.
 func (m *Machine) QueuesWith(condition func(*Settings) bool) (ids []entry.QueueID) {
-	for id, q := range m.queues {
+	for id, q := range m.queues.byID {
 		if condition(&q.settings) {
 			ids = append(ids, id)
 		}
@@ -265,7 +226,7 @@ func (m *Machine) QueuesWith(condition func(*Settings) bool) (ids []entry.QueueI
 // Session returns the sequence number of a session's last submission, and the time of the batch
 // that contained the submission. ok is false if the session is unknown.
 func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) {
-	s := m.sessions[id]
+	s := m.sessions.byID[id]
 	if s == nil {
 		return 0, 0, false
 	}
@@ -273,11 +234,13 @@ func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) 
 }
 
 // Recipients returns, in ascending order, the sessions of gateways that may have been given messages.
-func (m *Machine) Recipients() []entry.SessionID { return slices.Sorted(maps.Keys(m.recipients)) }
+func (m *Machine) Recipients() []entry.SessionID {
+	return slices.Sorted(maps.Keys(m.sessions.recipients))
+}
 
 // Message looks up a message. It returns false if the message or its queue is gone.
 func (m *Machine) Message(q entry.QueueID, id entry.MessageID) (Message, bool) {
-	if s := m.find(q); s != nil {
+	if s := m.queues.find(q); s != nil {
 		if r, ok := s.messages.get(uint64(id)); ok {
 			return r.message(uint64(id)), true
 		}
@@ -287,61 +250,26 @@ func (m *Machine) Message(q entry.QueueID, id entry.MessageID) (Message, bool) {
 
 // Each calls fn for the queue's messages in id order, starting at the given id, until fn returns false.
 func (m *Machine) Each(q entry.QueueID, from entry.MessageID, fn func(Message) bool) {
-	if s := m.find(q); s != nil {
+	if s := m.queues.find(q); s != nil {
 		s.messages.each(uint64(from), func(id uint64, r record) bool { return fn(r.message(id)) })
 	}
 }
 
 // Live reports whether any queue has a message whose body lies in the entry with the given index.
 func (m *Machine) Live(index uint64) bool {
-	_, ok := m.entries.get(index)
+	_, ok := m.entries.counts.get(index)
 	return ok
-}
-
-// retain adds n references to an entry.
-func (m *Machine) retain(index uint64, n uint32) {
-	m.references += uint64(n)
-	if p := m.entries.ref(index); p != nil {
-		*p += n
-	} else {
-		m.entries.put(index, n)
-	}
-}
-
-// release drops n references to an entry. If no reference is left, it adds the entry to fx.Released.
-func (m *Machine) release(index uint64, n uint32, fx *Effects) {
-	if index == m.applied {
-		m.current -= n
-	} else if m.releaseApplied(index, n) {
-		fx.Released = append(fx.Released, index)
-	}
-}
-
-// releaseApplied drops n references to an entry that is completely applied, and reports whether none is left.
-func (m *Machine) releaseApplied(index uint64, n uint32) bool {
-	m.references -= uint64(n)
-	p := m.entries.ref(index)
-	if p == nil || *p < n {
-		panic(fmt.Sprintf("queue: entry %d released %d times too often", index, n))
-	}
-	if *p > n {
-		*p -= n
-		return false
-	}
-	m.entries.delete(index)
-	m.forgetTime(index)
-	return true
 }
 
 // HasQueuesOf reports whether all queues exist that the ops of one submission name.
 func (m *Machine) HasQueuesOf(ops []byte) bool {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
-		if op.Queue != 0 && m.find(op.Queue) == nil {
+		if op.Queue != 0 && m.queues.find(op.Queue) == nil {
 			return false
 		}
 		for i := range op.Queues() {
-			if m.find(op.QueueAt(i)) == nil {
+			if m.queues.find(op.QueueAt(i)) == nil {
 				return false
 			}
 		}

@@ -15,16 +15,22 @@ import (
 // queue needs its dispatcher state early, because it can exceed the limit before its first consumer
 // arrives.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
-	if s := d.machine.find(q); s != nil && s.settings.limited() {
+	if s := d.machine.queues.find(q); s != nil && s.settings.limited() {
 		return d.open(q)
 	}
 	return nil
 }
 
-// addUnackedBytes adds a message's body size to the unacked bytes. It is called when a message in a
+// unackedReports owns the unacked bytes of the queues with a length limit, and lists the queues that must report
+// their unacked messages to the log.
+type unackedReports struct {
+	changed []*dispatchQueue // the reported count may be out of date; Dispatcher.AppendUnackedReports drains it
+}
+
+// addBytes adds a message's body size to the unacked bytes. It is called when a message in a
 // queue of limited length gets an owner.
-func (d *Dispatcher) addUnackedBytes(dq *dispatchQueue, id uint64) {
-	d.noteUnackedChange(dq)
+func (ur *unackedReports) addBytes(dq *dispatchQueue, id uint64) {
+	ur.noteChange(dq)
 	if !dq.state.settings.LimitsBytes {
 		return
 	}
@@ -36,13 +42,13 @@ func (d *Dispatcher) addUnackedBytes(dq *dispatchQueue, id uint64) {
 	dq.unackedBytes += uint64(size)
 }
 
-// subtractUnackedBytes is the opposite of addUnackedBytes: the message has no owner any
+// subtractBytes is the opposite of unackedReports.addBytes: the message has no owner any
 // more.
-func (d *Dispatcher) subtractUnackedBytes(dq *dispatchQueue, id uint64) {
+func (ur *unackedReports) subtractBytes(dq *dispatchQueue, id uint64) {
 	if !dq.state.settings.limited() {
 		return
 	}
-	d.noteUnackedChange(dq)
+	ur.noteChange(dq)
 	if size, ok := dq.unackedSizes.get(id); ok {
 		dq.unackedSizes.delete(id)
 		dq.unackedBytes -= uint64(size - 1)
@@ -55,36 +61,36 @@ func (dq *dispatchQueue) tooLong() bool {
 }
 
 // checkLength adds a drop-head queue to the list for dropHeads, if the queue is too long.
-func (d *Dispatcher) checkLength(dq *dispatchQueue) {
+func (rm *remover) checkLength(dq *dispatchQueue) {
 	if dq.state.settings.dropsHead() && !dq.overLength && dq.tooLong() {
 		dq.overLength = true
-		d.overLength = append(d.overLength, dq)
+		rm.overLength = append(rm.overLength, dq)
 	}
 }
 
 // dropHeads removes excess messages from the head of queues that are too long. It skips a queue whose
 // messages have a ready consumer and are waiting only for a higher high-water mark.
-func (d *Dispatcher) dropHeads() {
-	kept := d.overLength[:0]
+func (rm *remover) dropHeads() {
+	kept := rm.overLength[:0]
 	left := maxRemovals
-	for _, dq := range d.overLength {
+	for _, dq := range rm.overLength {
 		waits := dq.awaitsReserve && dq.nextConsumer() != nil
 		for left > 0 && !waits && dq.tooLong() {
 			id, _, ok := dq.peek()
 			if !ok || !dq.state.mayDie(id) {
 				break
 			}
-			d.remove(dq, id, MaxLength)
+			rm.remove(dq, id, MaxLength)
 			left--
 		}
 		if dq.overLength = dq.tooLong() && (waits || left == 0); dq.overLength {
 			kept = append(kept, dq)
 		} else if dq.state.expires() {
-			d.scheduleExpiry(dq)
+			rm.scheduleExpiry(dq)
 		}
 	}
-	clear(d.overLength[len(kept):])
-	d.overLength = kept
+	clear(rm.overLength[len(kept):])
+	rm.overLength = kept
 }
 
 // removeOverflowed removes the messages that a full queue refused but kept for dead-lettering.
@@ -97,16 +103,16 @@ func (d *Dispatcher) removeOverflowed(fx *Effects) {
 		if r, ok := dq.state.messages.get(id); !ok || r.deliveries() != droppedCount {
 			continue // The same entry purged the message, or deleted and recreated its queue.
 		}
-		d.setOwner(dq, id, settlingAs(figures.OverLengthLimit))
-		d.noteRemovable(dq, id, MaxLength)
+		d.owners.set(dq, id, settlingAs(figures.OverLengthLimit))
+		d.remover.noteRemovable(dq, id, MaxLength)
 	}
 }
 
-// noteUnackedChange adds a queue to the list for AppendUnackedReports.
-func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
+// noteChange adds a queue to the list for AppendUnackedReports.
+func (ur *unackedReports) noteChange(dq *dispatchQueue) {
 	if !dq.unackedChanged && dq.state.settings.Refuses() {
 		dq.unackedChanged = true
-		d.unackedChanged = append(d.unackedChanged, dq)
+		ur.changed = append(ur.changed, dq)
 	}
 }
 
@@ -115,10 +121,12 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 // is not worth an entry of its own, so the caller adds the reports to a batch, ahead of the publishes.
 // The caller must propose the reports unless this broker stops leading. The cost is O(consumers) per
 // such queue.
-func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
-	for _, dq := range d.unackedChanged {
+func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte { return d.reports.append(dst, d.queues) }
+
+func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQueue) []byte {
+	for _, dq := range ur.changed {
 		dq.unackedChanged = false
-		if d.queues[dq.state.id] != dq {
+		if queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
@@ -130,8 +138,8 @@ func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 		dq.proposed, dq.proposedCapacity = totals{dq.proposed.messages + messages, dq.proposed.bytes + bytes}, capacity
 		dst = AppendReportUnacked(dst, dq.state.id, int64(messages), int64(bytes), capacity)
 	}
-	clear(d.unackedChanged)
-	d.unackedChanged = d.unackedChanged[:0]
+	clear(ur.changed)
+	ur.changed = ur.changed[:0]
 	return dst
 }
 

@@ -27,14 +27,14 @@ type MemoryUse struct {
 
 // MemoryUses calls fn for each queue, in no particular order. The dispatcher is nil on a mirror.
 func (m *Machine) MemoryUses(d *Dispatcher, fn func(MemoryUse)) {
-	for id := range m.queues {
+	for id := range m.queues.byID {
 		fn(m.MemoryUse(d, id))
 	}
 }
 
 // MemoryUse returns the memory of one queue, or zero if there is no such queue. O(1).
 func (m *Machine) MemoryUse(d *Dispatcher, id entry.QueueID) MemoryUse {
-	q := m.find(id)
+	q := m.queues.find(id)
 	if q == nil {
 		return MemoryUse{}
 	}
@@ -55,7 +55,7 @@ func (m *Machine) MemoryUse(d *Dispatcher, id entry.QueueID) MemoryUse {
 
 // KnownKeys returns the number of deduplication keys that a queue holds in memory.
 func (m *Machine) KnownKeys(id entry.QueueID) uint64 {
-	if q := m.find(id); q != nil && q.keys != nil {
+	if q := m.queues.find(id); q != nil && q.keys != nil {
 		return uint64(q.keys.held.live + q.keys.windowed)
 	}
 	return 0

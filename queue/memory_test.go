@@ -108,7 +108,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 			d := NewDispatcher(m)
 			d.AdvanceClock(1 << 62)
 			expired := uint64(0)
-			for len(d.expiries) > 0 {
+			for len(d.remover.expiries) > 0 {
 				d.Removable(func(_ entry.QueueID, _ Cause, ranges []entry.Range) {
 					for _, r := range ranges {
 						expired += r.Len()
@@ -149,7 +149,7 @@ func TestADelayedMessageTakesAtMost35Bytes(t *testing.T) {
 	for i := range n {
 		ops = append(ops, delayedOps(1, time.Duration(1+i*i%n*random%600_000)*time.Millisecond, 1)...)
 		if i%100 == 99 {
-			must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), fx))
+			must(m.Apply(m.current.index+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), fx))
 			ops = ops[:0]
 		}
 	}

@@ -57,7 +57,7 @@ func TestDelayedMessagesAgreeWithTheModel(t *testing.T) {
 
 func (w *delayWorld) apply(ops []byte) (payload []byte) {
 	payload = AppendSubmission(AppendBatch(nil, int64(w.now)), 0, 0, ops)
-	must(w.m.Apply(w.m.applied+1, payload, &w.fx))
+	must(w.m.Apply(w.m.current.index+1, payload, &w.fx))
 	w.d.Applied(&w.fx)
 	return payload
 }
@@ -120,7 +120,7 @@ func (w *delayWorld) publish() {
 	b.NextSubmission()
 	for _, m := range added {
 		b.NextOp(&op)
-		m.ref = (entry.Ref{Index: w.m.applied, Offset: op.Offset, Size: op.Size})
+		m.ref = (entry.Ref{Index: w.m.current.index, Offset: op.Offset, Size: op.Size})
 		if m.due > 0 {
 			w.delayed = append(w.delayed, m)
 		} else {
@@ -181,7 +181,7 @@ func (w *delayWorld) consume() {
 			w.Fatalf("%+v expires at %v", want, time.Duration(at))
 		}
 		message, _ := w.m.Message(delayQueue, got.Message)
-		if since := w.m.readySince(w.m.find(delayQueue), message); want.due > 0 && since != int64(want.since) {
+		if since := w.m.entries.readySince(w.m.queues.find(delayQueue), message); want.due > 0 && since != int64(want.since) {
 			w.Fatalf("%+v is ready since %v", want, time.Duration(since))
 		}
 		w.apply(AppendSettle(nil, delayQueue, one(got.Message)))
@@ -246,10 +246,10 @@ func (w *delayWorld) check() {
 			w.Fatalf("BROKEN PROMISE: the entry of %+v was released", m)
 		}
 	}
-	if w.m.entries.live != len(live) {
-		w.Fatalf("%d entries are live, want %d", w.m.entries.live, len(live))
+	if w.m.entries.counts.live != len(live) {
+		w.Fatalf("%d entries are live, want %d", w.m.entries.counts.live, len(live))
 	}
-	q := w.m.find(delayQueue)
+	q := w.m.queues.find(delayQueue)
 	if got := q.bodyBytes + q.delayedTotals().bytes; w.settings.LimitsBytes && got != bytes {
 		w.Fatalf("the bodies have %d bytes, want %d", got, bytes)
 	}

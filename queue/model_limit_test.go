@@ -152,7 +152,7 @@ func (w *dispatchModel) reportUnacked(t *rapid.T) {
 	for len(w.proposed) > 0 {
 		w.commit()
 	}
-	q := w.m.queues[5]
+	q := w.m.queues.byID[5]
 	if q == nil {
 		return
 	}

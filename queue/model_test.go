@@ -375,7 +375,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	if m.Applied() != w.applied || m.Now() != w.now {
 		fail("the machine has applied entry %d at time %d, want %d at %d", m.Applied(), m.Now(), w.applied, w.now)
 	}
-	if got, want := slices.Sorted(maps.Keys(m.sessions)), slices.Sorted(maps.Keys(w.sessions)); !slices.Equal(got, want) {
+	if got, want := slices.Sorted(maps.Keys(m.sessions.byID)), slices.Sorted(maps.Keys(w.sessions)); !slices.Equal(got, want) {
 		fail("sessions %v, want %v", got, want)
 	}
 	if got, want := m.Recipients(), slices.Sorted(maps.Keys(w.recipients)); !slices.Equal(got, want) {
@@ -416,23 +416,23 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 				fail("queue %d: message %d expires at %d, want %d", id, msg.ID, at, want)
 			}
 		}
-		m.queues[id].check(fail)
-		if s := m.queues[id]; s.unacked != q.unacked || s.capacity != q.capacity {
+		m.queues.byID[id].check(fail)
+		if s := m.queues.byID[id]; s.unacked != q.unacked || s.capacity != q.capacity {
 			fail("queue %d: unacked %v, capacity %d, want %v and %d", id, s.unacked, s.capacity, q.unacked, q.capacity)
 		}
 	}
 	w.compareProducers(fail, m)
-	m.entries.check(fail)
-	m.entryTimes.check(fail)
-	m.entryTimes.each(0, func(index uint64, _ int64) bool {
+	m.entries.counts.check(fail)
+	m.entries.times.check(fail)
+	m.entries.times.each(0, func(index uint64, _ int64) bool {
 		if !m.Live(index) {
 			fail("entry %d has a timestamp but no message", index)
 		}
 		return true
 	})
 	live := w.live()
-	if m.entries.live != len(live) {
-		fail("%d live entries, want %d", m.entries.live, len(live))
+	if m.entries.counts.live != len(live) {
+		fail("%d live entries, want %d", m.entries.counts.live, len(live))
 	}
 	for index := range live {
 		if !m.Live(index) {

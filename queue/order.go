@@ -40,13 +40,13 @@ func (d *Dispatcher) HeldKeys(q entry.QueueID) uint64 {
 // noOwner stands for the owner of a ready message.
 const noOwner = 0
 
-// trackOwner tells the index of keys that a message has a new owner. REQUIRES: dq.order is not nil.
-func (d *Dispatcher) trackOwner(dq *dispatchQueue, id uint64, owner uint32) {
+// track tells the index of keys that a message has a new owner. REQUIRES: dq.order is not nil.
+func (ow *ownership) track(dq *dispatchQueue, id uint64, owner uint32) {
 	var c *consumer
 	var state lineState
 	switch {
 	case owner >= firstSlot:
-		c = d.slots[owner-firstSlot]
+		c = ow.consumerAt(owner)
 	case isSettling(owner), id >= dq.levelOf(id).scanned:
 	case owner == noOwner:
 		state = lineReady
@@ -72,7 +72,7 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 		}
 		dq.order.turn++
 	}
-	d.noteUnackedChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
+	d.reports.noteChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
 	return nil, 0, record{}, false
 }
 
@@ -81,7 +81,7 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 	for {
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
-		if more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id)) && d.hasRoom(dq) {
+		if more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id)) && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
 			}
@@ -90,10 +90,10 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 		if !ok {
 			return 0, record{}, false
 		}
-		if r, _ = dq.state.messages.get(id); !dq.state.expires() || !d.hasExpired(dq, id, r) {
+		if r, _ = dq.state.messages.get(id); !dq.state.expires() || !d.remover.hasExpired(dq, id, r) {
 			return id, r, true
 		}
-		d.remove(dq, id, Expired)
+		d.remover.remove(dq, id, Expired)
 	}
 }
 
@@ -116,14 +116,14 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
 	l.delivered = max(l.delivered, id-1) // The mark must run ahead of the scan.
-	if !d.mayDeliver(dq, l, id) {
+	if !d.marks.mayDeliver(dq, l, id) {
 		return false
 	}
-	d.checkReserve(dq, l, id)
+	d.marks.checkReserve(dq, l, id)
 	l.scanned = id + 1
 	if _, tracked := dq.order.tracked.get(id); !tracked {
 		owner, _ := dq.owners.get(id)
-		d.trackOwner(dq, id, owner)
+		d.owners.track(dq, id, owner)
 	}
 	return true
 }

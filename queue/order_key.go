@@ -37,21 +37,13 @@ func hashOrderKey(content []byte, header string) uint64 {
 	return max(h.Sum64(), noKey+1)
 }
 
-// enqueuedOrderKey returns the hash of the key that an enqueue's message has in a queue.
-func (m *Machine) enqueuedOrderKey(q *queueState, op *Op) uint64 {
-	if q.settings.GroupHeader == "" {
-		return noKey
-	}
-	return hashOrderKey(m.batch.payload[op.Offset:op.Offset+op.Size], q.settings.GroupHeader)
-}
-
 // setOrderKey records the hash of a new message's key.
-func (m *Machine) setOrderKey(q *queueState, id, hash uint64) {
+func (q *queueState) setOrderKey(id, hash uint64) {
 	if hash == noKey {
 		return
 	}
 	if q.orderKeys == nil {
-		q.orderKeys = &table[uint64]{pool: &m.hashes}
+		q.orderKeys = &table[uint64]{pool: &q.pools.hashes}
 	}
 	q.orderKeys.put(id, hash)
 }
@@ -74,7 +66,7 @@ func (s orderKeysSection) append(out *blockWriter, b []byte) []byte {
 }
 
 // restoreOrderKeys reads what orderKeysSection.append wrote.
-func (m *Machine) restoreOrderKeys(in *blockReader, q *queueState) {
-	q.orderKeys = &table[uint64]{pool: &m.hashes}
+func (q *queueState) restoreOrderKeys(in *blockReader) {
+	q.orderKeys = &table[uint64]{pool: &q.pools.hashes}
 	readTable(in, q.orderKeys, q.has, in.uint64)
 }

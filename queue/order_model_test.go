@@ -70,7 +70,7 @@ func (w *orderModel) messages() (all []Message) {
 
 // next returns the message that a channel must get next, or 0.
 func (w *orderModel) next(ch ChannelID) entry.MessageID {
-	all, closed, settings := w.messages(), map[any]bool{}, w.m.find(1).settings
+	all, closed, settings := w.messages(), map[any]bool{}, w.m.queues.find(1).settings
 	for _, m := range all {
 		if o := w.out[m.ID]; o != nil && o.to != 0 && o.to != ch && !(o.returned && w.isOpen(o.to)) {
 			closed[w.keys[m.Ref]] = true
@@ -82,7 +82,7 @@ func (w *orderModel) next(ch ChannelID) entry.MessageID {
 		switch {
 		case o != nil:
 			closed[key] = closed[key] || o.returned
-		case w.m.find(1).isPaused(uint64(m.ID)):
+		case w.m.queues.find(1).isPaused(uint64(m.ID)):
 			closed[key] = true
 		case expires && at <= int64(w.now), settings.LimitsDeliveries && m.Deliveries > settings.DeliveryLimit:
 		case key == nil || !closed[key]:
@@ -187,9 +187,9 @@ func (w *orderModel) publish() {
 	ops = append(ops, content...)
 	end := len(AppendSubmission(AppendBatch(nil, 0), 0, 0, ops))
 	w.apply(w.now, ops)
-	ref := entry.Ref{Index: w.m.applied, Offset: uint32(end - len(content)), Size: uint32(len(content))}
+	ref := entry.Ref{Index: w.m.current.index, Offset: uint32(end - len(content)), Size: uint32(len(content))}
 	w.keys[ref] = key
-	if w.m.find(1).lower != nil {
+	if w.m.queues.find(1).lower != nil {
 		w.priorities[ref] = priority
 	} else {
 		w.priorities[ref] = DefaultPriority

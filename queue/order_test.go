@@ -110,7 +110,7 @@ func BenchmarkHotKey(b *testing.B) {
 			ops = AppendSettle(ops, 1, []entry.Range{{First: d.Message, Last: d.Message}})
 			done++
 		})
-		must(s.m.Apply(s.m.applied+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, s.d.AppendReserves(ops)), &fx))
+		must(s.m.Apply(s.m.current.index+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, s.d.AppendReserves(ops)), &fx))
 		s.d.Applied(&fx)
 	}
 }

@@ -70,9 +70,9 @@ func bodySize(content []byte) uint32 {
 }
 
 // addBodySize records the body size of a newly enqueued message.
-func (m *Machine) addBodySize(q *queueState, id uint64, size uint32) {
+func (q *queueState) addBodySize(id uint64, size uint32) {
 	if q.bodySizes == nil {
-		q.bodySizes = &table[uint32]{pool: &m.counts}
+		q.bodySizes = &table[uint32]{pool: &q.pools.counts}
 	}
 	q.bodySizes.put(id, size+1)
 	q.bodyBytes += uint64(size)
@@ -120,7 +120,7 @@ func (q *queueState) subtractUnacked(messages, bytes uint64) {
 }
 
 // requeue applies a Requeue to the messages of a range.
-func (m *Machine) requeue(q *queueState, r entry.Range) {
+func (q *queueState) requeue(r entry.Range) {
 	if !q.settings.Refuses() {
 		q.updateRecords(r, countDelivery)
 		return
@@ -158,38 +158,25 @@ func (q *queueState) drop(r entry.Range) {
 func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 	if q.settings.Overflow != RejectPublishDLX {
 		fx.noteRemoved(q.id, figures.Refused, 1)
-		fx.Losses.turnedAway(m, q.id, op, figures.Refused)
+		fx.Losses.turnedAway(m.current.index, q.id, op, figures.Refused)
 		return false
 	}
 	m.put(q, op, droppedCount, fx)
 	return true
 }
 
-// refuse records that an op was refused, also for a repetition of its submission.
-func (m *Machine) refuse(ordinal int, op *Op, why Code, fx *Effects) {
-	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: why})
-	if s := m.sessions[m.batch.Session]; s != nil {
-		s.refused.add(m.batch.Seq, uint32(ordinal))
-	}
-}
-
 // refuses reports whether any target queue of an enqueue refuses the message.
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
-		if q == nil || !q.settings.Refuses() || !q.full(m.enqueuedBodySize(op)) {
+		q := m.queues.find(op.QueueAt(i))
+		if q == nil || !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)) {
 			continue
 		}
-		if !m.isDuplicate(q, op) && !q.hasTracked(op) && !m.hasPublish(q, op) {
+		if !m.keys.isDuplicate(q, op) && !q.hasTracked(op) && !m.producers.hasPublish(q, op) {
 			return true
 		}
 	}
 	return false
-}
-
-// enqueuedBodySize returns the body size of an enqueue's content.
-func (m *Machine) enqueuedBodySize(op *Op) uint32 {
-	return bodySize(m.batch.payload[op.Offset : op.Offset+op.Size])
 }
 
 // AppendReportUnacked appends an op that reports how a queue's unacked messages and body bytes have

@@ -14,6 +14,9 @@ const leastPendingBytes = 64 << 10
 
 // pendingUse tracks the memory of the pending messages and keys of all queues.
 type pendingUse struct {
+	scheduler *scheduler
+	reports   *unackedReports
+
 	bytes, limit int64
 	waiting      []*dispatchQueue // the queues that have dispatchQueue.atLimit set
 	unreported   []entry.QueueID  // see TakeLimited
@@ -40,9 +43,9 @@ func (dq *dispatchQueue) linesBytes() int64 {
 	return int64(len(dq.order.lines)) * lineBytes
 }
 
-// countPending updates a queue's part of the group's total. It wakes the waiting queues if there is room.
-func (d *Dispatcher) countPending(dq *dispatchQueue) {
-	bytes, use := dq.linesBytes(), &d.pendingUse
+// count updates a queue's part of the group's total. It wakes the waiting queues if there is room.
+func (use *pendingUse) count(dq *dispatchQueue) {
+	bytes := dq.linesBytes()
 	if dq.state.settings.Retry.Enabled() {
 		bytes += int64(dq.owners.live) * pauseBytes // Unacked messages count, because one nack can pause them all.
 	}
@@ -53,16 +56,15 @@ func (d *Dispatcher) countPending(dq *dispatchQueue) {
 	}
 	for _, waiting := range use.waiting {
 		waiting.atLimit = false
-		d.schedule(waiting)
+		use.scheduler.schedule(waiting)
 	}
 	use.waiting = nil
 }
 
 // hasRoom reports whether a queue may take on one more message. If not, the queue is dispatched again
 // when it changes, or when the group has room.
-func (d *Dispatcher) hasRoom(dq *dispatchQueue) bool {
-	d.countPending(dq)
-	use := &d.pendingUse
+func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
+	use.count(dq)
 	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes || dq.state.departed {
 		return true
 	}
@@ -72,12 +74,12 @@ func (d *Dispatcher) hasRoom(dq *dispatchQueue) bool {
 	if !dq.wasAtLimit {
 		dq.wasAtLimit, use.unreported = true, append(use.unreported, dq.state.id)
 	}
-	d.noteUnackedChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
+	use.reports.noteChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
 	return false
 }
 
 // awaitsRoom reports whether the limit holds back the next message of a queue that is not ordered by
 // key. For the other queues, see nextFor.
-func (d *Dispatcher) awaitsRoom(dq *dispatchQueue) bool {
-	return dq.state.settings.Retry.Enabled() && dq.order == nil && !d.hasRoom(dq)
+func (use *pendingUse) awaitsRoom(dq *dispatchQueue) bool {
+	return dq.state.settings.Retry.Enabled() && dq.order == nil && !use.hasRoom(dq)
 }

@@ -43,12 +43,12 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	before := q.settings
 	next = before.Configured(next)
 	if next.Expires != before.Expires || next.MessageTTL != before.MessageTTL {
-		m.keepExpiries(q)
+		m.entries.keepExpiries(q)
 	}
 	switch {
 	case next.LimitsBytes && !before.LimitsBytes:
 		q.messages.each(0, func(id uint64, r record) bool {
-			m.addBodySize(q, id, r.size)
+			q.addBodySize(id, r.size)
 			return true
 		})
 	case !next.LimitsBytes:
@@ -58,25 +58,25 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	q.configureKeys(next.Deduplication)
 	q.settings = next
 	if q.stream != nil {
-		m.trim(q, fx)
+		m.streams.trim(q, fx)
 	}
 	fx.Configured = append(fx.Configured, q.id)
-	m.touch(q, fx)
+	m.current.touch(q, fx)
 	return nil
 }
 
 // keepExpiries stores each message's current expiry time, so that a new TTL does not change that time.
-func (m *Machine) keepExpiries(q *queueState) {
+func (es *liveEntries) keepExpiries(q *queueState) {
 	q.messages.each(0, func(id uint64, r record) bool {
 		if q.expirations == nil {
-			q.expirations = &table[int64]{pool: &m.times}
+			q.expirations = &table[int64]{pool: &q.pools.times}
 		}
 		if _, own := q.expirations.get(id); own {
 			return true
 		}
-		at := m.expiry(q, id, r)
-		if q.settings.Expires && r.index() == m.applied { // noteTime has not run for this entry yet.
-			at = deadline(m.now, q.settings.MessageTTL)
+		at := es.expiry(q, id, r)
+		if q.settings.Expires && r.index() == es.current.index { // noteTime has not run for this entry yet.
+			at = deadline(es.current.now, q.settings.MessageTTL)
 		}
 		q.expirations.put(id, at)
 		return true
@@ -100,5 +100,5 @@ func (d *Dispatcher) configured(q entry.QueueID) {
 			return true
 		})
 	}
-	d.noteUnackedChange(dq)
+	d.reports.noteChange(dq)
 }

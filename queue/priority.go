@@ -142,7 +142,7 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 // It visits each chunk of the queue, which holds up to 256 messages. A counter for each level would
 // be faster to read, but every publish and every delivery would pay for it.
 func (d *Dispatcher) ReadyByPriority(q entry.QueueID) map[uint8]uint64 {
-	s, dq := d.machine.find(q), d.find(q)
+	s, dq := d.machine.queues.find(q), d.find(q)
 	if s == nil || s.lower == nil {
 		return nil
 	}
@@ -172,7 +172,7 @@ type dispatchLevel struct {
 	margin   uint64 // how far the high-water mark should run ahead of deliveries
 	grownAt  uint64 // the value of dispatchLevel.reserved when the margin last grew
 	raisedAt int64  // the dispatcher's time at the last Reserve op
-	low      bool   // the level is listed in Dispatcher.lowLevels
+	low      bool   // the level is listed in highWaterMarks.lowLevels
 
 	checked uint64 // for expiry: messages up to this id existed at the last call of Removable
 }

@@ -23,6 +23,9 @@ const (
 // even if it is retried in another session. This state, and the choice of producers to evict,
 // depend only on the applied entries.
 type producers struct {
+	current *currentEntry
+	queues  *queueSet
+
 	byKey              map[string]*producer
 	withoutUser        int       // how many producers in byKey have no user
 	oldest, newest     *producer // the ends of a list of producers, ordered by their last publish
@@ -46,8 +49,11 @@ type producer struct {
 	countedSize int // its share of producers.bytes
 }
 
-func newProducers() producers {
-	return producers{byKey: make(map[string]*producer), maxCount: maxProducers, maxBytes: maxProducerBytes}
+func newProducers(current *currentEntry, queues *queueSet) producers {
+	return producers{
+		current: current, queues: queues,
+		byKey: make(map[string]*producer), maxCount: maxProducers, maxBytes: maxProducerBytes,
+	}
 }
 
 // splitProducer splits a producer's key into vhost, name and user, as AppendProducerSequence encodes
@@ -170,12 +176,12 @@ func (ps *producers) unlink(p *producer) {
 
 // isNew reports whether a producer's publish should be enqueued. If not, it records the reason in
 // fx.
-func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
-	if p := m.producers.find(op.producer); p != nil {
-		m.producers.touch(p, m.now)
+func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
+	if p := ps.find(op.producer); p != nil {
+		ps.touch(p, ps.current.now)
 	}
-	op.epoch = m.epochOf(op)
-	p := m.producers.findEnqueued(op, op.epoch)
+	op.epoch = ps.queues.epochOf(op)
+	p := ps.findEnqueued(op, op.epoch)
 	switch {
 	case p == nil:
 		return true
@@ -183,7 +189,7 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 		p.refuse(ordinal, op, fx)
 	default:
 		fx.Duplicates++
-		fx.Losses.repeated(m, op)
+		fx.Losses.repeated(ps.current.index, op)
 	}
 	return false
 }
@@ -203,61 +209,6 @@ func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 		}
 	}
 	return nil
-}
-
-// repeatResults reproduces the results of a submission that was already applied, because the
-// gateway never received them. Only failed publishes are reported again. A failure does not promise
-// that the message was never stored. So in three cases a publish may now fail although it was
-// accepted the first time:
-//
-//   - TooOld: the publish's sequence number has fallen below the producer's window.
-//   - Full: the publish's result has been forgotten. Its queues may have been full, whatever limits they have now.
-//   - NoQueue: all its queues have been deleted meanwhile.
-func (m *Machine) repeatResults(fx *Effects) {
-	s := m.sessions[m.batch.Session]
-	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {
-		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
-			if code := appendRefusal(m.find(m.op.Queue), &m.op); code != OK {
-				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
-			}
-		}
-		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
-			m.checkEpoch(ordinal, &m.op, fx)
-		}
-		refused, known := s.refused.has(m.batch.Seq, uint32(ordinal))
-		if m.op.Kind == RestoreStream && (refused || !known) {
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
-		}
-		if m.op.Kind == SettleIfStored && (refused || !known) {
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Skipped})
-		}
-		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
-			continue
-		}
-		if m.op.Sequence > 0 {
-			if p := m.producers.findEnqueued(&m.op, m.epochOf(&m.op)); p != nil {
-				if p.below(m.op.Sequence) {
-					p.refuse(ordinal, &m.op, fx)
-				}
-				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
-			}
-		}
-		if refused || (!known && !m.op.Restored.present) { // No limit applies to a restored message.
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: m.repeatedRefusal(&m.op)})
-		} else if m.lacksQueues(&m.op) {
-			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})
-		}
-	}
-}
-
-// lacksQueues reports whether an enqueue has target queues, and none of them exists.
-func (m *Machine) lacksQueues(op *Op) bool {
-	for i := range op.Queues() {
-		if m.find(op.QueueAt(i)) != nil {
-			return false
-		}
-	}
-	return op.Queues() > 0
 }
 
 // refuse records that a publish is refused because its sequence number is too low.

@@ -40,9 +40,9 @@ func cloneWindows(windows []epochWindow) []epochWindow {
 func queueBit(q entry.QueueID) uint64 { return 1 << (q % 64) }
 
 // epochOf returns the epoch of a publish.
-func (m *Machine) epochOf(op *Op) (epoch uint64) {
+func (qs *queueSet) epochOf(op *Op) (epoch uint64) {
 	for i := range op.Queues() {
-		if q := m.find(op.QueueAt(i)); q != nil {
+		if q := qs.find(op.QueueAt(i)); q != nil {
 			epoch = max(epoch, q.arrivalEpoch())
 		}
 	}
@@ -50,15 +50,15 @@ func (m *Machine) epochOf(op *Op) (epoch uint64) {
 }
 
 // hasPublish reports whether q has a publish that some of its other queues may lack.
-// REQUIRES: Machine.isNew has seen the publish, if it has a sequence number.
-func (m *Machine) hasPublish(q *queueState, op *Op) bool {
+// REQUIRES: producers.isNew has seen the publish, if it has a sequence number.
+func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	if op.Sequence == 0 {
 		return false
 	}
-	if m.producers.find(op.producer).queueHas(q.id, op) {
+	if ps.find(op.producer).queueHas(q.id, op) {
 		return true
 	}
-	return op.epoch > 0 && (m.producers.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
+	return op.epoch > 0 && (ps.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
 }
 
 // highest returns the producer's highest sequence number.
@@ -160,29 +160,29 @@ func (p *producer) restoreWindows(in *blockReader, version uint64) {
 	}
 }
 
-// producersOf returns the windows that may hold a publish to q, for the op TakeOver. O(n log n) for n producers.
-func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
+// forTakeOver returns the windows that may hold a publish to q, for the op TakeOver. O(n log n) for n producers.
+func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 	add := func(key string, w dedupWindow, idle int64) {
 		if w.highest != 0 && idle < int64(producerMemory) {
 			list = append(list, formerProducer{key, w, idle})
 		}
 	}
-	for p := m.producers.newest; p != nil; p = p.prev {
+	for p := ps.newest; p != nil; p = p.prev {
 		if vhost, _, _ := splitProducer([]byte(p.key)); p.targets&queueBit(q.id) == 0 || string(vhost) != q.settings.Vhost {
 			continue
 		}
 		if q.arrivalEpoch() == 0 {
-			add(p.key, p.window, m.now-p.seen)
+			add(p.key, p.window, ps.current.now-p.seen)
 		}
 		for _, w := range p.later {
 			if w.queue == q.id || (w.queue == 0 && w.epoch >= q.arrivalEpoch()) {
-				add(p.key, w.dedupWindow, m.now-p.seen)
+				add(p.key, w.dedupWindow, ps.current.now-p.seen)
 			}
 		}
 	}
 	if a := q.arrival; a != nil {
 		for _, p := range a.producers {
-			add(p.key, p.window, m.now-a.since+p.idle)
+			add(p.key, p.window, ps.current.now-a.since+p.idle)
 		}
 	}
 	list = withNewestChecksums(list)
@@ -190,16 +190,16 @@ func (m *Machine) producersOf(q *queueState) (list []formerProducer) {
 	return list
 }
 
-// limitFormerProducers keeps the producers that the group's queues have brought along within the same number
+// limitFormer keeps the producers that the group's queues have brought along within the same number
 // of bytes as the group's own. It forgets the least recently active ones. O(n log n) for n such producers.
-func (m *Machine) limitFormerProducers() {
+func (ps *producers) limitFormer() {
 	type use struct {
 		seen  int64
 		bytes int
 	}
 	var uses []use
-	excess := -m.producers.maxBytes
-	for _, q := range m.queues {
+	excess := -ps.maxBytes
+	for _, q := range ps.queues.byID {
 		if a := q.arrival; a != nil {
 			for _, p := range a.producers {
 				u := use{a.since - p.idle, producerBytes + len(p.key) + p.window.size()}
@@ -215,7 +215,7 @@ func (m *Machine) limitFormerProducers() {
 	for i := 0; excess > 0; i++ {
 		upTo, excess = uses[i].seen, excess-uses[i].bytes
 	}
-	for _, q := range m.queues {
+	for _, q := range ps.queues.byID {
 		if a := q.arrival; a != nil && len(a.producers) > 0 {
 			// Snapshots share the list, and only a copy frees the memory.
 			kept := slices.DeleteFunc(slices.Clone(a.producers), func(p formerProducer) bool { return a.since-p.idle <= upTo })
@@ -224,15 +224,15 @@ func (m *Machine) limitFormerProducers() {
 	}
 }
 
-// sweepFormerProducers frees the producers that an op TakeOver brought over a day ago, once per streamSweep.
+// sweepFormer frees the producers that an op TakeOver brought over a day ago, once per streamSweep.
 // The argument is the time of the previous batch.
-func (m *Machine) sweepFormerProducers(before int64) {
-	if m.now/int64(streamSweep) == before/int64(streamSweep) {
+func (ps *producers) sweepFormer(before int64) {
+	if ps.current.now/int64(streamSweep) == before/int64(streamSweep) {
 		return
 	}
-	for _, q := range m.queues {
+	for _, q := range ps.queues.byID {
 		if q.arrivalEpoch() != 0 {
-			q.forgetFormerProducers(m.now)
+			q.forgetFormerProducers(ps.current.now)
 		}
 	}
 }

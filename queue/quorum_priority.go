@@ -48,9 +48,9 @@ func quorumPriority(rank int) uint8 {
 
 // addQuorumLevels adds the levels to each target queue of an enqueue that has QuorumPriorities and
 // still has only one level.
-func (m *Machine) addQuorumLevels(op *Op, fx *Effects) {
+func (qs *queueSet) addQuorumLevels(op *Op, fx *Effects) {
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := qs.find(op.QueueAt(i))
 		if q == nil || !q.settings.QuorumPriorities || q.lower != nil {
 			continue
 		}

@@ -73,49 +73,57 @@ func (s *receivedStream) add(r sequenceRun) {
 	}
 }
 
+// receipts owns the records in queueState.received of all queues, and keeps their total within maxStreamRuns.
+type receipts struct {
+	current *currentEntry
+	queues  *queueSet
+
+	runs [origins]int // the number of runs in the records of all queues
+}
+
 // receive records that a message came to a queue, and reports whether it came for the first time.
-func (m *Machine) receive(q *queueState, from origin, id Death, settled uint64) bool {
+func (rs *receipts) receive(q *queueState, from origin, id Death, settled uint64) bool {
 	s := q.received[from].streams[id.Stream]
 	if s.has(id.Sequence) {
 		return false
 	}
-	m.streamRuns[from] -= len(s.runs)
+	rs.runs[from] -= len(s.runs)
 	if settled > 0 {
 		s.add(sequenceRun{1, settled})
 	}
 	s.add(sequenceRun{id.Sequence, id.Sequence})
-	m.streamRuns[from] += len(s.runs)
+	rs.runs[from] += len(s.runs)
 	s.latest = max(s.latest, id.At)
 	q.received[from].put(id.Stream, s)
 	return true
 }
 
-// countStreams adds (sign 1) or subtracts (sign -1) a queue's runs.
-func (m *Machine) countStreams(q *queueState, sign int) {
+// count adds (sign 1) or subtracts (sign -1) a queue's runs.
+func (rs *receipts) count(q *queueState, sign int) {
 	for from := range origins {
 		for _, s := range q.received[from].streams {
-			m.streamRuns[from] += sign * len(s.runs)
+			rs.runs[from] += sign * len(s.runs)
 		}
 	}
 }
 
-// sweepStreams forgets old streams once per streamSweep. The argument "before" is the time of the
+// sweep forgets old streams once per streamSweep. The argument "before" is the time of the
 // previous batch.
-func (m *Machine) sweepStreams(before int64) {
+func (rs *receipts) sweep(before int64) {
 	for from := range origins {
-		if m.streamRuns[from] > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
-			m.forgetStreams(from, m.now-int64(streamMemory))
+		if rs.runs[from] > 0 && rs.current.now/int64(streamSweep) != before/int64(streamSweep) {
+			rs.forget(from, rs.current.now-int64(streamMemory))
 		}
 	}
 }
 
-// limitStreams forgets at least the older half of the runs if there are more than maxStreamRuns.
-func (m *Machine) limitStreams(from origin) {
-	if m.streamRuns[from] <= maxStreamRuns {
+// limit forgets at least the older half of the runs if there are more than maxStreamRuns.
+func (rs *receipts) limit(from origin) {
+	if rs.runs[from] <= maxStreamRuns {
 		return
 	}
-	times := make([]int64, 0, m.streamRuns[from])
-	for _, q := range m.queues {
+	times := make([]int64, 0, rs.runs[from])
+	for _, q := range rs.queues.byID {
 		for _, s := range q.received[from].streams {
 			for range s.runs {
 				times = append(times, s.latest)
@@ -123,12 +131,12 @@ func (m *Machine) limitStreams(from origin) {
 		}
 	}
 	slices.Sort(times)
-	m.forgetStreams(from, times[len(times)/2])
+	rs.forget(from, times[len(times)/2])
 }
 
-// forgetStreams forgets the streams whose last message is from upTo or earlier. O(queues + streams).
-func (m *Machine) forgetStreams(from origin, upTo int64) {
-	for _, q := range m.queues {
+// forget forgets the streams whose last message is from upTo or earlier. O(queues + streams).
+func (rs *receipts) forget(from origin, upTo int64) {
+	for _, q := range rs.queues.byID {
 		r := &q.received[from]
 		streams := r.streams
 		r.streams = nil // Build a new map, because a Go map never shrinks.
@@ -138,7 +146,7 @@ func (m *Machine) forgetStreams(from origin, upTo int64) {
 				continue
 			}
 			r.forgotten = max(r.forgotten, s.latest)
-			m.streamRuns[from] -= len(s.runs)
+			rs.runs[from] -= len(s.runs)
 		}
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// An entry holds the messages of many queues, and most may leave long before the last. This file finds what an entry
-// still needs, so that its owner can drop the rest: see entry.Thin. An ack pays nothing for that. A reader of a snapshot
-// does the work, and looks only at the entries whose number of references has changed.
+// An entry holds the messages of many queues, so one waiting message can keep many consumed ones on disk. This file finds
+// the messages that an entry still needs, so that the log can drop the others: see entry.Thin. Tracking that at each ack
+// would slow acks down. So another goroutine reads a snapshot, and examines only the entries whose counts have changed.
 
 // maxCollected bounds the references that are collected in one pass over the messages. Each takes 16 bytes.
 const maxCollected = 1 << 19
@@ -33,9 +33,9 @@ type Examined struct {
 
 // References costs O(queues + messages/256). It first finishes the work of Free.
 func (m *Machine) References() *References {
-	m.freeAll()
-	r := &References{counts: imageOf(&m.entries)}
-	for _, q := range m.queues {
+	m.entries.freeAll()
+	r := &References{counts: imageOf(&m.entries.counts)}
+	for _, q := range m.queues.byID {
 		r.ready = append(r.ready, imageOf(&q.messages).chunks...)
 		if q.delayed != nil {
 			r.delayed = append(r.delayed, imageOf(&q.delayed.messages).chunks...)
@@ -45,14 +45,16 @@ func (m *Machine) References() *References {
 }
 
 // Weight estimates the bytes of a checkpoint from the numbers of messages and queues. O(1).
-func (m *Machine) Weight() int64 { return 8*int64(m.references) + 100*int64(len(m.queues)) }
+func (m *Machine) Weight() int64 {
+	return 8*int64(m.entries.references) + 100*int64(len(m.queues.byID))
+}
 
 // RemovedBytes returns the size of all messages that have left since the machine was made or restored.
-func (m *Machine) RemovedBytes() uint64 { return m.removedBytes }
+func (m *Machine) RemovedBytes() uint64 { return m.entries.removedBytes }
 
 // NeedsEntryUpTo reports whether a message lies in an entry with at most the given index.
 func (m *Machine) NeedsEntryUpTo(index uint64) bool {
-	first, _, ok := m.entries.next(0)
+	first, _, ok := m.entries.counts.next(0)
 	return ok && first <= index
 }
 

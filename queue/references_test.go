@@ -31,17 +31,17 @@ func TestAPassFindsEachWaitingMessageOfTheChangedEntries(t *testing.T) {
 	}
 	s.apply(1, enqueueText(enqueueText(enqueueText(nil, "first", 1), "shared", 1, 2), "second", 2))
 	s.apply(1, enqueueText(nil, "later", 2))
-	expect(s.m.applied-1, "first", "shared", "second")
-	expect(s.m.applied, "later")
-	expect(s.m.applied)
+	expect(s.m.current.index-1, "first", "shared", "second")
+	expect(s.m.current.index, "later")
+	expect(s.m.current.index)
 	s.apply(1, AppendDelete(nil, 1, false))
-	expect(s.m.applied, "shared", "second")
+	expect(s.m.current.index, "shared", "second")
 }
 
 func TestAPassFindsDelayedMessages(t *testing.T) {
 	s := sideWith(Settings{})
 	s.apply(1, enqueueText(AppendDelay(enqueueText(nil, "ready", 1), Delay{For: time.Hour}), "delayed", 1))
-	lists := slices.Collect(s.m.References().Changed(Examined{}, s.m.applied))
+	lists := slices.Collect(s.m.References().Changed(Examined{}, s.m.current.index))
 	if len(lists) != 1 || len(lists[0]) != 2 {
 		t.Errorf("BROKEN PROMISE: the pass keeps %v, want both messages", lists)
 	}

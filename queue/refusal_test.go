@@ -38,7 +38,7 @@ func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 			t.Errorf("%d publishes were refused in entry %d, want 1", n, index)
 		}
 	}
-	if refused, known := m.sessions[5].refused.has(3, 0); !refused || !known {
+	if refused, known := m.sessions.byID[5].refused.has(3, 0); !refused || !known {
 		t.Errorf("submission 3: refused %v, known %v, want both true", refused, known)
 	}
 }

@@ -41,9 +41,27 @@ func (c Cause) String() string {
 // it is unacked, or while its delivery waits for the high-water mark to rise.
 func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entry.Range)) {
 	d.removeInherited()
-	d.removeExpired()
-	d.dropHeads()
-	for _, dq := range d.removable {
+	d.remover.collect(fn)
+}
+
+// remover owns the lists of messages that must leave without an ack: they have expired, were requeued too often, or
+// exceed their queue's length. See also expiry_heap.go and max_length.go.
+type remover struct {
+	now     *int64       // the dispatcher's clock
+	entries *liveEntries // knows when a message expires
+	owners  *ownership
+
+	expiries    expiryHeap
+	newExpiring []*dispatchQueue // these queues have got expiring messages since the last call of collect
+	overLength  []*dispatchQueue // these queues may have more ready messages than their limits allow
+	removable   []*dispatchQueue // these queues have messages for the next call of collect
+}
+
+// collect finds the messages that must leave now, and passes them to fn, with those that were found since its last call.
+func (rm *remover) collect(fn func(q entry.QueueID, why Cause, ranges []entry.Range)) {
+	rm.removeExpired()
+	rm.dropHeads()
+	for _, dq := range rm.removable {
 		removable := dq.removable
 		dq.removable, dq.hasRemovable = [causeCount][]entry.Range{}, false
 		for why, ranges := range removable {
@@ -52,15 +70,15 @@ func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entr
 			}
 		}
 	}
-	clear(d.removable)
-	d.removable = d.removable[:0]
+	clear(rm.removable)
+	rm.removable = rm.removable[:0]
 }
 
 // noteRemovable adds a message in the state "settling" to the list for the next call of Removable.
-func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
+func (rm *remover) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	if !dq.hasRemovable {
 		dq.hasRemovable = true
-		d.removable = append(d.removable, dq)
+		rm.removable = append(rm.removable, dq)
 	}
 	dq.removable[why] = entry.AppendID(dq.removable[why], entry.MessageID(id))
 }
@@ -76,7 +94,7 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 
 // removeByCount removes a message in the range if the message has no owner and removalCause
 // reports a cause for it. The cost is linear in the number of messages in the range.
-func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
+func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
 	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
 		return
 	}
@@ -90,8 +108,8 @@ func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 		}
 		if _, owned := dq.owners.get(id); !owned {
 			dq.requeued.delete(id)
-			d.setOwner(dq, id, settlingAs(why.Removal()))
-			d.noteRemovable(dq, id, why)
+			rm.owners.set(dq, id, settlingAs(why.Removal()))
+			rm.noteRemovable(dq, id, why)
 		}
 		return true
 	})
@@ -101,12 +119,12 @@ func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 // unfinished. It sorts them by id to keep simulations deterministic.
 func (d *Dispatcher) openInherited() {
 	var queues []entry.QueueID
-	for id, q := range d.machine.queues {
+	for id, q := range d.machine.queues.byID {
 		if q.delayed != nil || q.retries != nil {
-			d.scheduleDue(id)
+			d.timers.scheduleDue(id)
 		}
 		if q.keys != nil {
-			d.scheduleSweep(id)
+			d.timers.scheduleSweep(id)
 		}
 		if q.length() == 0 && !q.settings.limited() {
 			continue
@@ -118,14 +136,14 @@ func (d *Dispatcher) openInherited() {
 	slices.Sort(queues)
 	for _, id := range queues {
 		dq := d.open(id)
-		d.holdPaused(dq, entry.Range{First: 0, Last: math.MaxUint64})
-		d.noteUnackedChange(dq)
-		d.checkLength(dq)
+		d.owners.holdPaused(dq, entry.Range{First: 0, Last: math.MaxUint64})
+		d.reports.noteChange(dq)
+		d.remover.checkLength(dq)
 		if s := &dq.state.settings; s.LimitsDeliveries || s.dropsMessages() || dq.state.dropped {
 			d.inherited = append(d.inherited, dq)
 		}
 		if dq.state.expires() {
-			d.scheduleExpiry(dq)
+			d.remover.scheduleExpiry(dq)
 		}
 	}
 }
@@ -139,9 +157,9 @@ func (d *Dispatcher) removeInherited() {
 		if d.queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
-		d.removeByCount(dq, entry.Range{First: 0, Last: math.MaxUint64})
+		d.remover.removeByCount(dq, entry.Range{First: 0, Last: math.MaxUint64})
 		if dq.state.expires() {
-			d.scheduleExpiry(dq)
+			d.remover.scheduleExpiry(dq)
 		}
 	}
 	d.inherited = nil

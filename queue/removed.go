@@ -44,7 +44,7 @@ func (d *Dispatcher) settled(op Change, count uint64, fx *Effects) {
 	dq := d.find(op.Queue)
 	if dq != nil {
 		for _, r := range op.Ranges {
-			d.forget(dq, r, &reasons)
+			d.owners.forget(dq, r, &reasons)
 		}
 	}
 	rest := count

@@ -34,19 +34,13 @@ func (m *Machine) restore(in *blockReader) {
 		in.fail("version")
 		return
 	}
-	m.applied, m.now = in.atMost(maxIndex), in.time()
-	previous := uint64(0)
-	for range in.uvarint() {
-		id := in.uint64()
-		one := &session{seq: in.uvarint(), seen: in.time()}
-		one.refused.restore(in, one.seq)
-		if in.failed() || id <= previous {
-			in.fail("session")
-			return
-		}
-		m.sessions[entry.SessionID(id)], previous = one, id
+	m.current.index, m.current.now = in.atMost(maxIndex), in.time()
+	m.sessions.restore(in)
+	if in.failed() {
+		return
 	}
-	m.restoreRecipients(in)
+	m.sessions.restoreRecipients(in)
+	previous := uint64(0)
 	for i := range in.uvarint() {
 		id := in.uint64()
 		if in.failed() || (i > 0 && id <= previous) {
@@ -54,21 +48,21 @@ func (m *Machine) restore(in *blockReader) {
 			return
 		}
 		q := m.restoreQueue(in, entry.QueueID(id), version)
-		m.restoreExpirations(in, q)
-		m.restoreBodySizes(in, q)
+		q.restoreExpirations(in)
+		q.restoreBodySizes(in)
 		if version > 8 {
 			q.departed = in.flag()
-			m.restoreDeaths(in, q)
+			q.restoreDeaths(in)
 			q.received[deadLetters].restore(in)
 		}
 		if version > 9 {
 			m.restoreSections(in, q)
 		}
-		m.countStreams(q, 1)
+		m.receipts.count(q, 1)
 		previous = id
 	}
-	readTable(in, &m.entryTimes, m.Live, in.time)
-	m.restoreProducers(in, version)
+	readTable(in, &m.entries.times, m.Live, in.time)
+	m.producers.restore(in, version)
 	if string(in.take(uint64(len(checkpointEnd)))) != checkpointEnd {
 		in.fail("end")
 	}
@@ -76,7 +70,7 @@ func (m *Machine) restore(in *blockReader) {
 
 // restoreQueue reads a queue. After an error it returns the partly read queue.
 func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64) *queueState {
-	q := m.newQueue(id, Settings{})
+	q := m.queues.add(id, Settings{})
 	settings, err := parseSettings(in.take(in.atMost(maxSettings)))
 	if err != nil {
 		in.fail(err.Error())
@@ -92,17 +86,17 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 
 	count, inLogOrder := in.uvarint(), q.inLogOrder(byte(version))
 	var message, index uint64 // id and entry index of the previous message
-	var run uint32            // messages in that entry that m.retain has not counted yet
+	var run uint32            // messages in that entry that m.entries.retain has not counted yet
 	for range count {
 		r := in.next()
 		next, at := message+r.Uvarint(), indexAfter(index, r.Uvarint(), inLogOrder)
 		offset, size, deliveries := r.AtMost(math.MaxUint32), r.AtMost(math.MaxUint32), r.AtMost(maxDeliveries)
-		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.applied || (at < index && inLogOrder) {
+		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.current.index || (at < index && inLogOrder) {
 			in.fail("message")
 			return q
 		}
 		if at != index && run > 0 {
-			m.retain(index, run)
+			m.entries.retain(index, run)
 			run = 0
 		}
 		message, index, run, q.dropped = next, at, run+1, q.dropped || deliveries == droppedCount
@@ -110,7 +104,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 		q.bytes += size
 	}
 	if run > 0 {
-		m.retain(index, run)
+		m.entries.retain(index, run)
 	}
 	return q
 }
@@ -126,21 +120,9 @@ func (q *queueState) restoreLevels(in *blockReader) {
 	})
 }
 
-func (m *Machine) restoreRecipients(in *blockReader) {
-	previous := entry.SessionID(0)
-	for i := range in.uvarint() {
-		id := entry.SessionID(in.uint64())
-		if in.failed() || (i > 0 && id <= previous) {
-			in.fail("recipient")
-			return
-		}
-		m.recipients[id], previous = struct{}{}, id
-	}
-}
-
-func (m *Machine) restoreExpirations(in *blockReader, q *queueState) {
+func (q *queueState) restoreExpirations(in *blockReader) {
 	var t table[int64]
-	t.pool = &m.times
+	t.pool = &q.pools.times
 	readTable(in, &t, q.has, in.time)
 	if t.live > 0 {
 		q.expirations = &t
@@ -153,8 +135,8 @@ func (q *queueState) has(id uint64) bool {
 }
 
 // restoreBodySizes reads the body sizes, and the count of unacked messages that the leader reported.
-func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
-	t := table[uint32]{pool: &m.counts}
+func (q *queueState) restoreBodySizes(in *blockReader) {
+	t := table[uint32]{pool: &q.pools.counts}
 	readTable(in, &t, q.has, func() uint32 {
 		w := in.atMost(math.MaxUint32)
 		q.bodyBytes += w - min(w, 1)
@@ -191,8 +173,7 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 	}
 }
 
-func (m *Machine) restoreProducers(in *blockReader, version uint64) {
-	ps := &m.producers
+func (ps *producers) restore(in *blockReader, version uint64) {
 	for range in.uvarint() {
 		key, hasUser := in.producerKey(version)
 		p := &producer{key: key, hasUser: hasUser, seen: in.time(), targets: math.MaxUint64}
@@ -201,7 +182,7 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 		} else {
 			p.window.restore(in)
 		}
-		if in.failed() || ps.byKey[p.key] != nil || p.seen > m.now || (ps.newest != nil && p.seen < ps.newest.seen) {
+		if in.failed() || ps.byKey[p.key] != nil || p.seen > ps.current.now || (ps.newest != nil && p.seen < ps.newest.seen) {
 			in.fail("producer")
 			return
 		}

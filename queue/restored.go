@@ -34,11 +34,11 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRelocated(op, fx)
 		return
 	}
-	if m.lacksQueues(op) { // A migration's bridge must not ack the message at the old broker.
+	if m.queues.lacksAll(op) { // A migration's bridge must not ack the message at the old broker.
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
 	for i := range op.Queues() {
-		q := m.find(op.QueueAt(i))
+		q := m.queues.find(op.QueueAt(i))
 		if q == nil {
 			continue
 		}

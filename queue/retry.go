@@ -109,7 +109,7 @@ type RetryState struct {
 
 // RetryState returns a message's state at the given time of the group, in Unix nanoseconds.
 func (m *Machine) RetryState(q entry.QueueID, id entry.MessageID, now int64) RetryState {
-	s := m.find(q)
+	s := m.queues.find(q)
 	if s == nil || s.retries == nil {
 		return RetryState{}
 	}

@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // holdPaused gives the owner "pausing" to the paused messages in a range that have no owner. A paused
 // message has an owner if its Requeue op was stale: see makeReady.
-func (d *Dispatcher) holdPaused(dq *dispatchQueue, in entry.Range) {
+func (ow *ownership) holdPaused(dq *dispatchQueue, in entry.Range) {
 	if dq.state.retries == nil || dq.state.departed {
 		return
 	}
@@ -17,7 +17,7 @@ func (d *Dispatcher) holdPaused(dq *dispatchQueue, in entry.Range) {
 		}
 		if _, owned := dq.owners.get(id); !owned {
 			dq.requeued.delete(id)
-			d.setOwner(dq, id, pausing)
+			ow.set(dq, id, pausing)
 			dq.paused++
 		}
 		return true
@@ -28,7 +28,7 @@ func (d *Dispatcher) holdPaused(dq *dispatchQueue, in entry.Range) {
 func (d *Dispatcher) holdNewlyPaused(p *PausedMessages) {
 	if dq := d.open(p.Queue); dq != nil {
 		for _, r := range p.Ranges {
-			d.holdPaused(dq, r)
+			d.owners.holdPaused(dq, r)
 		}
 	}
 }

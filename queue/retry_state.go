@@ -22,10 +22,14 @@ type retries struct {
 	order dueHeap
 }
 
+// retrier owns the state of returned messages in all queues (queueState.retries). It counts their returns, and begins
+// and ends their pauses.
+type retrier struct{ current *currentEntry }
+
 // retriesOf returns a queue's state for returned messages, and creates the state if needed.
-func (m *Machine) retriesOf(q *queueState) *retries {
+func (rt *retrier) retriesOf(q *queueState) *retries {
 	if q.retries == nil {
-		q.retries = &retries{acquired: table[uint32]{pool: &m.counts}, ends: table[int64]{pool: &m.times}}
+		q.retries = &retries{acquired: table[uint32]{pool: &q.pools.counts}, ends: table[int64]{pool: &q.pools.times}}
 	}
 	return q.retries
 }
@@ -91,18 +95,18 @@ func (q *queueState) describePauses(info *Info) {
 }
 
 // applyReturn applies a Requeue or a Return.
-func (m *Machine) applyReturn(q *queueState, op *Op, fx *Effects) {
+func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 	why, paused := Failed, uint64(0)
 	if op.Kind == Return {
 		why = op.Reason
 	}
 	for _, r := range op.Ranges {
 		if q.retries == nil && !q.settings.Retry.Enabled() && !why.isBlameless() {
-			m.requeue(q, r)
+			q.requeue(r)
 			continue
 		}
 		q.updateRecords(r, func(id uint64, one *record) bool {
-			if m.returnOne(q, id, one, why) {
+			if rt.returnOne(q, id, one, why) {
 				paused++
 			}
 			return true
@@ -114,26 +118,26 @@ func (m *Machine) applyReturn(q *queueState, op *Op, fx *Effects) {
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
 	fx.Requeued = append(fx.Requeued, change)
-	m.touch(q, fx)
+	rt.current.touch(q, fx)
 }
 
 // returnOne counts the return of a message, and reports whether the message begins a pause. If the
 // message already pauses, the return is a repetition and changes nothing.
-func (m *Machine) returnOne(q *queueState, id uint64, r *record, why Reason) (pauses bool) {
+func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (pauses bool) {
 	if r.deliveries() == droppedCount || q.isPaused(id) {
 		return false
 	}
 	retry, acquired := &q.settings.Retry, uint32(q.acquired(id))
 	if acquired > 0 || retry.Enabled() || why.isBlameless() {
 		acquired = min(max(acquired, r.deliveries())+1, math.MaxUint16)
-		m.retriesOf(q).acquired.put(id, acquired)
+		rt.retriesOf(q).acquired.put(id, acquired)
 	}
 	if why == Failed || (!why.isBlameless() && !retry.Enabled()) {
 		countDelivery(id, r)
 	}
 	pauses = (why == Failed && retry.AfterFailure) || ((why == Nacked || why == TimedOut) && retry.AfterReturn)
 	if pauses && !(q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit) {
-		m.beginPause(q, id, retry.pause(r.deliveries(), acquired))
+		rt.beginPause(q, id, retry.pause(r.deliveries(), acquired))
 		return true // The length limit treats the message as unacked until the pause ends.
 	}
 	q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
@@ -148,24 +152,24 @@ func (q *queueState) isPaused(id uint64) (paused bool) {
 }
 
 // beginPause makes a message pause. REQUIRES: q.retries.acquired has the message.
-func (m *Machine) beginPause(q *queueState, id uint64, length time.Duration) {
-	end := min(deadline(m.now, length), never-1)
+func (rt *retrier) beginPause(q *queueState, id uint64, length time.Duration) {
+	end := min(deadline(rt.current.now, length), never-1)
 	q.retries.ends.put(id, end)
 	q.retries.order.push(dueMessage{end, id})
 }
 
 // endPauses ends the pauses that are over at the time of the batch: the earliest first, and at most
 // limit. It returns how many pauses it has ended.
-func (m *Machine) endPauses(q *queueState, limit int, fx *Effects) (n int) {
+func (rt *retrier) endPauses(q *queueState, limit int, fx *Effects) (n int) {
 	first := len(fx.ranges)
-	for ; n < limit && q.nextPauseEnd() <= min(m.now, never-1); n++ {
+	for ; n < limit && q.nextPauseEnd() <= min(rt.current.now, never-1); n++ {
 		id := q.retries.order[0].id
 		q.endPause(id)
 		fx.ranges = append(fx.ranges, entry.Range{First: entry.MessageID(id), Last: entry.MessageID(id)})
 	}
 	if n > 0 {
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.ranges[first : first+n : first+n]})
-		m.touch(q, fx)
+		rt.current.touch(q, fx)
 	}
 	return n
 }
@@ -177,23 +181,13 @@ func (q *queueState) endPause(id uint64) {
 	q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
 }
 
-// depart applies a Depart. The paused messages become ready for the consumer that relocates them.
-// They keep their state, which that consumer reads with Machine.RetryState.
-func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
-	if q.departed = q.departed || q.number() == op.Number; q.departed && q.retries != nil {
-		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{Last: math.MaxUint64}})})
-		fx.DueChanged = append(fx.DueChanged, q.id)
-		m.touch(q, fx)
-	}
-}
-
-// restoreRetryState gives a restored or relocated message the state from its op Retried.
-func (m *Machine) restoreRetryState(q *queueState, id uint64, s RetryState, fx *Effects) {
-	m.retriesOf(q).acquired.put(id, max(uint32(s.Acquired), 1))
+// applyRetried gives a restored or relocated message the state from its op Retried.
+func (rt *retrier) applyRetried(q *queueState, id uint64, s RetryState, fx *Effects) {
+	rt.retriesOf(q).acquired.put(id, max(uint32(s.Acquired), 1))
 	if s.Pause <= 0 {
 		return
 	}
-	m.beginPause(q, id, s.Pause)
+	rt.beginPause(q, id, s.Pause)
 	if q.settings.Refuses() {
 		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
 	}
@@ -241,9 +235,9 @@ func (q *queueImage) retryState(id uint64, now int64) RetryState {
 	return RetryState{}
 }
 
-// restoreRetries reads what retriesImage.append wrote.
-func (m *Machine) restoreRetries(in *blockReader, q *queueState) {
-	r := m.retriesOf(q)
+// restore reads what retriesImage.append wrote.
+func (rt *retrier) restore(in *blockReader, q *queueState) {
+	r := rt.retriesOf(q)
 	readTable(in, &r.acquired, q.has, func() uint32 { return uint32(in.atMost(math.MaxUint16)) })
 	readTable(in, &r.ends, func(id uint64) bool { return q.acquired(id) > 0 }, in.time)
 	r.rebuildOrder()

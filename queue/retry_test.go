@@ -224,7 +224,7 @@ func (m *retryModel) check() {
 	if timer, _ := m.dispatcher.NextDue(); info.NextDue != next || timer != next {
 		m.Errorf("the next pause ends at %d and the timer is set to %d, want %d", info.NextDue, timer, next)
 	}
-	if q := m.machine.find(retryQueue); len(m.messages) == 0 && q.retries != nil {
+	if q := m.machine.queues.find(retryQueue); len(m.messages) == 0 && q.retries != nil {
 		m.Errorf("an empty queue keeps %+v, want no state", q.retries)
 	}
 }

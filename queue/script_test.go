@@ -368,7 +368,7 @@ func (s *script) state(a args) {
 		fmt.Fprintf(&s.out, "queue %d: %d messages, %d bytes, %d ready, %d unacked, %d consumers\n",
 			q, info.Messages, info.Bytes, s.d.Ready(q), s.d.Unacked(q), s.d.Consumers(q))
 		if a.flag("unacked") {
-			q := s.m.queues[q]
+			q := s.m.queues.byID[q]
 			fmt.Fprintf(&s.out, "%d reported unacked with %d bytes, capacity for %d\n", q.unacked.messages, q.unacked.bytes, q.capacity)
 		}
 		if a.flag("high-water") {

@@ -19,14 +19,14 @@ func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 
 // SettleAs is like Settle, but the messages count under the given reason. REQUIRES: why <= figures.Moved.
 func (d *Dispatcher) SettleAs(ch ChannelID, q entry.QueueID, ranges []entry.Range, why figures.Removal) (n uint64) {
-	d.takeFrom(ch, q, ranges, settlingAs(why), func(uint64) { n++ })
+	d.owners.takeFrom(ch, d.find(q), ranges, settlingAs(why), func(uint64) { n++ })
 	return n
 }
 
 // Requeue is like Settle, but puts the messages in the state "requeuing". The caller must propose a
 // Requeue op for them.
 func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
-	d.takeFrom(ch, q, ranges, requeuing, func(uint64) { n++ })
+	d.owners.takeFrom(ch, d.find(q), ranges, requeuing, func(uint64) { n++ })
 	return n
 }
 
@@ -53,36 +53,10 @@ func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 // Reject is like Settle, for messages that will be dead-lettered. It returns the messages that the
 // channel held. RejectLate handles the others.
 func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range) (held []entry.Range) {
-	d.takeFrom(ch, q, ranges, settlingAs(figures.Rejected), func(id uint64) { held = entry.AppendID(held, entry.MessageID(id)) })
+	d.owners.takeFrom(ch, d.find(q), ranges, settlingAs(figures.Rejected), func(id uint64) {
+		held = entry.AppendID(held, entry.MessageID(id))
+	})
 	return held
-}
-
-// takeFrom finds the messages that are in the ranges and are held by a channel. It puts each message
-// in the given state (settling or requeuing), and passes the message's id to the callback.
-func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, taken func(id uint64)) {
-	dq := d.find(q)
-	if dq == nil {
-		return
-	}
-	for _, r := range ranges {
-		dq.owners.update(uint64(r.First), uint64(r.Last), func(id uint64, owner *uint32) bool {
-			if *owner < firstSlot {
-				if *owner == settlingAs(figures.Acked) && isSettling(to) {
-					*owner = to // Resubmitted did not know the reason.
-				}
-				return true
-			}
-			if c := d.slots[*owner-firstSlot]; c.channel.id == ch {
-				*owner = to
-				if dq.order != nil && !isSettling(to) {
-					d.trackOwner(dq, id, to)
-				}
-				d.removeUnacked(c)
-				taken(id)
-			}
-			return true
-		})
-	}
 }
 
 // Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops will
@@ -114,13 +88,13 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 		}
 		if owner, owned := dq.owners.get(id); !owned || owner == requeuing {
 			dq.requeued.delete(id)
-			d.setOwner(dq, id, settlingAs(figures.Acked))
+			d.owners.set(dq, id, settlingAs(figures.Acked))
 		}
 		return true
 	})
-	d.retryAwaiting(dq)
+	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
-		d.scheduleExpiry(dq)
+		d.remover.scheduleExpiry(dq)
 	}
 }
 
@@ -154,7 +128,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	}
 	for _, p := range fx.Purged {
 		if dq := d.find(p.Queue); dq != nil {
-			eachGap(p.Except, p.UpTo, func(r entry.Range) { d.forget(dq, r, nil) })
+			eachGap(p.Except, p.UpTo, func(r entry.Range) { d.owners.forget(dq, r, nil) })
 		}
 	}
 	d.cancelled = d.cancelled[:0]
@@ -164,16 +138,15 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 		}
 	}
 	for _, q := range fx.Expiring {
-		if dq := d.open(q); dq != nil && !dq.newExpiring {
-			dq.newExpiring = true
-			d.newExpiring = append(d.newExpiring, dq)
+		if dq := d.open(q); dq != nil {
+			d.remover.noteExpiring(dq)
 		}
 	}
 	for _, q := range fx.Configured {
 		d.configured(q)
 	}
-	d.dueApplied(fx)
-	d.keysApplied(fx)
+	d.timers.dueApplied(fx, d.now)
+	d.timers.keysApplied(fx)
 	d.reportsApplied(fx)
 	d.removeOverflowed(fx)
 	d.arrived(fx)
@@ -188,13 +161,13 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 			}
 		}
 		dq.awaitsReserve = false
-		d.countPending(dq)
-		d.checkLength(dq)
+		d.pendingUse.count(dq)
+		d.remover.checkLength(dq)
 		if dq.nextConsumer() != nil {
-			d.schedule(dq)
+			d.scheduler.schedule(dq)
 		}
 		if dq.state.expires() {
-			d.scheduleExpiry(dq)
+			d.remover.scheduleExpiry(dq)
 		}
 	}
 	return d.cancelled
@@ -210,19 +183,19 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 		owner uint32
 	}
 	var kept []given
-	d.noteUnackedChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
+	d.reports.noteChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 			if owner != requeuing {
 				kept = append(kept, given{id, owner})
 				return
 			}
-			d.subtractUnackedBytes(dq, id)
+			d.reports.subtractBytes(dq, id)
 			if id < dq.levelOf(id).cursor {
 				dq.requeued.put(id, 1)
 			}
 			if dq.order != nil {
-				d.trackOwner(dq, id, noOwner)
+				d.owners.track(dq, id, noOwner)
 			}
 		})
 	}
@@ -231,57 +204,28 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	}
 	for _, r := range ranges {
 		if dq.state.settings.LimitsDeliveries {
-			d.removeByCount(dq, r)
+			d.remover.removeByCount(dq, r)
 		}
-		d.holdPaused(dq, r)
-	}
-}
-
-// forget drops the dispatcher's state for messages that have left the queue. It adds those that were
-// settling to the reasons, unless these are nil.
-func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range, reasons *figures.Removed) {
-	dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
-		d.subtractUnackedBytes(dq, id)
-		d.releaseOwner(owner)
-		if owner == pausing {
-			dq.paused--
-		} else if reasons != nil && isSettling(owner) {
-			reasons[owner-firstSettling]++
-		}
-	})
-	if dq.requeued.live > 0 {
-		dq.requeued.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint8) {})
-	}
-	if dq.order != nil {
-		dq.order.forget(uint64(r.First), uint64(r.Last))
-	}
-}
-
-// releaseOwner updates the counts of a consumer whose message has left the queue. Usually the
-// message was in the state "settling" and has no consumer. The message still has a consumer if it
-// was removed by a purge, by a dependent ack, or by an op submitted to an earlier leader.
-func (d *Dispatcher) releaseOwner(owner uint32) {
-	if owner >= firstSlot {
-		d.removeUnacked(d.slots[owner-firstSlot])
+		d.owners.holdPaused(dq, r)
 	}
 }
 
 // closeQueue forgets a deleted queue and detaches its consumers.
 func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
-	d.forget(dq, entry.Range{First: 0, Last: math.MaxUint64}, nil)
-	d.countPending(dq)
+	d.owners.forget(dq, entry.Range{First: 0, Last: math.MaxUint64}, nil)
+	d.pendingUse.count(dq)
 	dq.active = nil // No other consumer takes over.
 	first := len(d.cancelled)
 	for _, c := range slices.Clone(dq.consumers) { // Clone, because the loop removes consumers from the slice.
 		if c.forGet {
-			d.removeConsumer(c)
+			d.owners.removeConsumer(c)
 		} else {
 			d.cancelled = append(d.cancelled, c.Consumer)
 			d.Detach(c.ID)
 		}
 	}
 	slices.SortFunc(d.cancelled[first:], func(a, b Consumer) int { return cmp.Compare(a.ID, b.ID) })
-	d.unscheduleExpiry(dq)
+	d.remover.unscheduleExpiry(dq)
 	dq.removable, dq.awaitsReserve = [causeCount][]entry.Range{}, false
 	delete(d.queues, dq.state.id)
 	d.lastUsed = nil
@@ -316,7 +260,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 			case !c.forGet:
 				d.Detach(c.ID)
 			case c.unacked == 0:
-				d.removeConsumer(c)
+				d.owners.removeConsumer(c)
 			default:
 				c.detached = true
 			}
@@ -325,7 +269,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	slices.SortFunc(queues, func(a, b *dispatchQueue) int { return cmp.Compare(a.state.id, b.state.id) })
 	var changes []Change
 	for _, dq := range queues {
-		changes = append(changes, Change{dq.state.id, d.requeueClosing(dq, held[dq])})
+		changes = append(changes, Change{dq.state.id, d.owners.requeueClosing(dq, held[dq])})
 	}
 	for _, id := range ids {
 		delete(d.channels, id)
@@ -335,14 +279,14 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 
 // requeueClosing finds the n messages of a queue that are held by closing channels, and puts them
 // in the state "requeuing".
-func (d *Dispatcher) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
+func (ow *ownership) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
 	dq.owners.update(0, math.MaxUint64, func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot {
 			return true
 		}
-		if c := d.slots[*owner-firstSlot]; c.channel.closing {
+		if c := ow.consumerAt(*owner); c.channel.closing {
 			*owner = requeuing
-			d.removeUnacked(c)
+			ow.removeUnacked(c)
 			ranges = entry.AppendID(ranges, entry.MessageID(id))
 			n--
 		}

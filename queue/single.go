@@ -59,35 +59,45 @@ func (d *Dispatcher) ActiveElsewhere(q entry.QueueID, ch ChannelID) bool {
 // before dispatching. The previous active consumer's messages may not have been requeued yet. The
 // caller must pause the new consumer until those messages are ready.
 func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
-	for _, id := range d.newlyActive {
+	for _, id := range d.single.newlyActive {
 		if c := d.consumers[id]; c != nil && c.queue.active == c {
 			fn(id)
 		}
 	}
-	d.newlyActive = d.newlyActive[:0]
+	d.single.newlyActive = d.single.newlyActive[:0]
 }
 
 // singleActive reports whether only one of the consumers gets messages.
 func (dq *dispatchQueue) singleActive() bool { return dq.state.settings.SingleActive }
 
+// activeConsumers owns the precedences, and chooses each queue's single active consumer by the rules above.
+type activeConsumers struct {
+	current   *currentEntry
+	scheduler *scheduler
+
+	recovered      bool         // Dispatcher.Recovered was called
+	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
+	newlyActive    []ConsumerID // the consumers activated since the last call of Dispatcher.NewlyActive
+}
+
 // setPrecedence gives a new consumer its precedence, and makes it active if it precedes the
 // active consumer. A later leader assigns higher numbers than an earlier leader, because the numbers
 // grow with the index of the last applied entry, and the later leader has applied more entries.
-func (d *Dispatcher) setPrecedence(c *consumer) {
+func (ac *activeConsumers) setPrecedence(c *consumer) {
 	dq := c.queue
 	if !dq.singleActive() {
 		c.Consumer.Precedence = 0
 		return
 	}
-	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
-	decided := d.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
+	ac.lastPrecedence = max(ac.lastPrecedence, c.Consumer.Precedence&^activeFlag, ac.current.index<<16)
+	decided := ac.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
 	if c.Consumer.Precedence == 0 || (decided && c.Consumer.Precedence >= activeFlag) {
-		d.lastPrecedence++
-		c.Consumer.Precedence = d.lastPrecedence
+		ac.lastPrecedence++
+		c.Consumer.Precedence = ac.lastPrecedence
 	}
 	switch {
 	case dq.active == nil && decided:
-		d.activate(c)
+		ac.activate(c)
 	case dq.active == nil:
 		dq.active = c
 	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
@@ -98,15 +108,15 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 
 // activate makes a consumer the active one, and gives it a precedence that keeps it active under later
 // leaders.
-func (d *Dispatcher) activate(c *consumer) {
-	d.lastPrecedence++
-	c.Consumer.Precedence = activeFlag | d.lastPrecedence
+func (ac *activeConsumers) activate(c *consumer) {
+	ac.lastPrecedence++
+	c.Consumer.Precedence = activeFlag | ac.lastPrecedence
 	c.queue.active = c
 }
 
-// replaceActive makes the next consumer active after the active one has left. It takes O(n) time for
+// replace makes the next consumer active after the active one has left. It takes O(n) time for
 // a queue with n consumers.
-func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
+func (ac *activeConsumers) replace(dq *dispatchQueue) {
 	dq.active = nil
 	for _, c := range dq.consumers {
 		if !c.forGet && !c.detached && (dq.active == nil || precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence)) {
@@ -116,26 +126,36 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if d.recovered && !dq.state.arriving() { // While this condition is false, an older consumer may still reattach.
-		d.activate(dq.active)
+	if ac.recovered && !dq.state.arriving() { // While this condition is false, an older consumer may still reattach.
+		ac.activate(dq.active)
 	}
-	d.newlyActive = append(d.newlyActive, dq.active.ID)
-	d.joinServiceQueue(dq.active)
+	ac.newlyActive = append(ac.newlyActive, dq.active.ID)
+	ac.scheduler.joinServiceQueue(dq.active)
 }
 
-// confirmActive gives each active consumer a new precedence after a change of leader. Later leaders
+// confirm gives each active consumer a new precedence after a change of leader. Later leaders
 // then prefer that consumer to any consumer that was active earlier and that this leader considers
 // lost. The method takes O(queues) time.
-func (d *Dispatcher) confirmActive() {
+func (ac *activeConsumers) confirm(queues map[entry.QueueID]*dispatchQueue) {
+	ac.recovered = true
 	var single []*dispatchQueue
-	for _, dq := range d.queues {
+	for _, dq := range queues {
 		if dq.active != nil && !dq.state.arriving() {
 			single = append(single, dq)
 		}
 	}
 	slices.SortFunc(single, func(a, b *dispatchQueue) int { return cmp.Compare(a.state.id, b.state.id) })
 	for _, dq := range single {
-		d.activate(dq.active)
-		d.newlyActive = append(d.newlyActive, dq.active.ID)
+		ac.activate(dq.active)
+		ac.newlyActive = append(ac.newlyActive, dq.active.ID)
+	}
+}
+
+// confirmArrived confirms the active consumer of a relocated queue, once all its consumers have had time to reattach.
+func (ac *activeConsumers) confirmArrived(dq *dispatchQueue) {
+	if dq.active != nil && ac.recovered {
+		ac.activate(dq.active)
+		ac.newlyActive = append(ac.newlyActive, dq.active.ID)
+		ac.scheduler.joinServiceQueue(dq.active)
 	}
 }

@@ -95,26 +95,37 @@ func (q *queueState) retained() uint64 {
 	return q.stream.Next - q.stream.First()
 }
 
+// streamWriter owns the open chunks and the retention of a group's streams, and applies their ops.
+type streamWriter struct {
+	current  *currentEntry
+	queues   *queueSet
+	sessions *sessionTable
+
+	skew     int64         // from the op WallClock of the current entry: see stream_time.go
+	unsealed []*queueState // the streams that may have an open chunk
+	trimDue  int64         // see Machine.NextTrim; not part of the replicated state
+}
+
 // builder returns the open chunk of a stream, with room for about this many bytes.
-func (m *Machine) builder(q *queueState, bytes int, fx *Effects) *chunks.Builder {
+func (sw *streamWriter) builder(q *queueState, bytes int, fx *Effects) *chunks.Builder {
 	if !q.stream.open.Fits(bytes, int(min(maxChunkBytes, q.settings.Stream.SegmentBytes))) {
-		m.seal(q, fx)
+		sw.seal(q, fx)
 	}
 	if q.stream.open.Empty() {
-		m.unsealed = append(m.unsealed, q)
+		sw.unsealed = append(sw.unsealed, q)
 	}
 	return &q.stream.open
 }
 
-// putInStream adds an enqueued message to a stream.
-func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
-	encoded := m.batch.payload[op.Offset : op.Offset+op.Size]
+// put adds an enqueued message to a stream.
+func (sw *streamWriter) put(q *queueState, op *Op, fx *Effects) {
+	encoded := sw.current.contentOf(op)
 	content, err := entry.ParseContent(encoded)
 	if err != nil {
 		content = entry.Content{Properties: []byte{0, 0}, Body: encoded}
 	}
 	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Sections: content.Sections, Body: content.Body}
-	m.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
+	sw.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
 		with := convert.AppendAMQP10(dst, &message)
 		if !bytes.Contains(message.Properties, []byte(convert.FilterKey)) { // This is far cheaper than parsing.
 			return with, nil
@@ -126,44 +137,44 @@ func (m *Machine) putInStream(q *queueState, op *Op, fx *Effects) {
 	}, int(q.settings.Stream.FilterBytes))
 }
 
-// applyToStream applies an op that only a stream takes. The queue may be nil.
-func (m *Machine) applyToStream(ordinal int, q *queueState, op *Op, fx *Effects) {
+// apply applies an op that only a stream takes. The queue may be nil.
+func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	case op.Kind == Append, op.Kind == AppendClaimed && len(op.name) == 0:
-		m.applyAppend(q, op, fx)
+		sw.applyAppend(q, op, fx)
 	case op.Kind == AppendClaimed && appendRefusal(q, op) != OK:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
 	case op.Kind == AppendClaimed:
-		q.stream.claims.set(op.name, namedNumber{op.Number, m.applied})
-		m.applyAppend(q, op, fx)
+		q.stream.claims.set(op.name, namedNumber{op.Number, sw.current.index})
+		sw.applyAppend(q, op, fx)
 	case op.Kind == ClaimProducer:
-		q.stream.claims.set(op.name, namedNumber{op.Number, m.applied})
+		q.stream.claims.set(op.name, namedNumber{op.Number, sw.current.index})
 	case op.Kind == BeginTurn:
-		q.stream.turns.set(op.name, namedNumber{m.applied, m.applied})
+		q.stream.turns.set(op.name, namedNumber{sw.current.index, sw.current.index})
 	case op.Kind == StoreInTurn:
-		m.storeInTurn(q, op, fx)
+		sw.storeInTurn(q, op, fx)
 	case op.Kind == DeleteOffset:
 		delete(q.stream.offsets, string(op.name))
 	case op.Kind == CutStream:
 		q.cutStream(op.Number, fx)
 	case op.Kind == RestoreStream:
-		m.applyStreamPart(ordinal, q, op, fx)
+		sw.applyPart(ordinal, q, op, fx)
 	default:
-		m.storeOffset(q, op, fx)
+		sw.storeOffset(q, op, fx)
 	}
 }
 
 // applyAppend adds the entries of an op Append, except those that the producer has sent before.
-func (m *Machine) applyAppend(q *queueState, op *Op, fx *Effects) {
+func (sw *streamWriter) applyAppend(q *queueState, op *Op, fx *Effects) {
 	highest, known := q.stream.producers[string(op.name)]
 	for p := range op.eachPublished {
 		if known && p.ID <= highest.value {
 			fx.Duplicates++
 			continue
 		}
-		b, filterBytes := m.builder(q, len(p.Entry), fx), int(q.settings.Stream.FilterBytes)
+		b, filterBytes := sw.builder(q, len(p.Entry), fx), int(q.settings.Stream.FilterBytes)
 		if op.Kind == AppendClaimed {
 			b.AddAndKeep(p.Entry, p.Value, filterBytes)
 		} else {
@@ -172,28 +183,28 @@ func (m *Machine) applyAppend(q *queueState, op *Op, fx *Effects) {
 		highest.value, known = p.ID, len(op.name) > 0
 	}
 	if open := &q.stream.open; open.KeepsValues() && open.Entries() >= filteredEntries {
-		m.seal(q, fx)
+		sw.seal(q, fx)
 	}
 	if known {
-		q.stream.producers.set(op.name, namedNumber{highest.value, m.applied})
+		q.stream.producers.set(op.name, namedNumber{highest.value, sw.current.index})
 	}
 }
 
 // sealAll ends the open chunks, at the end of an entry.
-func (m *Machine) sealAll(fx *Effects) {
-	for _, q := range m.unsealed {
-		if m.queues[q.id] == q {
-			m.seal(q, fx)
+func (sw *streamWriter) sealAll(fx *Effects) {
+	for _, q := range sw.unsealed {
+		if sw.queues.byID[q.id] == q {
+			sw.seal(q, fx)
 		}
 	}
-	clear(m.unsealed)
-	m.unsealed = m.unsealed[:0]
+	clear(sw.unsealed)
+	sw.unsealed = sw.unsealed[:0]
 }
 
 // seal gives a stream's open chunk its offsets and its time.
-func (m *Machine) seal(q *queueState, fx *Effects) {
+func (sw *streamWriter) seal(q *queueState, fx *Effects) {
 	if s := q.stream; !s.open.Empty() {
-		m.place(q, s.open.Seal(s.Next, m.chunkTime(s)), fx)
+		sw.place(q, s.open.Seal(s.Next, sw.chunkTime(s)), fx)
 	}
 }
 
@@ -206,9 +217,9 @@ func (s *streamState) newest() int64 {
 }
 
 // place adds a chunk to the last segment, or to a new one.
-func (m *Machine) place(q *queueState, c chunks.Chunk, fx *Effects) {
+func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
-	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: m.skewOf(s)}
+	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: sw.skewOf(s)}
 	if n := len(s.Segments); n > 0 {
 		last := s.Segments[n-1]
 		if last.Skew == to.Skew && last.Bytes < limits.SegmentBytes && c.Time()*int64(time.Millisecond) < limits.expiry(last.Oldest) {
@@ -219,7 +230,7 @@ func (m *Machine) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s.Put(to)
 	s.bytes, s.lastChunk = s.bytes+uint64(len(c)), c.First()
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})
-	m.trim(q, fx)
+	sw.trim(q, fx)
 }
 
 // expiry returns when a message of the given time, in milliseconds, is too old, in nanoseconds.
@@ -231,14 +242,14 @@ func (s StreamSettings) expiry(millis int64) int64 {
 }
 
 // trim removes the segments that a stream no longer retains.
-func (m *Machine) trim(q *queueState, fx *Effects) {
+func (sw *streamWriter) trim(q *queueState, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
 	for ; len(s.Segments) > 0; s.Segments = s.Segments[1:] {
 		oldest, why := s.Segments[0], figures.Expired
-		if due := limits.expiryOf(oldest); m.now < due {
+		if due := limits.expiryOf(oldest); sw.current.now < due {
 			why = figures.OverLengthLimit
 			if s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
-				m.trimDue = min(m.trimDue, due)
+				sw.trimDue = min(sw.trimDue, due)
 				return
 			}
 		}
@@ -249,11 +260,11 @@ func (m *Machine) trim(q *queueState, fx *Effects) {
 }
 
 // trimAll applies an op Trim. It costs O(queues).
-func (m *Machine) trimAll(fx *Effects) {
-	m.trimDue = math.MaxInt64
-	for _, id := range m.Queues() {
-		if q := m.queues[id]; q.stream != nil {
-			m.trim(q, fx)
+func (sw *streamWriter) trimAll(fx *Effects) {
+	sw.trimDue = math.MaxInt64
+	for _, id := range sw.queues.sortedIDs() {
+		if q := sw.queues.byID[id]; q.stream != nil {
+			sw.trim(q, fx)
 		}
 	}
 }
@@ -261,7 +272,7 @@ func (m *Machine) trimAll(fx *Effects) {
 // ForgetSegments removes a stream's n oldest segments without an op. It is only for the last replica of a group,
 // because other replicas would differ afterwards. REQUIRES: the stream has that many segments.
 func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
-	s := m.queues[id].stream
+	s := m.queues.byID[id].stream
 	for _, g := range s.Segments[:n] {
 		s.bytes -= g.Bytes
 	}
@@ -270,12 +281,14 @@ func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
 
 // NextTrim returns a time before which no segment is too old, in Unix nanoseconds on the group's clock.
 // The leader then proposes AppendTrim.
-func (m *Machine) NextTrim() (at int64, any bool) { return m.trimDue, m.trimDue < math.MaxInt64 }
+func (m *Machine) NextTrim() (at int64, any bool) {
+	return m.streams.trimDue, m.streams.trimDue < math.MaxInt64
+}
 
 // Streams returns a copy of the segment lists of all streams.
 func (m *Machine) Streams() map[entry.QueueID]*chunks.Stream {
 	streams := make(map[entry.QueueID]*chunks.Stream)
-	for id, q := range m.queues {
+	for id, q := range m.queues.byID {
 		if q.stream != nil {
 			streams[id] = &chunks.Stream{Segments: slices.Clone(q.stream.Segments), Next: q.stream.Next, Cut: q.stream.Cut}
 		}
@@ -299,7 +312,7 @@ type StreamInfo struct {
 
 // Stream describes a stream. It returns false if the queue does not exist or is no stream.
 func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
-	q := m.find(id)
+	q := m.queues.find(id)
 	if q == nil || q.stream == nil {
 		return StreamInfo{}, false
 	}

@@ -15,11 +15,11 @@ func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunk
 	return p.AppendFields(binary.AppendUvarint(appendOp(dst, RestoreStream, to), expected))
 }
 
-func (m *Machine) applyStreamPart(ordinal int, q *queueState, op *Op, fx *Effects) {
-	m.seal(q, fx)
+func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effects) {
+	sw.seal(q, fx)
 	s, p := q.stream, op.part
 	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || (len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest()) {
-		m.refuse(ordinal, op, Full, fx)
+		sw.sessions.refuse(ordinal, op, Full, fx)
 		return
 	}
 	if p.First > s.Next {
@@ -30,14 +30,14 @@ func (m *Machine) applyStreamPart(ordinal int, q *queueState, op *Op, fx *Effect
 	}
 	for c, rest := chunks.Chunk(nil), p.Chunks; len(rest) > 0; {
 		c, rest = chunks.Split(rest)
-		m.place(q, slices.Clone(c), fx) // The files take over the chunk.
+		sw.place(q, slices.Clone(c), fx) // The files take over the chunk.
 	}
 	for _, n := range p.Names {
 		names := s.offsets
 		if n.Producer {
 			names = s.producers
 		}
-		names.set([]byte(n.Name), namedNumber{n.Value, m.applied})
+		names.set([]byte(n.Name), namedNumber{n.Value, sw.current.index})
 	}
 }
 

@@ -154,7 +154,7 @@ func (names namedNumbers) restore(in *blockReader) {
 	}
 }
 
-func (m *Machine) restoreStream(in *blockReader, q *queueState) {
+func (q *queueState) restoreStream(in *blockReader) {
 	s := q.stream
 	if s == nil {
 		in.fail("section of a stream")
@@ -177,11 +177,11 @@ func (m *Machine) restoreStream(in *blockReader, q *queueState) {
 }
 
 // restoreTrimDue follows all sections of a queue, because the segments' skews have a section of their own.
-func (m *Machine) restoreTrimDue(q *queueState) {
+func (sw *streamWriter) restoreTrimDue(q *queueState) {
 	if q.stream == nil {
 		return
 	}
 	for _, g := range q.stream.Segments {
-		m.trimDue = min(m.trimDue, q.settings.Stream.expiryOf(g))
+		sw.trimDue = min(sw.trimDue, q.settings.Stream.expiryOf(g))
 	}
 }

@@ -55,14 +55,14 @@ type StaleOffset struct {
 	Offset uint64
 }
 
-func (m *Machine) storeInTurn(q *queueState, op *Op, fx *Effects) {
+func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 	s := q.stream
 	stale := op.turn.Epoch < s.turns[string(op.name)].value
 	if stale && (op.turn.Own || op.Number < s.offsets[string(op.name)].value) {
 		fx.StaleOffsets = append(fx.StaleOffsets, StaleOffset{q.id, string(op.name), op.Number})
 		return
 	}
-	m.storeOffset(q, op, fx)
+	sw.storeOffset(q, op, fx)
 }
 
 // appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may
@@ -109,7 +109,7 @@ func (s *streamEpochsSection) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-func (m *Machine) restoreStreamEpochs(in *blockReader, q *queueState) {
+func (q *queueState) restoreStreamEpochs(in *blockReader) {
 	s := q.stream
 	if s == nil {
 		in.fail("section of a stream")

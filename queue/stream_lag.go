@@ -13,7 +13,7 @@ import (
 //
 // REQUIRES: the queue is a stream.
 func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) []float64 {
-	q := m.find(id)
+	q := m.queues.find(id)
 	s, limits := q.stream, q.settings.Stream
 	after := make([]uint64, len(s.Segments)) // the bytes after each segment
 	for i := len(after) - 2; i >= 0; i-- {
@@ -55,7 +55,7 @@ func (s StreamSettings) ageUsed(expiry, now int64) float64 {
 
 // ReaderOffsets returns a stream's stored offsets with their names, in any order. REQUIRES: the queue is a stream.
 func (m *Machine) ReaderOffsets(id entry.QueueID) (names []string, offsets []uint64) {
-	for name, stored := range m.find(id).stream.offsets {
+	for name, stored := range m.queues.find(id).stream.offsets {
 		names, offsets = append(names, name), append(offsets, stored.value)
 	}
 	return names, offsets

@@ -12,7 +12,9 @@ import (
 
 // StreamNames returns a stream's stored offsets and then its producers, each in the order of their names.
 // It costs O(names × log names). REQUIRES: the queue is a stream.
-func (m *Machine) StreamNames(id entry.QueueID) []chunks.Named { return m.find(id).stream.names() }
+func (m *Machine) StreamNames(id entry.QueueID) []chunks.Named {
+	return m.queues.find(id).stream.names()
+}
 
 func (s *streamState) names() (all []chunks.Named) {
 	for i, names := range [...]namedNumbers{s.offsets, s.producers} {
@@ -29,8 +31,8 @@ type ForgottenOffsets struct {
 	Names []string
 }
 
-func (m *Machine) storeOffset(q *queueState, op *Op, fx *Effects) {
-	if names := q.stream.offsets.set(op.name, namedNumber{op.Number, m.applied}); names != nil {
+func (sw *streamWriter) storeOffset(q *queueState, op *Op, fx *Effects) {
+	if names := q.stream.offsets.set(op.name, namedNumber{op.Number, sw.current.index}); names != nil {
 		fx.ForgottenOffsets = append(fx.ForgottenOffsets, ForgottenOffsets{q.id, names})
 	}
 }
@@ -46,7 +48,8 @@ func AppendCutStream(dst []byte, q entry.QueueID, offset uint64) []byte {
 	return binary.AppendUvarint(appendOp(dst, CutStream, q), offset)
 }
 
-// cutStream keeps the segment in which the offset lies, because a chunk must have the same place in all replicas.
+// cutStream applies the op CutStream. It removes only whole segments, and hides the remaining messages before the offset.
+// Shortening a segment would move its chunks, which must have the same place in all replicas.
 func (q *queueState) cutStream(offset uint64, fx *Effects) {
 	s := q.stream
 	if offset <= s.First() || offset > s.Next {

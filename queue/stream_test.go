@@ -149,7 +149,7 @@ func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 		s.apply(1, AppendStoreOffset(nil, 1, fmt.Sprint(i), i))
 	}
 	s.apply(1, AppendStoreOffset(nil, 1, "0", 0))
-	if n := len(s.m.find(1).stream.offsets); n != maxStreamNames {
+	if n := len(s.m.queues.find(1).stream.offsets); n != maxStreamNames {
 		t.Fatalf("got %d offsets, want all %d", n, maxStreamNames)
 	}
 	s.m = restored(t, s.m)
@@ -170,7 +170,7 @@ func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 	twin.m = restored(t, s.m)
 	s.apply(1, flood)
 	twin.apply(1, flood)
-	if got := s.m.find(1).stream.offsets; len(got) > maxStreamNames || !reflect.DeepEqual(got, twin.m.find(1).stream.offsets) {
+	if got := s.m.queues.find(1).stream.offsets; len(got) > maxStreamNames || !reflect.DeepEqual(got, twin.m.queues.find(1).stream.offsets) {
 		t.Errorf("two copies have different offsets, or too many: %d", len(got))
 	}
 }
@@ -219,7 +219,7 @@ func TestStreamsKeepTheirBytes(t *testing.T) {
 	}{
 		{"settings", settings.Stream.append(nil), "1007ac029003e80710"},
 		{"ops", ops, "2901000000000000000170010301000000002a01000000000000000172092b0000000000000000"},
-		{"section", s.m.find(1).stream.append(new(blockWriter), make([]byte, 0, 4<<10)), "010101010144d00fd00f01017209030101700303"},
+		{"section", s.m.queues.find(1).stream.append(new(blockWriter), make([]byte, 0, 4<<10)), "010101010144d00fd00f01017209030101700303"},
 		{"message", chunk.Entries(), "0000003f005372c12404a30a782d65786368616e6765a10178a30d782d726f7574696e672d6b6579a1036b6579005373c00a07404040404040a30174005375a0026869"},
 	} {
 		if got := fmt.Sprintf("%x", c.got); got != c.want {

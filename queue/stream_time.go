@@ -33,20 +33,20 @@ func AppendWallClock(dst []byte, skew time.Duration) []byte {
 func isStep(change int64) bool { return max(change, -change) >= ClockStep.Milliseconds() }
 
 // skewOf returns the skew of a stream's next chunk.
-func (m *Machine) skewOf(s *streamState) int64 {
-	if n := len(s.Segments); n > 0 && !isStep(m.skew-s.Segments[n-1].Skew) {
+func (sw *streamWriter) skewOf(s *streamState) int64 {
+	if n := len(s.Segments); n > 0 && !isStep(sw.skew-s.Segments[n-1].Skew) {
 		return s.Segments[n-1].Skew
 	}
-	return m.skew
+	return sw.skew
 }
 
 // chunkTime returns the time of a stream's next chunk, in milliseconds.
-func (m *Machine) chunkTime(s *streamState) int64 {
-	skew, lowest := m.skewOf(s), int64(0)
+func (sw *streamWriter) chunkTime(s *streamState) int64 {
+	skew, lowest := sw.skewOf(s), int64(0)
 	if n := len(s.Segments); n > 0 && s.Segments[n-1].Skew == skew {
 		lowest = s.newest() // A restored chunk may be newer than the clock.
 	}
-	return max(m.now/int64(time.Millisecond)+skew, lowest)
+	return max(sw.current.now/int64(time.Millisecond)+skew, lowest)
 }
 
 // expiryOf returns when all messages of a segment are too old, in nanoseconds on the group's clock.
@@ -61,7 +61,7 @@ func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.New
 //
 // REQUIRES: the queue is a stream.
 func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
-	s := m.find(id).stream
+	s := m.queues.find(id).stream
 	since = min(since, math.MaxInt64/2)
 	offset = s.Next
 	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)

@@ -18,7 +18,7 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 		ch.suspended = true
 		for _, c := range ch.consumers {
 			c.leaveList()
-			d.noteUnackedChange(c.queue)
+			d.reports.noteChange(c.queue)
 		}
 	}
 }
@@ -29,7 +29,7 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
-		d.noteUnackedChange(c.queue)
+		d.reports.noteChange(c.queue)
 		c.leaveList() // If the consumer was woken, wakeNext wakes the channel's next consumer.
 	}
 }
@@ -38,7 +38,7 @@ func (d *Dispatcher) Pause(id ConsumerID) {
 func (d *Dispatcher) Unpause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil && c.pauses > 0 {
 		c.pauses--
-		d.joinServiceQueue(c)
+		d.scheduler.joinServiceQueue(c)
 	}
 }
 
@@ -51,7 +51,7 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	}
 	c.unwritten = n
 	if !c.canReceive() {
-		d.noteUnackedChange(c.queue)
+		d.reports.noteChange(c.queue)
 		c.leaveList()
 	}
 	return true
@@ -97,7 +97,7 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 	for _, id := range ids {
 		if ch := d.channels[id]; ch != nil {
 			for _, c := range ch.consumers {
-				d.joinServiceQueue(c)
+				d.scheduler.joinServiceQueue(c)
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 		if *owner < firstSlot || n == 0 {
 			return n > 0
 		}
-		c := d.slots[*owner-firstSlot]
+		c := d.owners.consumerAt(*owner)
 		if !resumed[c.channel] {
 			return true
 		}
@@ -124,7 +124,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 		case c.detached:
 			*owner = requeuing
 			requeued = entry.AppendID(requeued, entry.MessageID(id))
-			d.removeUnacked(c)
+			d.owners.removeUnacked(c)
 		default:
 			c.unwritten++
 			r, _ := dq.state.messages.get(id)

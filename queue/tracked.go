@@ -29,10 +29,10 @@ func (q *queueState) hasTracked(op *Op) bool {
 }
 
 // track records that the queue has received a publish, if the publish is tracked.
-func (m *Machine) track(q *queueState, op *Op) {
+func (rs *receipts) track(q *queueState, op *Op) {
 	if op.tracked {
-		m.receive(q, publishers, Death{op.Death.Stream, op.Sequence, m.now}, op.settled)
-		m.limitStreams(publishers)
+		rs.receive(q, publishers, Death{op.Death.Stream, op.Sequence, rs.current.now}, op.settled)
+		rs.limit(publishers)
 	}
 }
 

@@ -28,8 +28,8 @@ func TestEachQueueTakesATrackedPublishOnceAfterARelocation(t *testing.T) {
 		t.Error("the queue counts as a target of dead letters, want it not to")
 	}
 	next.apply(1, AppendDelete(nil, 1, false))
-	if next.m.streamRuns != [origins]int{publishers: 1} {
-		t.Errorf("streamRuns = %d, want only the one run of queue 2", next.m.streamRuns)
+	if next.m.receipts.runs != [origins]int{publishers: 1} {
+		t.Errorf("streamRuns = %d, want only the one run of queue 2", next.m.receipts.runs)
 	}
 }
 
@@ -51,8 +51,8 @@ func TestTrackedPublishesHaveABoundOfTheirOwn(t *testing.T) {
 		ops = append(ops, tracked("first", 2*n+3, 0, 2)...)
 	}
 	s.apply(2, ops)
-	if s.m.streamRuns != [origins]int{deadLetters: 1} {
-		t.Errorf("streamRuns = %d, want only the run of the dead letter", s.m.streamRuns)
+	if s.m.receipts.runs != [origins]int{deadLetters: 1} {
+		t.Errorf("streamRuns = %d, want only the run of the dead letter", s.m.receipts.runs)
 	}
 	s.apply(2, tracked("first", 2*maxStreamRuns+1, 0, 1)) // The group still knows the producer.
 	s.expectLiving(t, 1, "[1]")
@@ -62,11 +62,11 @@ func TestSettledPublishesCloseTheGapsOfAStreamUntilItIsForgotten(t *testing.T) {
 	s := sideWith(Settings{})
 	s.apply(1, append(tracked("p", 2, 0, 1), tracked("p", 9, 8, 1)...))
 	s.changeLeader()
-	if s.m.streamRuns[publishers] != 1 {
-		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns[publishers])
+	if s.m.receipts.runs[publishers] != 1 {
+		t.Errorf("the stream has %d runs, want 1", s.m.receipts.runs[publishers])
 	}
 	s.apply(streamMemory+streamSweep, nil)
-	if s.m.streamRuns[publishers] != 0 {
-		t.Errorf("%d runs are remembered after a day, want 0", s.m.streamRuns[publishers])
+	if s.m.receipts.runs[publishers] != 0 {
+		t.Errorf("%d runs are remembered after a day, want 0", s.m.receipts.runs[publishers])
 	}
 }

@@ -1,0 +1,55 @@
+package queue
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// currentEntry holds the index, the time and the payload of the entry that is being applied. Between two entries, it
+// keeps the index and the time of the last one.
+type currentEntry struct {
+	index uint64
+	now   int64 // see Machine.Now
+	batch Batch
+}
+
+// contentOf returns the encoded content of an enqueue. It points into the entry's payload.
+func (e *currentEntry) contentOf(op *Op) []byte {
+	return e.batch.payload[op.Offset : op.Offset+op.Size]
+}
+
+// headersOf returns the headers of an enqueue's content.
+func (e *currentEntry) headersOf(op *Op) amqp.RawTable {
+	c, _ := entry.ParseContent(e.contentOf(op))
+	headers, _ := amqp.RawProperties(c.Properties).Headers()
+	return headers
+}
+
+// bodySizeOf returns the body size of an enqueue's content.
+func (e *currentEntry) bodySizeOf(op *Op) uint32 {
+	return bodySize(e.contentOf(op))
+}
+
+// orderKeyOf returns the hash of the key that an enqueue's message has in a queue.
+func (e *currentEntry) orderKeyOf(q *queueState, op *Op) uint64 {
+	if q.settings.GroupHeader == "" {
+		return noKey
+	}
+	return hashOrderKey(e.contentOf(op), q.settings.GroupHeader)
+}
+
+// touch adds a queue to fx.Touched, once per entry.
+func (e *currentEntry) touch(q *queueState, fx *Effects) {
+	if q.touched != e.index {
+		q.touched = e.index
+		fx.Touched = append(fx.Touched, q.id)
+	}
+}
+
+// noteExpiring adds a queue to fx.Expiring, once per entry.
+func (e *currentEntry) noteExpiring(q *queueState, fx *Effects) {
+	if q.lastExpiring != e.index {
+		q.lastExpiring = e.index
+		fx.Expiring = append(fx.Expiring, q.id)
+	}
+}

@@ -1,0 +1,113 @@
+package queue
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// enqueue applies a publish. Each target queue stores the message, ignores it as a duplicate, or refuses it because the
+// queue is full. Restored messages and dead letters have rules of their own.
+func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
+	if op.Restored.present {
+		m.enqueueRestored(ordinal, op, fx)
+		return
+	}
+	if op.kept {
+		m.enqueueKeptLetter(ordinal, op, fx)
+		return
+	}
+	if op.Death.Sequence > 0 {
+		m.enqueueDeadLetter(ordinal, op, fx)
+		return
+	}
+	if op.Sequence > 0 && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
+		return
+	}
+	if m.refuseIfSealed(ordinal, op, fx) {
+		return
+	}
+	before := m.puts
+	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
+	// retry, such a publish is enqueued in all of its queues or in none.
+	refused := op.Sequence > 0 && m.refuses(op)
+	none, missing := refused, 0
+	for i := range op.Queues() {
+		q := m.queues.find(op.QueueAt(i))
+		switch {
+		case q == nil:
+			if missing++; missing == op.Queues() {
+				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
+			}
+		case q.hasTracked(op) || m.producers.hasPublish(q, op):
+			fx.Duplicates++
+			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
+		case q.deduplicates(op) && m.keys.isDuplicate(q, op):
+			fx.Deduplicated = append(fx.Deduplicated, q.id)
+			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
+		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
+			refused = true
+			m.overflow(q, op, fx)
+		case none:
+		case op.Sequence > 0 && q.hadPublish(op):
+			fx.Duplicates++
+			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
+		default:
+			m.receipts.track(q, op)
+			m.put(q, op, 0, fx)
+			if q.deduplicates(op) {
+				m.keys.remember(q, op, fx)
+			}
+		}
+	}
+	if refused {
+		m.sessions.refuse(ordinal, op, Full, fx)
+	} else if op.Sequence > 0 && m.puts > before {
+		m.producers.remember(op, m.current.now)
+	}
+}
+
+// put adds a message to a queue. A message that is already dropped ignores its delay.
+func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
+	m.puts++
+	if q.stream != nil {
+		m.streams.put(q, op, fx)
+		return
+	}
+	fx.Enqueued = true
+	if op.Delay.For > 0 && deliveries != droppedCount {
+		m.delays.delay(q, op, deliveries, fx)
+		fx.notePut(q.id, entry.MessageID(q.delayed.last), op)
+		return
+	}
+	l := q.levelForOp(op)
+	l.Last++
+	m.putAt(q, uint64(l.Last), op, deliveries, fx)
+	fx.notePut(q.id, l.Last, op)
+}
+
+// putAt adds a message to a queue under the given id.
+func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
+	q.putRecord(id, record{place: m.current.index<<16 | deliveries, offset: op.Offset, size: op.Size})
+	q.bytes += uint64(op.Size)
+	m.entries.retainCurrent()
+	m.current.touch(q, fx)
+	if q.settings.LimitsBytes {
+		q.addBodySize(id, m.current.bodySizeOf(op))
+	}
+	if q.settings.GroupHeader != "" {
+		q.setOrderKey(id, m.current.orderKeyOf(q, op))
+	}
+	if deliveries == droppedCount {
+		q.dropped = true
+		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
+		fx.Overflowed = append(fx.Overflowed, OverflowedMessage{q.id, entry.MessageID(id)})
+	} else if q.settings.Deduplication.whileQueued() {
+		m.keys.hold(q, id, op)
+	}
+	if q.settings.Expires || op.Kind == EnqueueExpiring {
+		m.entries.setExpiry(q, id, op, fx)
+	}
+	if op.Restored.present && op.Restored.retry != (RetryState{}) {
+		m.retrier.applyRetried(q, id, op.Restored.retry, fx)
+	}
+}

@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// ownership owns the consumers' slots, and records who holds each message that is not ready. A slot is a number that
+// stands for a consumer in dispatchQueue.owners, where a pointer would take twice the memory.
+type ownership struct {
+	scheduler *scheduler
+	reports   *unackedReports
+
+	slots     []*consumer // indexed by slot - firstSlot; nil for a free slot
+	freeSlots []uint32
+}
+
+// consumerAt returns the consumer with a slot. REQUIRES: slot >= firstSlot.
+func (ow *ownership) consumerAt(slot uint32) *consumer { return ow.slots[slot-firstSlot] }
+
+// addConsumer gives a new consumer a place in ownership.slots.
+func (ow *ownership) addConsumer(c *consumer) {
+	if n := len(ow.freeSlots); n > 0 {
+		c.slot = ow.freeSlots[n-1]
+		ow.freeSlots = ow.freeSlots[:n-1]
+	} else {
+		c.slot = uint32(len(ow.slots)) + firstSlot
+		ow.slots = append(ow.slots, nil)
+	}
+	ow.slots[c.slot-firstSlot] = c
+	c.enlist()
+}
+
+// removeConsumer forgets a consumer. REQUIRES: it is detached and has nothing unacked.
+func (ow *ownership) removeConsumer(c *consumer) {
+	ow.slots[c.slot-firstSlot] = nil
+	ow.freeSlots = append(ow.freeSlots, c.slot)
+	c.delist()
+}
+
+// getter returns the placeholder consumer that owns the messages that a channel took from a queue
+// with Get.
+func (ow *ownership) getter(ch *channel, dq *dispatchQueue) *consumer {
+	if c := ch.getters[dq]; c != nil {
+		return c
+	}
+	c := &consumer{Consumer: Consumer{Channel: ch.id, Queue: dq.state.id}, queue: dq, channel: ch, forGet: true}
+	if ch.getters == nil {
+		ch.getters = map[*dispatchQueue]*consumer{}
+	}
+	ch.getters[dq] = c
+	ow.addConsumer(c)
+	return c
+}
+
+// assign gives an owner to the message that peek or firstReady returned. The argument l is the
+// message's priority level.
+func (ow *ownership) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
+	if id < l.cursor {
+		dq.requeued.delete(id)
+	} else if dq.order == nil { // With order by key, earlier messages may still be ready.
+		l.cursor = id + 1
+	}
+	ow.set(dq, id, owner)
+}
+
+// set records the owner of a message.
+func (ow *ownership) set(dq *dispatchQueue, id uint64, owner uint32) {
+	dq.owners.put(id, owner)
+	if dq.state.settings.limited() {
+		ow.reports.addBytes(dq, id)
+	}
+	if dq.order != nil {
+		ow.track(dq, id, owner)
+	}
+}
+
+// addUnacked counts a message that was given to a consumer.
+func (ow *ownership) addUnacked(c *consumer) {
+	c.unacked++
+	if !c.forGet {
+		c.channel.unacked++
+	}
+}
+
+// removeUnacked is the opposite of addUnacked: the consumer no longer holds the message.
+func (ow *ownership) removeUnacked(c *consumer) {
+	c.unacked--
+	if !c.forGet {
+		c.channel.unacked--
+		ow.scheduler.wake(c.channel)
+	}
+	if !c.detached {
+		ow.scheduler.joinServiceQueue(c)
+	} else if c.unacked == 0 {
+		ow.removeConsumer(c)
+	}
+}
+
+// forget drops the dispatcher's state for messages that have left the queue. It adds those that were
+// settling to the reasons, unless these are nil.
+func (ow *ownership) forget(dq *dispatchQueue, r entry.Range, reasons *figures.Removed) {
+	dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
+		ow.reports.subtractBytes(dq, id)
+		ow.release(owner)
+		if owner == pausing {
+			dq.paused--
+		} else if reasons != nil && isSettling(owner) {
+			reasons[owner-firstSettling]++
+		}
+	})
+	if dq.requeued.live > 0 {
+		dq.requeued.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint8) {})
+	}
+	if dq.order != nil {
+		dq.order.forget(uint64(r.First), uint64(r.Last))
+	}
+}
+
+// release updates the counts of a consumer whose message has left the queue. Usually the
+// message was in the state "settling" and has no consumer. The message still has a consumer if it
+// was removed by a purge, by a dependent ack, or by an op submitted to an earlier leader.
+func (ow *ownership) release(owner uint32) {
+	if owner >= firstSlot {
+		ow.removeUnacked(ow.consumerAt(owner))
+	}
+}
+
+// takeFrom finds the messages that are in the ranges and are held by a channel. It puts each message
+// in the given state (settling or requeuing), and passes the message's id to the callback. dq may be nil.
+func (ow *ownership) takeFrom(ch ChannelID, dq *dispatchQueue, ranges []entry.Range, to uint32, taken func(id uint64)) {
+	if dq == nil {
+		return
+	}
+	for _, r := range ranges {
+		dq.owners.update(uint64(r.First), uint64(r.Last), func(id uint64, owner *uint32) bool {
+			if *owner < firstSlot {
+				if *owner == settlingAs(figures.Acked) && isSettling(to) {
+					*owner = to // Resubmitted did not know the reason.
+				}
+				return true
+			}
+			if c := ow.consumerAt(*owner); c.channel.id == ch {
+				*owner = to
+				if dq.order != nil && !isSettling(to) {
+					ow.track(dq, id, to)
+				}
+				ow.removeUnacked(c)
+				taken(id)
+			}
+			return true
+		})
+	}
+}
