@@ -28,7 +28,7 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 		t.Helper()
 		b.Metadata().View(func(s *topology.State) {
 			for id := entry.GroupID(1); id <= groups; id++ {
-				if n := s.QueuesIn(id); n != want {
+				if n := s.Registry().QueuesIn(id); n != want {
 					t.Errorf("group %d has %d queues, want %d", id, n, want)
 				}
 			}

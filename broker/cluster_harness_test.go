@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -142,16 +143,16 @@ func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (firs
 // enter adds a member to the cluster without starting its broker.
 func (c *testCluster) enter(name string) {
 	c.T.Helper()
-	err := c.Brokers["b1"].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
+	err := c.Brokers["b1"].Metadata().ChangeMembers(c.T.Context(), func(m *memberlist.Members) (*memberlist.Members, error) {
 		return placement.Join(m, name, bt.FreeAddress(c.T), 12345)
 	})
 	bt.Must(c.T, err)
 }
 
 // changeMembers asks the named broker to change the cluster's members.
-func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
+func (c *testCluster) changeMembers(by string, change func(*memberlist.Members)) {
 	c.T.Helper()
-	err := c.Brokers[by].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
+	err := c.Brokers[by].Metadata().ChangeMembers(c.T.Context(), func(m *memberlist.Members) (*memberlist.Members, error) {
 		next := m.NextVersion()
 		change(next)
 		return next, nil

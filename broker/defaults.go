@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -15,7 +16,7 @@ func (c Config) validateDefaults() error {
 	if !slices.Contains([]string{"", "classic", "quorum", "stream"}, c.DefaultQueueType) {
 		return setting.Errorf("default-queue-type", "default queue type %q: want classic, quorum or stream", c.DefaultQueueType)
 	}
-	if problem := topology.CheckName(c.ClusterName); c.ClusterName != "" && problem != "" {
+	if problem := objects.CheckName(c.ClusterName); c.ClusterName != "" && problem != "" {
 		return setting.Errorf("cluster-name", "cluster name: %s", problem)
 	}
 	return nil

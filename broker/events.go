@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
@@ -113,7 +114,7 @@ func (b events) OnPolicies(queues []*topology.Queue) {
 func (b events) OnTracing(vhosts []string) { b.tap.SetFirehoses(vhosts) }
 
 // OnMembers applies a change of the cluster's members, which may add queue groups.
-func (b events) OnMembers(m *topology.Members) {
+func (b events) OnMembers(m *memberlist.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)
 	b.checkMajoritySoon()   // A new member may be unreachable from the beginning.

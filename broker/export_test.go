@@ -28,6 +28,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
@@ -188,9 +189,9 @@ func (b *Broker) AnswerDuringStop(question string) <-chan []byte {
 // withoutServer drops the events that need the broker's own AMQP server.
 type withoutServer struct{ events }
 
-func (withoutServer) OnDeleted(_, _ []string)      {}
-func (withoutServer) OnPolicies([]*topology.Queue) {}
-func (withoutServer) OnMembers(*topology.Members)  {}
+func (withoutServer) OnDeleted(_, _ []string)       {}
+func (withoutServer) OnPolicies([]*topology.Queue)  {}
+func (withoutServer) OnMembers(*memberlist.Members) {}
 
 // Tuning holds the settings that tests can change but users can't.
 type Tuning struct {

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -86,7 +87,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	for what, err := range map[string]error{
 		"delete": deleted, "purge": purged, "declare": declared,
 		"delete an exchange": change(topology.AppendDeleteExchange(raftgroup.TakeOps(), "/", "amq.topic", false)),
-		"delete a user":      change(topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest)),
+		"delete a user":      change(topology.AppendDeleteUser(raftgroup.TakeOps(), users.Guest)),
 		"delete a vhost":     change(topology.AppendDeleteVhost(raftgroup.TakeOps(), "/")),
 	} {
 		testsupport.ExpectError(t, what, err, context.Canceled)

@@ -19,7 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -75,7 +75,7 @@ func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	c := startFormedCluster(t, 2)
 	c.Join("b3")
 	c.Eventually("b3 to become a voter, and b2 to announce its first address", func() bool {
-		return c.Brokers["b1"].Layout().Members().Member(3).State == topology.Active && len(c.Brokers["b1"].Layout().Members().Member(2).Announced) > 0
+		return c.Brokers["b1"].Layout().Members().Member(3).State == memberlist.Active && len(c.Brokers["b1"].Layout().Members().Member(2).Announced) > 0
 	})
 	c.Stop("b2", "b3")
 	b2, b3 := c.Configs["b2"], c.Configs["b3"]
@@ -109,7 +109,7 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	}
 	c.Eventually("the stored members to be restored", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
 	for i, m := range b.Metadata().Members().Brokers {
-		if m.Number != uint64(i+1) || m.State != topology.Active || m.RaftID() != c.Brokers[m.Name].Layout().ID() || len(m.AMQP) == 0 {
+		if m.Number != uint64(i+1) || m.State != memberlist.Active || m.RaftID() != c.Brokers[m.Name].Layout().ID() || len(m.AMQP) == 0 {
 			t.Errorf("the member is %+v, want it active, with its number, raft id and AMQP address", m)
 		}
 	}

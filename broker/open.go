@@ -25,6 +25,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -113,7 +114,7 @@ func (b *Broker) clusterConfig(layout *placement.Layout, endpoint *membership.En
 	return config
 }
 
-func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, keep func(*topology.Members) error) *membership.Member {
+func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, keep func(*memberlist.Members) error) *membership.Member {
 	return membership.New(membership.Config{
 		Life: b.life, Endpoint: b.endpoint, Layout: b.layout, Cluster: b.cluster, Metadata: store, Replicas: replicas, KeepMembers: keep,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Logger: b.logger, MemoryQueueGrace: b.config.MemoryQueueGrace,
@@ -123,7 +124,7 @@ func (b *Broker) newMember(store *metadata.Store, replicas membership.Replicas, 
 
 // openGateways creates a gateway for each of the cluster's groups, local or remote, that has none yet.
 // It also updates the number of voters in the existing gateways.
-func (b *Broker) openGateways(m *topology.Members) {
+func (b *Broker) openGateways(m *memberlist.Members) {
 	open := func(id entry.GroupID, voters int) {
 		if w := b.gateways.Get(id); w != nil {
 			w.SetVoters(voters)

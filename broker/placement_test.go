@@ -13,7 +13,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -45,7 +45,7 @@ func brokerName(number uint64) string { return fmt.Sprint("b", number) }
 // place moves the group's replicas to these brokers.
 func (c *moveTest) place(brokers ...uint64) {
 	c.T.Helper()
-	c.changeMembers(c.Running()[0], func(m *topology.Members) {
+	c.changeMembers(c.Running()[0], func(m *memberlist.Members) {
 		p := &m.Groups[bt.FirstGroup]
 		p.Before, p.Brokers = p.Brokers, brokers
 	})

@@ -160,7 +160,7 @@ func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 	}
 	bt.Must(t, b.Source().Resize(t.Context(), 0, 2))
 	c.Eventually("the queues to be spread", func() (done bool) {
-		b.Metadata().View(func(s *topology.State) { done = !s.Members().Spreading && len(s.Relocating()) == 0 })
+		b.Metadata().View(func(s *topology.State) { done = !s.Members().Spreading && len(s.Registry().Relocating()) == 0 })
 		return done
 	})
 	var kept []*topology.Queue

@@ -12,7 +12,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -97,7 +97,7 @@ func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 	for _, b := range c.Brokers {
 		b.BeforeDroppingReplica(func() error { return errors.New("killed here") })
 	}
-	c.changeMembers("b1", func(m *topology.Members) { m.Replicas = 1 })
+	c.changeMembers("b1", func(m *memberlist.Members) { m.Replicas = 1 })
 	c.Eventually("the group to have one replica", func() bool {
 		p := c.Brokers["b1"].Layout().Members().Groups[bt.FirstGroup]
 		return len(p.Brokers) == 1 && len(p.Before) == 0
@@ -123,13 +123,13 @@ func TestRemovalSucceedsDespiteNeverStartedMember(t *testing.T) {
 func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 5)
-	c.changeMembers("b1", func(m *topology.Members) {
+	c.changeMembers("b1", func(m *memberlist.Members) {
 		m.Groups[bt.FirstGroup].Brokers, m.Groups[bt.FirstGroup].Before = []uint64{2, 5, 1}, m.Groups[bt.FirstGroup].Brokers
 	})
 	c.AwaitReplicas(3)
 	c.Stop("b2")
 	c.Eventually("b2 to become unreachable", func() bool { return !c.Reaches("b1", "b2") })
-	c.changeMembers("b1", func(m *topology.Members) {
+	c.changeMembers("b1", func(m *memberlist.Members) {
 		b := &m.Brokers[1]
 		b.RaftIDs = append(slices.Clone(b.RaftIDs), 0b10<<62|1<<56|4711)
 	})
@@ -153,7 +153,7 @@ func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 			return nil
 		})
 	}
-	c.changeMembers("b1", func(m *topology.Members) { m.Replicas = 1 })
+	c.changeMembers("b1", func(m *memberlist.Members) { m.Replicas = 1 })
 	c.awaitOneLog()
 	p := bt.Confirming(t, c.Address("b1"))
 	p.Declare("q", bt.DurableQueue)

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/seed"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Seed describes the first user and vhost of a new cluster, like RabbitMQ's default_… settings. The
@@ -32,12 +33,12 @@ type Seed struct {
 }
 
 // firstUser returns the first user and its permissions, with the defaults filled in.
-func (c Config) firstUser() (topology.User, topology.Permission) {
-	s, u := c.Seed, topology.User{Name: cmp.Or(c.AdminUser, topology.Guest)}
+func (c Config) firstUser() (users.User, users.Permission) {
+	s, u := c.Seed, users.User{Name: cmp.Or(c.AdminUser, users.Guest)}
 	if s.Tags != "-" {
-		u.Tags = strings.FieldsFunc(cmp.Or(s.Tags, topology.Administrator), func(r rune) bool { return r == ',' || r == ' ' })
+		u.Tags = strings.FieldsFunc(cmp.Or(s.Tags, users.Administrator), func(r rune) bool { return r == ',' || r == ' ' })
 	}
-	return u, topology.Permission{
+	return u, users.Permission{
 		User: u.Name, Vhost: cmp.Or(s.Vhost, "/"), Configure: cmp.Or(s.Configure, ".*"), Write: cmp.Or(s.Write, ".*"), Read: cmp.Or(s.Read, ".*"),
 	}
 }
@@ -50,10 +51,10 @@ func (c Config) validateSeed() error {
 	switch {
 	case c.Seed.GuestPassword != "" && (c.AdminUser != "" || c.Seed.NoGuest):
 		return setting.Errorf("guest-password", "guest password: there is no guest, because an admin user or no-guest is given")
-	case u.Name == topology.Guest && !u.HasTag(topology.Administrator):
+	case u.Name == users.Guest && !u.HasTag(users.Administrator):
 		return setting.Errorf("default-tags", "default tags: guest needs the tag administrator; choose another name for the first user")
 	}
-	problem := cmp.Or(topology.CheckUser(&u), topology.CheckVhost(&topology.Vhost{Name: permission.Vhost}), topology.CheckPermission(&permission))
+	problem := cmp.Or(users.CheckUser(&u), topology.CheckVhost(&topology.Vhost{Name: permission.Vhost}), users.CheckPermission(&permission))
 	if problem != "" {
 		return fmt.Errorf("the first user or vhost: %s", problem)
 	}
@@ -93,12 +94,12 @@ func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 func (b *Broker) warnOfLateSeed() {
 	c, late := b.config, false
 	b.metadata.View(func(t *topology.State) {
-		late = (c.AdminUser != "" && t.User(c.AdminUser) == nil) ||
-			(cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.GuestHasDefaultPassword())
+		late = (c.AdminUser != "" && t.Users().Named(c.AdminUser) == nil) ||
+			(cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.Users().GuestHasDefaultPassword())
 	})
 	if late {
 		b.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use mirrormq rabbitmqctl add_user or change_password",
-			"user", cmp.Or(c.AdminUser, topology.Guest))
+			"user", cmp.Or(c.AdminUser, users.Guest))
 	}
 }
 
@@ -110,7 +111,7 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 		if file, err = c.readDefinitions(); err != nil {
 			return setting.AboutFlag("load-definitions", err)
 		}
-		definesGuest = slices.ContainsFunc(file.File.Users, func(u definitions.Defined[definitions.User]) bool { return u.Is.Name == topology.Guest })
+		definesGuest = slices.ContainsFunc(file.File.Users, func(u definitions.Defined[definitions.User]) bool { return u.Is.Name == users.Guest })
 	}
 	err = retryOnTimeout(func() (err error) {
 		if err := b.nameCluster(ctx); err != nil { // The definitions may start federation links, which use the name.

@@ -24,6 +24,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 	"github.com/mirrormq/mirrormq/log"
@@ -39,7 +40,7 @@ type simBroker struct {
 	// files holds simData: incoming checkpoints, the peers' incarnations, and streams. A real system call would let
 	// the runtime run other goroutines, at a moment that the seed doesn't decide.
 	files   *memdisk.Mount
-	members *topology.Members // the members known to the broker's last process; nil before format level 1
+	members *memberlist.Members // the members known to the broker's last process; nil before format level 1
 	// The flag "founder" marks an initial member, and "joins" marks a broker that joins the running
 	// cluster. The flag "asks" is set while that broker's join request is pending.
 	founder, joins, asks bool

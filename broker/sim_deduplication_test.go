@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -56,7 +57,7 @@ func (c *simRepeater) configure(p *simProcess) {
 	if c.configured || !c.s.chance(10) {
 		return
 	}
-	ops, err := topology.AppendPutPolicy(raftgroup.TakeOps(), &topology.Policy{
+	ops, err := topology.AppendPutPolicy(raftgroup.TakeOps(), &policies.Policy{
 		Vhost: "/", Name: "once", Pattern: "^q", ApplyTo: "queues",
 		Definition: amqp.Table{"message-deduplication": true, "cache-size": int64(queue.MaxKeys), "deduplication-header": "of-queue"},
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -58,7 +59,7 @@ func (v *simDevices) serve(p *simProcess) *mqttserver.Server {
 		Settings: transport.Settings{
 			Broker: p.of.name, MaxMessage: 1 << 20, MaxProperties: 1 << 10,
 			Authenticate: func(context.Context, login.Credentials) (*login.Identity, error) {
-				return login.Internal(b.metadata.View, topology.Operator), nil
+				return login.Internal(b.metadata.View, users.Operator), nil
 			},
 		},
 	})

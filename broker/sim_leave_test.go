@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // leave asks for a broker to be removed once its replicas have moved, or cancels such a request. Only
@@ -15,9 +15,9 @@ func (s *simulation) leave(by *simProcess, name string) {
 	stays := s.chance(4)
 	s.counts.leaves++
 	s.tell("%s requests the removal of %s; cancels a pending removal instead: %v", by.of.name, name, stays)
-	by.changeMembers(func(m *topology.Members) (*topology.Members, error) {
+	by.changeMembers(func(m *memberlist.Members) (*memberlist.Members, error) {
 		for i := range m.Brokers {
-			if b := &m.Brokers[i]; b.State == topology.Draining {
+			if b := &m.Brokers[i]; b.State == memberlist.Draining {
 				if stays {
 					return placement.Undrain(m, b.Name)
 				}
@@ -31,9 +31,9 @@ func (s *simulation) leave(by *simProcess, name string) {
 	})
 }
 
-func countActive(m *topology.Members) (n int) {
+func countActive(m *memberlist.Members) (n int) {
 	for i := range m.Brokers {
-		if m.Brokers[i].State == topology.Active {
+		if m.Brokers[i].State == memberlist.Active {
 			n++
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -48,12 +48,12 @@ func (s *simulation) playPart() {
 	}
 	s.playFor(2 * time.Second)
 	for _, part := range [][2]*simBroker{{other, alone}, {alone, other}} {
-		part[0].process.changeMembers(func(m *topology.Members) (*topology.Members, error) {
+		part[0].process.changeMembers(func(m *memberlist.Members) (*memberlist.Members, error) {
 			return placement.Drain(m, part[1].name, true)
 		})
 	}
 	s.until(15*time.Second, "the majority removes a broker", func() string {
-		if !slices.ContainsFunc(other.process.broker.metadata.Members().Brokers, func(b topology.Member) bool { return b.State == topology.Removed }) {
+		if !slices.ContainsFunc(other.process.broker.metadata.Members().Brokers, func(b memberlist.Member) bool { return b.State == memberlist.Removed }) {
 			return "no broker is removed"
 		}
 		return ""
@@ -64,7 +64,7 @@ func (s *simulation) playPart() {
 	}
 	known := other.process.broker.metadata.Members()
 	for i := range known.Brokers {
-		if b := &known.Brokers[i]; (b.State == topology.Removed) != (b.Name == alone.name) {
+		if b := &known.Brokers[i]; (b.State == memberlist.Removed) != (b.Name == alone.name) {
 			s.fatalf("broker %s is partitioned, and the others have the member list %+v, want only that broker removed", alone.name, known)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -20,7 +21,7 @@ func (s *simulation) changePolicy(by *simProcess) {
 	s.tell("%s changes the length policy, set: %v", by.of.name, limit)
 	ops := topology.AppendDeletePolicy(raftgroup.TakeOps(), "/", "short", false)
 	if limit {
-		policy := &topology.Policy{
+		policy := &policies.Policy{
 			Vhost: "/", Name: "short", Pattern: "^q0$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(s.plan.length)},
 		}
 		var err error

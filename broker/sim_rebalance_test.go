@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -30,7 +30,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	from, to := has[s.random.IntN(len(has))], lacks[s.random.IntN(len(lacks))]
 	s.counts.moves++
 	s.tell("%s asks to move a copy of group %d from broker %d to broker %d", by.of.name, g, from, to)
-	by.changeMembers(func(m *topology.Members) (*topology.Members, error) {
+	by.changeMembers(func(m *memberlist.Members) (*memberlist.Members, error) {
 		p := m.Groups[g]
 		if len(p.Before) > 0 || !slices.Contains(p.Brokers, from) || slices.Contains(p.Brokers, to) {
 			return nil, nil
@@ -44,7 +44,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 }
 
 // changeMembers requests a change of the member list, with a timeout, as an operator would.
-func (p *simProcess) changeMembers(change func(*topology.Members) (*topology.Members, error)) {
+func (p *simProcess) changeMembers(change func(*memberlist.Members) (*memberlist.Members, error)) {
 	go func() {
 		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
 		defer cancel()
@@ -67,7 +67,7 @@ func (b *simBroker) join() {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
-			err := p.broker.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+			err := p.broker.metadata.ChangeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 				return placement.Join(m, b.name, b.name, uint64(b.incarnation))
 			})
 			cancel()
@@ -131,7 +131,7 @@ func (p simReplicas) Forget(id entry.GroupID, reached entry.Position) error {
 	}
 }
 
-func (p *simProcess) keepMembers(m *topology.Members) error {
+func (p *simProcess) keepMembers(m *memberlist.Members) error {
 	return p.played("keeps members", func() error {
 		p.of.members = m
 		return nil

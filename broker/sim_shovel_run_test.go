@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -108,9 +108,9 @@ func TestSimulatedShovelsLeaveALostBrokerInTime(t *testing.T) {
 func TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce(t *testing.T) {
 	withShovels(t, 1, 3, func(s *simulation) {
 		b, others := s.topologyLeader(false)
-		b.process.changeMembers(func(m *topology.Members) (*topology.Members, error) { return placement.Drain(m, b.name, false) })
+		b.process.changeMembers(func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Drain(m, b.name, false) })
 		s.awaitShovels(2*time.Second, others)
-		b.process.changeMembers(func(m *topology.Members) (*topology.Members, error) { return placement.Undrain(m, b.name) })
+		b.process.changeMembers(func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Undrain(m, b.name) })
 		s.awaitShovels(25*time.Second, s.brokers) // A new topology leader would restart the wait before shovels move.
 		b, others = s.topologyLeader(true)
 		b.process.stop()

@@ -11,7 +11,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // simShovels gives each broker a real links.Engine. The shovels move no messages. A shovel counts as
@@ -67,7 +69,7 @@ func (c simShovelConn) Close() error {
 
 // put stores a shovel through the given broker, or deletes it if the value is "". It does not wait.
 func (v *simShovels) put(by *simProcess, name, value string) {
-	p := topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: name, Value: value, Owner: topology.Guest}
+	p := parameters.Parameter{Vhost: "/", Component: parameters.ShovelComponent, Name: name, Value: value, Owner: users.Guest}
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 2*time.Second)
 		defer cancel()
@@ -87,8 +89,8 @@ func (v *simShovels) on(b *simBroker) (n int) {
 
 // spreadOver returns "" if exactly the stored shovels run, spread evenly over the given brokers.
 func (v *simShovels) spreadOver(brokers []*simBroker) string {
-	var stored []topology.Parameter
-	brokers[0].process.broker.metadata.View(func(s *topology.State) { stored = s.Parameters() })
+	var stored []parameters.Parameter
+	brokers[0].process.broker.metadata.View(func(s *topology.State) { stored = s.Parameters().All() })
 	for _, p := range stored {
 		if at := v.running[p.Name]; at == nil || !slices.Contains(brokers, at.of) {
 			return "none of the expected brokers runs shovel " + p.Name

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -453,7 +453,7 @@ func (s *simulation) until(limit time.Duration, what string, holds func() string
 }
 
 func (s *simulation) settled() string {
-	var members *topology.Members
+	var members *memberlist.Members
 	for _, b := range s.brokers {
 		p := b.process
 		if p == nil || p.stopping || p.paused {

@@ -7,7 +7,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // A broker that has missed a drain takes an undrain for needless. If it reported success, the other
@@ -20,7 +20,7 @@ func TestAStaleBrokerReportsNoFalseSuccessToAnOperator(t *testing.T) {
 	bt.DeclareQueue(t, bt.OpenChannel(t, bt.Dial(t, c.Address(stale))), "q", nil)
 	group := bt.GroupOf(t, c.Brokers[stale], "q")
 	isDraining := func() bool {
-		return c.Brokers[leader].Metadata().Members().Named(drained).State == topology.Draining
+		return c.Brokers[leader].Metadata().Members().Named(drained).State == memberlist.Draining
 	}
 
 	c.dropRaftFrom(leader, stale)

@@ -122,7 +122,7 @@ func (b *Broker) restartAsStandby(ctx context.Context) {
 func (b *Broker) keepSessionKey(ctx context.Context) {
 	var key string
 	for base.Sleep(ctx, time.Second) == nil {
-		b.metadata.View(func(s *topology.State) { key = s.SessionKey() })
+		b.metadata.View(func(s *topology.State) { key = s.Users().SessionKey() })
 		if key != "" {
 			return
 		}

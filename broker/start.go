@@ -167,7 +167,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	// OnMembers runs under the topology's lock. So no client can cache a route with an outdated number of replicas.
 	b.metadata.View(func(s *topology.State) {
 		b.messaging = service
-		b.tap.SetFirehoses(s.TracingVhosts())
+		b.tap.SetFirehoses(s.Parameters().TracingVhosts())
 		service.SetReplicas(b.layout.PresentReplicas())
 	})
 	b.operations.Traces.Begin()

@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -26,10 +27,10 @@ func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	b.SetReady()
 	api := httpserver.New(httpserver.Config{Source: b.Source(), Metrics: metrics.NewRegistry()})
 	call := func(method, path string, body, result any) int {
-		status, _ := api.Call(t.Context(), topology.Operator, method, path, body, result)
+		status, _ := api.Call(t.Context(), users.Operator, method, path, body, result)
 		return status
 	}
-	call("PUT", "users/root", map[string]string{"password": "toor", "tags": topology.Administrator}, nil)
+	call("PUT", "users/root", map[string]string{"password": "toor", "tags": users.Administrator}, nil)
 	ended := make(chan int, 2)
 	for _, name := range []string{"root", "guest"} {
 		go func() { ended <- call("DELETE", "users/"+name, nil, nil) }()
@@ -145,8 +146,8 @@ func (d *deletingCore) View(f func(*topology.State)) {
 func TestDeletingUserDuringHandshakeRefusesConnection(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
-	ops := topology.AppendPutUser(raftgroup.TakeOps(), topology.User{Name: "u", PasswordHash: topology.HashPassword([]byte("salt"), "u")})
-	_, err := b.Metadata().Change(t.Context(), topology.AppendPutPermission(ops, topology.Permission{User: "u", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
+	ops := topology.AppendPutUser(raftgroup.TakeOps(), users.User{Name: "u", PasswordHash: users.HashPassword([]byte("salt"), "u")})
+	_, err := b.Metadata().Change(t.Context(), topology.AppendPutPermission(ops, users.Permission{User: "u", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
 	bt.Must(t, err)
 	f, address := serveMetadata(t, &deletingCore{Metadata: b.Metadata().ForClients(), then: func() {
 		if _, err := b.Metadata().Change(context.Background(), topology.AppendDeleteUser(raftgroup.TakeOps(), "u")); err != nil {
@@ -199,7 +200,7 @@ func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 		<-done
 	}
 	before := version()
-	sent(topology.AppendPutPermission(nil, topology.Permission{User: "u", Vhost: "/"}))
+	sent(topology.AppendPutPermission(nil, users.Permission{User: "u", Vhost: "/"}))
 	if version() <= before {
 		t.Errorf("the access version is %d after the checkpoint, want more than %d", version(), before)
 	}

@@ -23,13 +23,19 @@ const clientLibrary = "github.com/rabbitmq/amqp091-go"
 // ours is a list that matches every package of this module.
 var ours = []string{""}
 
+// topologyParts are packages from which package topology builds its state. They are as pure as that package.
+var topologyParts = []string{
+	"internal/model/users", "internal/model/policies", "internal/model/parameters", "internal/model/memberlist",
+	"internal/model/linkstate", "internal/model/matching", "internal/model/fieldvalue", "internal/model/objects",
+}
+
 // brokerRooms are the packages that make up a broker. Code that uses brokers only
 // over the network imports none of them.
-var brokerRooms = []string{
+var brokerRooms = append([]string{
 	"broker", "queue", "log", "replicate", "elect",
 	"internal/model/topology", "internal/backbone", "internal/model/entry", "internal/model/backupfile",
 	"internal/streamfiles",
-}
+}, topologyParts...)
 
 var arrows = []forbidden{
 	{[]string{"internal/model/entry"}, ours, false, "entry is the lowest layer"},
@@ -58,6 +64,7 @@ var arrows = []forbidden{
 	},
 	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},
 	{[]string{"queue", "internal/model/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
+	{topologyParts, []string{"internal/model/topology", "log", "replicate", "internal/backbone"}, false, "a part of the topology stands alone"},
 }
 
 // harness lists the packages that drive whole brokers. They belong to a higher layer than package
@@ -115,7 +122,11 @@ func checkPure(t *testing.T, s source, imported string) {
 	if s.test {
 		return
 	}
-	for _, banned := range pure[s.room] {
+	room := s.room
+	if within(room, topologyParts...) {
+		room = "internal/model/topology"
+	}
+	for _, banned := range pure[room] {
 		if imported == banned {
 			t.Errorf("%s imports %s: %s is pure (no I/O, clock, randomness)", s.path, imported, s.room)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // maxName is the length of the longest user name, in bytes.
@@ -78,7 +79,7 @@ func (c *Checker) config() *loginconf.Config {
 func (c *Checker) backend(name string) backend {
 	switch name {
 	case loginconf.Internal:
-		return users{c.Topology}
+		return internalUsers{c.Topology}
 	case loginconf.OAuth:
 		return c.Backends.tokens
 	}
@@ -167,7 +168,7 @@ func (c *Checker) canSkip(ctx context.Context, steps []loginconf.Step, given Cre
 	if r, is := c.backend(steps[0].Authn).(*remote); !is || !r.isDown() || !slices.Contains(steps, internalStep) {
 		return false
 	}
-	_, err := users{c.Topology}.login(ctx, given)
+	_, err := internalUsers{c.Topology}.login(ctx, given)
 	return err == nil
 }
 
@@ -302,7 +303,7 @@ func (c *Checker) admitPage(id *Identity, origin string) error {
 
 // Admit returns nil if the user may connect from remote.
 func (c *Checker) Admit(user string, remote net.Addr) error {
-	if user == topology.Guest && !c.remoteGuest.Load() && !peers.IsLoopback(remote) {
+	if user == users.Guest && !c.remoteGuest.Load() && !peers.IsLoopback(remote) {
 		return errLoopback
 	}
 	return nil
@@ -312,7 +313,9 @@ func (c *Checker) Admit(user string, remote net.Addr) error {
 func (c *Checker) AdmitRemoteGuest() {
 	c.remoteGuest.Store(true)
 	var exists, known bool
-	c.Topology(func(t *topology.State) { exists, known = t.User(topology.Guest) != nil, t.GuestHasDefaultPassword() })
+	c.Topology(func(t *topology.State) {
+		exists, known = t.Users().Named(users.Guest) != nil, t.Users().GuestHasDefaultPassword()
+	})
 	switch {
 	case known:
 		c.Log.Warn("guest can log in from other hosts, with the well-known password: create another administrator, and delete guest")

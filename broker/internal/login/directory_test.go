@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
@@ -65,7 +66,7 @@ func TestQueriesFailClosed(t *testing.T) {
 		checker, _ := checkerWith(t, map[string]string{
 			"auth_backends.1": "ldap", "auth_ldap.servers.1": "127.0.0.1", "auth_ldap.port": "1", "auth_ldap.queries.resource_access": c.query,
 		})
-		q := Question{Vhost: "/", Action: topology.Read, Kind: topology.QueueKind, Name: "a-q"}
+		q := Question{Vhost: "/", Action: users.Read, Kind: topology.QueueKind, Name: "a-q"}
 		if err := checker.backend("ldap").may(t.Context(), &Identity{Name: c.user}, q); answerOf(err) != c.want {
 			t.Errorf("%s for %s: got %v, want %s", c.query, c.user, err, c.want)
 		}

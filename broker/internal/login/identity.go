@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -24,7 +25,7 @@ type Identity struct {
 	checker *Checker // nil for an identity from Internal
 }
 
-// claims holds what the backends know about a user. Its JSON is stored with links: see topology.OutsideOwner.
+// claims holds what the backends know about a user. Its JSON is stored with links: see users.OutsideOwner.
 type claims struct {
 	Step      loginconf.Step
 	GivenTags []string `json:",omitempty"` // without the tags of an internal user, which may change
@@ -36,9 +37,9 @@ type claims struct {
 	Password string `json:",omitempty"`
 }
 
-// Internal returns the identity of one of the topology's users, or of topology.Operator.
+// Internal returns the identity of one of the topology's users, or of users.Operator.
 func Internal(view View, name string) *Identity {
-	return &Identity{Name: name, claims: claims{Step: internalStep}, rights: users{view}}
+	return &Identity{Name: name, claims: claims{Step: internalStep}, rights: internalUsers{view}}
 }
 
 // String returns the name, so that no log shows the rest.
@@ -53,7 +54,7 @@ func (id *Identity) HasOwnRights() bool { return id.Step.Authz != loginconf.Inte
 
 // Tags returns the user's present tags. REQUIRES: the topology's lock is not held.
 func (id *Identity) Tags() []string {
-	internal, is := id.rights.(users)
+	internal, is := id.rights.(internalUsers)
 	if !is {
 		return id.GivenTags
 	}
@@ -63,7 +64,7 @@ func (id *Identity) Tags() []string {
 // Question asks for a right. Without a Kind, it asks whether the user may enter the vhost.
 type Question struct {
 	Vhost  string
-	Action topology.Action
+	Action users.Action
 	Kind   topology.ResourceKind
 	Name   string
 	// Topic is set if the question is about a routing key of a topic exchange.
@@ -158,12 +159,12 @@ func (id *Identity) Encode() []byte {
 func (id *Identity) AsOwner() string {
 	kept := Identity{Name: id.Name, claims: id.claims}
 	kept.Password, kept.From = "", "127.0.0.1" // A link connects from inside the broker.
-	return topology.OutsideOwner(kept.Encode())
+	return users.OutsideOwner(kept.Encode())
 }
 
 // Owner returns the identity of a link's owner.
 func (c *Checker) Owner(owner string) (*Identity, error) {
-	if topology.IsOutsideOwner(owner) {
+	if users.IsOutsideOwner(owner) {
 		return c.Decode([]byte(owner))
 	}
 	return Internal(c.Topology, owner), nil

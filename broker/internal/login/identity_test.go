@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
@@ -23,10 +24,10 @@ func TestAnOwnerHoldsRightsButNoPasswordAndNoExpiry(t *testing.T) {
 		if got := strings.TrimSpace(id.AsOwner()); got != stored {
 			t.Errorf("got the owner %s, want %s", got, stored)
 		}
-		owner, err := c.Owner(topology.OutsideOwner([]byte(stored)))
+		owner, err := c.Owner(users.OutsideOwner([]byte(stored)))
 		testsupport.Must(t, err)
 		for name, want := range map[string]bool{"shop": true, "other": false} {
-			if got := may(t, owner, Question{Vhost: "/", Action: topology.Read, Kind: topology.QueueKind, Name: name}); got != want {
+			if got := may(t, owner, Question{Vhost: "/", Action: users.Read, Kind: topology.QueueKind, Name: name}); got != want {
 				t.Errorf("%s may read %s: got %t, want %t", stored, name, got, want)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	tl "github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
@@ -75,10 +76,10 @@ func TestScopesGiveRights(t *testing.T) {
 	issuer := tl.NewIssuer(t, "k")
 	checker, _ := checkerWith(t, issuer.Settings())
 	reads := func(vhost, name string) Question {
-		return Question{Vhost: vhost, Action: topology.Read, Kind: topology.QueueKind, Name: name}
+		return Question{Vhost: vhost, Action: users.Read, Kind: topology.QueueKind, Name: name}
 	}
 	topic := func(key string) Question {
-		return Question{Vhost: "/", Action: topology.Write, Kind: topology.ExchangeKind, Name: "x", Topic: true, Key: key}
+		return Question{Vhost: "/", Action: users.Write, Kind: topology.ExchangeKind, Name: "x", Topic: true, Key: key}
 	}
 	for _, c := range []struct {
 		user, scope string
@@ -100,7 +101,7 @@ func TestScopesGiveRights(t *testing.T) {
 		{"a", "write:*/x", topic("any"), false},
 		{"a", "write:*/x/eu.*", topic("eu.fr"), true},
 		{"a", "write:*/x/eu.*", topic("us.ny"), false},
-		{"a", "write:*/amq.default", Question{Vhost: "/", Action: topology.Write, Kind: topology.ExchangeKind}, true},
+		{"a", "write:*/amq.default", Question{Vhost: "/", Action: users.Write, Kind: topology.ExchangeKind}, true},
 	} {
 		id, err := logIn(t, checker, "", issuer.Token(c.user, c.scope))
 		testsupport.Must(t, err)
@@ -167,7 +168,7 @@ func FuzzAnEscapedNameMatchesOnlyItself(f *testing.F) {
 	f.Add("a*{vhost}/%2F+", "a")
 	f.Fuzz(func(t *testing.T, name, other string) {
 		s := scope{"read", "*", tokenClaims{"sub": name}.expand("{sub}"), "*"}
-		q := Question{Vhost: other, Action: topology.Read, Kind: topology.QueueKind, Name: name}
+		q := Question{Vhost: other, Action: users.Read, Kind: topology.QueueKind, Name: name}
 		if !s.allows(q) {
 			t.Errorf("%v refuses %q, want it allowed", s, name)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -20,14 +21,14 @@ var (
 	errNoUser   = foreign{errPassword}
 )
 
-// users is the backend of the topology's own users.
-type users struct{ view View }
+// internalUsers is the backend of the topology's own users.
+type internalUsers struct{ view View }
 
-func (b users) login(_ context.Context, given Credentials) (*Identity, error) {
-	var u *topology.User
+func (b internalUsers) login(_ context.Context, given Credentials) (*Identity, error) {
+	var u *users.User
 	var ok bool
 	b.view(func(s *topology.State) {
-		u, ok = s.User(given.User), s.VerifyPassword(given.User, given.Password) || given.vouched
+		u, ok = s.Users().Named(given.User), s.Users().VerifyPassword(given.User, given.Password) || given.vouched
 	})
 	switch {
 	case u == nil:
@@ -38,18 +39,18 @@ func (b users) login(_ context.Context, given Credentials) (*Identity, error) {
 	return &Identity{Name: u.Name, claims: claims{GivenTags: u.Tags}}, nil
 }
 
-func (b users) tags(name string) (tags []string) {
+func (b internalUsers) tags(name string) (tags []string) {
 	b.view(func(s *topology.State) {
-		if u := s.Actor(name); u != nil {
+		if u := s.Users().Actor(name); u != nil {
 			tags = u.Tags
 		}
 	})
 	return tags
 }
 
-func (users) waits(Question) bool { return false }
+func (internalUsers) waits(Question) bool { return false }
 
-func (b users) may(_ context.Context, id *Identity, q Question) error {
+func (b internalUsers) may(_ context.Context, id *Identity, q Question) error {
 	refusal := new(amqp.Error) // The view does nothing while the broker starts.
 	b.view(func(s *topology.State) {
 		switch {
@@ -73,7 +74,7 @@ func CheckFirstUser(name, password string) error {
 		return errors.New("admin user: a password is given, but no name")
 	case password == "":
 		return fmt.Errorf("admin user %q: no password", name)
-	case name == topology.Guest:
+	case name == users.Guest:
 		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
 	case len(name) > 255:
 		return errors.New("admin user: the name is longer than 255 bytes")

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -32,7 +33,7 @@ type channelQueue struct {
 	// deduplicates says whether the queue deduplicates under these policies. Its arguments never change.
 	deduplicates bool
 	early        bool // settlements may take effect before their fsync, under these policies
-	policies     *topology.Applied
+	policies     *policies.Applied
 	// moved is the answer of hasRelocated, for this value of Metadata.Relocations.
 	moved       bool
 	relocations uint64

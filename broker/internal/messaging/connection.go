@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -167,7 +167,7 @@ func (c *Connection) Renew(token string) *amqp.Error {
 		if declare.IsReplyQueue(s.queue.Name) {
 			continue
 		}
-		if refusal, is := errors.AsType[*amqp.Error](c.access.May(s.queue.Name, topology.Read)); is {
+		if refusal, is := errors.AsType[*amqp.Error](c.access.May(s.queue.Name, users.Read)); is {
 			s.channel.Fail(refusal)
 		}
 	}

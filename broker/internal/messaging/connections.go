@@ -218,7 +218,7 @@ func (s *Service) CloseOrphans(users, vhosts []string) {
 			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
 				deleted = "vhost '" + c.vhost + "' is deleted"
 			}
-			if !c.access.HasOwnRights() && (state.Actor(c.user) == nil || slices.Contains(users, c.user)) {
+			if !c.access.HasOwnRights() && (state.Users().Actor(c.user) == nil || slices.Contains(users, c.user)) {
 				deleted = "user '" + c.user + "' is deleted"
 			}
 		})

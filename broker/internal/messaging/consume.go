@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -87,7 +88,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	if m.Queue == declare.ReplyTo {
 		return ch.consumeReplyTo(ctx, m, started)
 	}
-	q, err := ch.Declarer.QueueFor(m.Queue, topology.Read)
+	q, err := ch.Declarer.QueueFor(m.Queue, users.Read)
 	if err != nil {
 		return err
 	}

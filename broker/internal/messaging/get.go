@@ -6,12 +6,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Get takes one message from a queue. The answer is Sink.AppendDelivery or Sink.AppendEmpty. If the
 // request fails later, the protocol must close the channel, which requeues a message that is on its way.
 func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
-	q, err := ch.Declarer.QueueFor(name, topology.Read)
+	q, err := ch.Declarer.QueueFor(name, users.Read)
 	if err != nil {
 		return err
 	}

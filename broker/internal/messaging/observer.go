@@ -6,7 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // ClientObserver learns of the beginning and the end of the clients' connections, channels and consumers. Its
@@ -52,7 +52,7 @@ func (r requester) Author() journal.Author {
 	}
 	_, remote := c.peer.Addresses()
 	if c.isLocalLink {
-		return journal.Author{User: topology.OwnerLabel(c.user), Address: remote.String(), Via: journal.ViaLink}
+		return journal.Author{User: users.OwnerLabel(c.user), Address: remote.String(), Via: journal.ViaLink}
 	}
 	return journal.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
 }

@@ -117,7 +117,7 @@ type limited struct {
 
 func (q *quota) limited() (l limited) {
 	l.vhost, l.user = topology.LimitOf{Name: q.client.vhost}, topology.LimitOf{User: true, Name: q.client.user}
-	q.service.metadata.View(func(s *topology.State) { l.ofVhost, l.ofUser = s.LimitsOf(l.vhost), s.LimitsOf(l.user) })
+	q.service.metadata.View(func(s *topology.State) { l.ofVhost, l.ofUser = s.Limits().Of(l.vhost), s.Limits().Of(l.user) })
 	return l
 }
 

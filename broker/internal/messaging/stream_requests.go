@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -19,7 +20,7 @@ import (
 
 // FindStream returns a stream on which the user has the given permission. Another kind of queue counts as
 // missing. Call it again when the permission must be checked again.
-func (ch *Channel) FindStream(name string, action topology.Action) (*topology.Queue, error) {
+func (ch *Channel) FindStream(name string, action users.Action) (*topology.Queue, error) {
 	q, err := ch.Declarer.QueueFor(name, action)
 	switch {
 	case err != nil:

@@ -55,7 +55,7 @@ func (s *Service) LimitedUses() map[topology.LimitOf]topology.Use {
 	uses := maps.Clone(s.usage.of)
 	s.usage.mu.Unlock()
 	s.metadata.View(func(state *topology.State) {
-		maps.DeleteFunc(uses, func(of topology.LimitOf, _ topology.Use) bool { return !state.LimitsOf(of).OfClients() })
+		maps.DeleteFunc(uses, func(of topology.LimitOf, _ topology.Use) bool { return !state.Limits().Of(of).OfClients() })
 	})
 	return uses
 }

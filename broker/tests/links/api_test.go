@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -103,11 +103,11 @@ func loadingShovel(t *testing.T) func(*broker.Config) {
 func TestLinksThatAreLoadedAtTheStartBelongToTheOperator(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, loadingShovel(t))
-	if l := listedAs(t, b, "s", apitypes.LinkRunning); l.Owner != topology.Operator {
+	if l := listedAs(t, b, "s", apitypes.LinkRunning); l.Owner != users.Operator {
 		t.Errorf("the link's owner is %q, want the operator", l.Owner)
 	}
-	bt.Request(t, b, bt.Guest, "PUT", "users/"+topology.Operator, `{"password":"p","tags":""}`, 400)
-	bt.Request(t, b, topology.Operator+":", "GET", "whoami", "", 401)
+	bt.Request(t, b, bt.Guest, "PUT", "users/"+users.Operator, `{"password":"p","tags":""}`, 400)
+	bt.Request(t, b, users.Operator+":", "GET", "whoami", "", 401)
 }
 
 func TestEveryBrokerListsALoadedLink(t *testing.T) {

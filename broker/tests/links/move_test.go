@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -197,7 +197,7 @@ func TestMovesAreCheckedBoundedAndHidden(t *testing.T) {
 			t.Errorf("%s shows a move, want none", path)
 		}
 	}
-	parameter := "parameters/" + topology.RecordComponent + "/%2f/hidden-0"
+	parameter := "parameters/" + parameters.RecordComponent + "/%2f/hidden-0"
 	bt.Request(t, b, bt.Guest, "PUT", parameter, `{"value":{}}`, 400)
 	bt.Request(t, b, bt.Guest, "DELETE", parameter, "", 404)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -26,9 +27,9 @@ func refusalsAbout(name string) []*amqp.Error {
 		topology.NoSuchVhost(name),
 		topology.NoPreviousQueue(),
 		topology.VhostRefused(name, name),
-		topology.AccessRefused(topology.Configure, topology.QueueKind, name, name, name),
-		topology.AccessRefused(topology.Write, topology.ExchangeKind, name, name, name),
-		topology.AccessRefused(topology.Read, topology.QueueKind, name, name, name),
+		topology.AccessRefused(users.Configure, topology.QueueKind, name, name, name),
+		topology.AccessRefused(users.Write, topology.ExchangeKind, name, name, name),
+		topology.AccessRefused(users.Read, topology.QueueKind, name, name, name),
 		topology.TopicRefused(name, name, name, name),
 		topology.QueueLocked(name, name),
 		topology.QueueInExclusiveUse(name, name),

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 )
 
 // streamFlags returns the flags that make "consume" read a stream.
@@ -64,7 +64,7 @@ func parsePosition(text string, now time.Time) (client.Position, error) {
 	if n, err := strconv.ParseUint(text, 10, 63); err == nil {
 		return client.AtOffset(int64(n)), nil
 	}
-	if age, is := topology.ParseAge(text); is {
+	if age, is := fieldvalue.ParseAge(text); is {
 		return client.AtTime(now.Add(-age)), nil
 	}
 	if t, err := time.Parse(time.RFC3339, text); err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -57,7 +58,7 @@ func capacityAdvice(v *apitypes.Cluster) string {
 	switch {
 	case v.QueuesToSpread > 0:
 		return fmt.Sprintf("the groups are uneven; to move %s to emptier ones: mirrormq move queues", ui.Plural(v.QueuesToSpread, "queue"))
-	case working > max(groups, smallCluster) && v.GroupsBy != string(topology.ByCluster):
+	case working > max(groups, smallCluster) && v.GroupsBy != string(memberlist.ByCluster):
 		return fmt.Sprintf("only %d of %d brokers can lead queues; to use all: mirrormq set groups %[2]d", groups, working)
 	}
 	return ""

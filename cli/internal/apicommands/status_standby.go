@@ -7,11 +7,11 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
-func isStandby(b *apitypes.Broker) bool { return b.State == string(topology.Standby) }
+func isStandby(b *apitypes.Broker) bool { return b.State == string(memberlist.Standby) }
 
 // printSites prints nothing for a cluster that has never had a standby.
 func printSites(p *ui.Lines, s ui.Style, v *apitypes.Sites) {

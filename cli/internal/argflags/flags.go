@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -158,7 +158,7 @@ func (f *boundFlag) checkText(text string) error {
 	case f.Kind == catalogue.Choice && f.Flag != "type" && f.Flag != "delayed-type": // RabbitMQ has more types.
 		return cmdline.OneOf(f.Flag, text, f.Choices...)
 	case f.Has(catalogue.Age):
-		if _, is := topology.ParseAge(text); !is {
+		if _, is := fieldvalue.ParseAge(text); !is {
 			return exit.Usagef("--%s %q: want a positive number and one of the units Y, M, D, h, m and s, such as 7D", f.Flag, text)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 )
 
 const referenceUsage = "--stream <stream> --reference <reference> [--vhost <vhost>]"
@@ -124,7 +124,7 @@ func (x *ctl) streamToChange(ctx context.Context, name, verb string) (q apitypes
 
 // setStreamRetention copies the other keys of the stream's policy, because only one policy applies.
 func setStreamRetention(ctx context.Context, x *ctl, args []string) error {
-	if _, ok := topology.ParseAge(args[1]); !ok {
+	if _, ok := fieldvalue.ParseAge(args[1]); !ok {
 		return badArgument("%s: want an age such as 7D (units: Y, M, D, h, m, s)", args[1])
 	}
 	x.say("Setting retention policy of stream queue %s to %s ...", args[0], args[1])

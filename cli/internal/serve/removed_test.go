@@ -9,19 +9,19 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestARemovedPodStaysUpAndUnready(t *testing.T) {
 	t.Parallel()
-	members, err := json.Marshal(topology.Members{
+	members, err := json.Marshal(memberlist.Members{
 		Version: 2, Cluster: 1, Next: 3, Replicas: 1, Founders: []string{"mq-0", "mq-1"},
-		Brokers: []topology.Member{
-			{Number: 1, Name: "mq-0", State: topology.Active, RaftIDs: []uint64{1}},
-			{Number: 2, Name: "mq-1", State: topology.Removed, RaftIDs: []uint64{2}},
+		Brokers: []memberlist.Member{
+			{Number: 1, Name: "mq-0", State: memberlist.Active, RaftIDs: []uint64{1}},
+			{Number: 2, Name: "mq-1", State: memberlist.Removed, RaftIDs: []uint64{2}},
 		},
-		Groups: []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1, 2}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
+		Groups: []memberlist.Placement{{Brokers: []uint64{1}, Founders: []uint64{1, 2}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 	})
 	testsupport.Must(t, err)
 	data := t.TempDir()

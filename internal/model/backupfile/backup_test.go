@@ -89,7 +89,7 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 		if b.Head.Broker != "b1" || *b.Head.Vhost != "/" || b.Head.Queue != nil || b.Head.Messages != 6 {
 			t.Errorf("%s: the head is %+v, want broker b1, vhost /, no queue and 6 messages", name, b.Head)
 		}
-		if q := b.Topology.Queue("/", "q2"); q == nil || q.ID != 2 || b.Topology.User("guest") == nil {
+		if q := b.Topology.Queue("/", "q2"); q == nil || q.ID != 2 || b.Topology.Users().Named("guest") == nil {
 			t.Errorf("%s: q2 is %+v, want a topology with queue id 2 and the user guest", name, q)
 		}
 	}

@@ -37,7 +37,7 @@ type Queue struct {
 // Summarize reads the rest of a backup. A nil error means that the backup is intact. The callback is
 // called with the number of messages read so far.
 func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
-	s := &Summary{Head: r.Head, Users: len(r.Topology.Users())}
+	s := &Summary{Head: r.Head, Users: len(r.Topology.Users().All())}
 	byID := make(map[entry.QueueID]*Queue)
 	for _, v := range r.Topology.Vhosts() {
 		s.Vhosts++
@@ -49,7 +49,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 			}
 		}
 	}
-	for _, q := range r.Topology.AllQueues() {
+	for _, q := range r.Topology.Registry().All() {
 		byID[q.ID] = &Queue{Vhost: q.Vhost, Name: q.Name}
 	}
 	s.Messages, s.Bytes = 0, 0 // Recount, leaving out queues that were deleted during the backup.

@@ -38,7 +38,7 @@ type Head struct {
 // backup with delayed messages, because that release would deliver them early. It must
 // also refuse a backup with a stream, even an empty one.
 func (h *Head) version(state *topology.State) byte {
-	if slices.ContainsFunc(state.UnsortedQueues(), (*topology.Queue).IsStream) {
+	if slices.ContainsFunc(state.Registry().Unsorted(), (*topology.Queue).IsStream) {
 		return backupVersion
 	}
 	if h.Delayed > 0 || h.Returned > 0 {

@@ -7,7 +7,7 @@
 // Then run `make generate` for docs/reference/arguments.md.
 //
 // Every broker reads the table when it applies a stored policy. So a change of a policy key's columns, or
-// of its trait Limit, needs a new format level: see topology.Policy.Revise for an example.
+// of its trait Limit, needs a new format level: see policies.Policy.Revise for an example.
 package catalogue
 
 import (

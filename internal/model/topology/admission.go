@@ -8,8 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// An admitted broker may route a publish before it knows that its topology is current. In return, no change is answered
-// until that broker has applied it, or until a later entry has ended the admission. Package freshness has the protocol.
+// A broker with an outdated topology could route a publish past a new binding. Asking the leader before each publish
+// would be slow, so the rare change of the topology waits instead. The log admits brokers, and a change is answered
+// only once every admitted broker has applied it, or has lost its admission. An admitted broker may therefore route
+// at once. This file stores the admissions, and package freshness has the protocol.
 
 // setAdmission replaces a broker's admission. The token 0 ends it.
 type setAdmission struct {

@@ -4,17 +4,13 @@ import (
 	"maps"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 )
-
-// maxName is the maximum length of a name, which is an AMQP short string.
-const maxName = 255
-
-func validName(name string) bool { return name != "" && len(name) <= maxName }
 
 type putVhost struct{ vhost Vhost }
 
 func (o putVhost) apply(s *State, _ *Effects) OpResult {
-	if !validName(o.vhost.Name) {
+	if !objects.ValidName(o.vhost.Name) {
 		return OpResult{Code: Invalid, Name: o.vhost.Name}
 	}
 	s.access++
@@ -42,10 +38,10 @@ func (o deleteVhost) apply(s *State, fx *Effects) OpResult {
 	for _, q := range h.queues {
 		fx.QueuesDeleted = append(fx.QueuesDeleted, q)
 	}
-	for _, u := range s.users {
-		delete(u.permissions, o.name)
-		maps.DeleteFunc(u.topics, func(k topicKey, _ *topicPermission) bool { return k.vhost == o.name })
-	}
+	s.users.DeleteVhost(o.name)
+	s.parameters.DeleteVhost(o.name)
+	s.limits.forget(LimitOf{Name: o.name})
+	delete(s.mqtt.byVhost, o.name)
 	delete(s.vhosts, o.name)
 	fx.VhostsDeleted = append(fx.VhostsDeleted, o.name)
 	return OpResult{}
@@ -62,7 +58,7 @@ func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	if old := h.exchanges[e.Name]; old != nil {
 		return OpResult{Code: Exists, Exchange: &old.Exchange}
 	}
-	if !validName(e.Name) || kinds[e.EffectiveKind()] == noKind {
+	if !objects.ValidName(e.Name) || kinds[e.EffectiveKind()] == noKind {
 		return OpResult{Code: Invalid, Name: e.Name}
 	}
 	e.Alternate = alternate(e.Arguments)
@@ -108,7 +104,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if old := h.queues[q.Name]; old != nil {
 		return OpResult{Code: Exists, Queue: old}
 	}
-	if !validName(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
+	if !objects.ValidName(q.Name) || q.ID == 0 || s.registry.byID[q.ID] != nil || q.Exclusive != (q.Owner != "") {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
 	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {
@@ -119,22 +115,15 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	}
 	if q.Exclusive {
 		q.Durable = false
-		if s.owned[q.Owner] == nil {
-			s.owned[q.Owner] = make(map[entry.QueueID]*Queue)
-		}
-		s.owned[q.Owner][q.ID] = q
 	}
-	s.ordinal++
-	q.ordinal = s.ordinal
+	s.registry.add(q)
 	q.in, q.stamp = new([]*binding), new(stamp)
-	q.policies = newPolicies(h.policies.ofQueue(q))
+	q.policies = newPolicies(policiesOf(q, &h.policies))
 	h.federated.noteQueue(q, q.Policies())
 	h.queues[q.Name] = q
 	h.ownQueues += boolInt(q.IsInternal())
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
-	s.queues[q.ID] = q
-	s.countInGroup(q, 1)
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
 	fx.noteQueue(q)
 	// The broker that declared the queue may not have seen all policies, or the current format level.
@@ -174,7 +163,7 @@ func (o bind) apply(s *State, fx *Effects) OpResult {
 	if r.Code != OK {
 		return r
 	}
-	if len(b.key) > maxName || CheckBinding(&b.source.Exchange, &o.binding) != nil {
+	if len(b.key) > objects.MaxName || CheckBinding(&b.source.Exchange, &o.binding) != nil {
 		return OpResult{Code: Invalid, Name: b.source.Name}
 	}
 	if !h.bind(b) {
@@ -218,8 +207,8 @@ type deleteVolatile struct {
 }
 
 func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
-	return s.removeAll(func(yield func(*Queue) bool) {
-		for _, q := range s.queues {
+	return s.vhosts.removeQueues(func(yield func(*Queue) bool) {
+		for _, q := range s.registry.byID {
 			if q.Volatile() && q.Broker == o.broker && q.Boot != o.boot && !yield(q) {
 				return
 			}
@@ -230,10 +219,10 @@ func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
 type deleteOwned struct{ owner string }
 
 func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
-	if len(s.owned[o.owner]) == 0 {
+	if len(s.registry.owned[o.owner]) == 0 {
 		return OpResult{Code: Missing, Name: o.owner}
 	}
-	return s.removeAll(maps.Values(s.owned[o.owner]), fx)
+	return s.vhosts.removeQueues(maps.Values(s.registry.owned[o.owner]), fx)
 }
 
 type deleteTransient struct{}

@@ -9,10 +9,9 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
-
-func sortedKeys(t amqp.Table) []string { return slices.Sorted(maps.Keys(t)) }
 
 // CheckNewQueue validates the arguments and properties of a new queue. It returns nil, or the same
 // 406 error as RabbitMQ 3.10. It reads the fields Vhost, Name, Arguments, Durable, Exclusive and
@@ -32,7 +31,7 @@ func CheckNewQueue(q *Queue) *amqp.Error {
 	}
 	for _, a := range catalogue.CheckedIn(queueType) {
 		if v, found := arguments[a.Name]; found && a.In(queueType) >= catalogue.Taken {
-			if term := checkValue(a, v, arguments); term != "" {
+			if term := fieldvalue.CheckArgument(a, v, arguments); term != "" {
 				return invalidArgument(a.Name, what, term)
 			}
 		}
@@ -110,93 +109,10 @@ func checkMatch(arguments amqp.Table) *amqp.Error {
 		case "all", "any", "all-with-x", "any-with-x":
 			return nil
 		}
-		return amqp.PreconditionFailed("Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", appendTerm(nil, v))
+		return amqp.PreconditionFailed("Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", fieldvalue.AppendTerm(nil, v))
 	default:
-		return amqp.PreconditionFailed("Invalid x-match field type %s (value %s); expected longstr", FieldType(v), appendTerm(nil, v))
+		return amqp.PreconditionFailed("Invalid x-match field type %s (value %s); expected longstr", fieldvalue.Type(v), fieldvalue.AppendTerm(nil, v))
 	}
-}
-
-// checkValue returns "" if a declaration may give the argument this value. Otherwise it returns the
-// Erlang term with which RabbitMQ's error text ends.
-func checkValue(a *catalogue.Argument, v any, arguments amqp.Table) string {
-	_, hasNeeded := arguments[a.Needs]
-	switch {
-	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v):
-	case a.Has(catalogue.AckQuorum):
-		if _, ok := AckQuorum(v); !ok {
-			return "invalid_ack_quorum"
-		}
-	case a.Has(catalogue.HeaderName):
-		return checkHeaderName(v)
-	case a.Kind.IsNumber():
-		return checkNumber(a, v)
-	case !hasType(a.Kind, v):
-		return unacceptable(v)
-	case !isChoice(a, v), a.Has(catalogue.Dependent) && !hasNeeded:
-		return strings.Replace(a.Refusal, "%v", fmt.Sprint(v), 1)
-	}
-	return ""
-}
-
-func checkNumber(a *catalogue.Argument, v any) string {
-	switch n, ok := amqp.Integer(v); {
-	case !ok:
-		return notInteger(v)
-	case n < 0 && a.Min >= 0:
-		return fmt.Sprintf("{value_negative,%d}", n)
-	case n == 0 && a.Min > 0 && a.Refusal == "":
-		return "{value_zero,0}"
-	case n >= 0 && n < a.Min:
-		return fmt.Sprintf(cmp.Or(a.Refusal, "{value_too_small,%v}"), n)
-	case a.Max != nil && n > *a.Max:
-		return fmt.Sprintf(cmp.Or(a.Refusal, "{value_too_large,%v}"), n)
-	}
-	return ""
-}
-
-// hasType reports whether v is a boolean for the kind Boolean, or a string for the other kinds that are no numbers.
-func hasType(kind catalogue.Kind, v any) bool {
-	if kind == catalogue.Boolean {
-		return isBool(v)
-	}
-	_, isText := v.(string)
-	return isText
-}
-
-// isChoice reports whether v is among the argument's choices, or is a valid age. It is true for all other texts.
-func isChoice(a *catalogue.Argument, v any) bool {
-	text, _ := v.(string)
-	if a.Has(catalogue.Age) {
-		_, valid := ParseAge(text)
-		return valid
-	}
-	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || (a.Also != "" && text == a.Also)
-}
-
-func isDigits(v any) bool {
-	text, _ := v.(string)
-	_, err := strconv.ParseUint(text, 10, 63)
-	return err == nil
-}
-
-func notInteger(v any) string { return fmt.Sprintf(`"expected integer, got %s"`, FieldType(v)) }
-
-func unacceptable(v any) string { return fmt.Sprintf("{unacceptable_type,%s}", FieldType(v)) }
-
-// AckQuorum parses an x-ack-quorum argument or header: "leader", "majority", "all", or a positive
-// number of replicas as an integer or a string. It returns any of the three words unchanged, and a
-// number as a decimal string.
-func AckQuorum(v any) (string, bool) {
-	if s, ok := v.(string); ok {
-		switch s {
-		case "leader", "majority", "all":
-			return s, true
-		}
-		n, err := strconv.Atoi(s)
-		return strconv.Itoa(n), err == nil && n > 0
-	}
-	n, ok := amqp.Integer(v)
-	return strconv.FormatInt(n, 10), ok && n > 0
 }
 
 // CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds its group's number of
@@ -216,20 +132,20 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	what := fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, q.Vhost)
 	if v, found := arguments["x-priority"]; found {
 		if _, ok := amqp.Integer(v); !ok {
-			return invalidArgument("x-priority", what, notInteger(v))
+			return invalidArgument("x-priority", what, fieldvalue.NotInteger(v))
 		}
 	}
 	if v, found := arguments["x-consumer-timeout"]; found {
-		if term := checkValue(catalogue.Named("x-consumer-timeout"), v, arguments); term != "" {
+		if term := fieldvalue.CheckArgument(catalogue.Named("x-consumer-timeout"), v, arguments); term != "" {
 			return invalidArgument("x-consumer-timeout", what, term)
 		}
 	}
-	if v, found := arguments["x-cancel-on-ha-failover"]; found && !isBool(v) {
-		return invalidArgument("x-cancel-on-ha-failover", what, unacceptable(v))
+	if v, found := arguments["x-cancel-on-ha-failover"]; found && !fieldvalue.IsBool(v) {
+		return invalidArgument("x-cancel-on-ha-failover", what, fieldvalue.Unacceptable(v))
 	}
 	if text, is := arguments["x-stream-offset"].(string); is && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
-		if _, isAge := ParseAge(text); !isAge {
-			return invalidArgument("x-stream-offset", what, fmt.Sprintf("{invalid_stream_offset_arg,{longstr,%s}}", appendTerm(nil, text)))
+		if _, isAge := fieldvalue.ParseAge(text); !isAge {
+			return invalidArgument("x-stream-offset", what, fmt.Sprintf("{invalid_stream_offset_arg,{longstr,%s}}", fieldvalue.AppendTerm(nil, text)))
 		}
 	}
 	foreign := "x-stream-offset"

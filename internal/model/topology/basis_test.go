@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -21,7 +23,7 @@ type cachedRoute struct {
 // the publish is refused.
 func computeRoute(s *State, exchange, key string) *cachedRoute {
 	x := s.Exchange("/", exchange)
-	if x == nil || s.CheckAccess("u", "/", Write, ExchangeKind, exchange) != nil || s.CheckTopics("u", Write, x, key) != nil {
+	if x == nil || s.CheckAccess("u", "/", users.Write, ExchangeKind, exchange) != nil || s.CheckTopics("u", users.Write, x, key) != nil {
 		return nil
 	}
 	r := new(cachedRoute)
@@ -81,23 +83,23 @@ func (d *driver) clientOp(r *rand.Rand) []byte {
 
 // admitU creates the vhost "/" and the user "u", who may publish there.
 func admitU() []byte {
-	ops := AppendPutUser(AppendPutVhost(nil, Vhost{Name: "/"}), User{Name: "u"})
-	return AppendPutPermission(ops, Permission{User: "u", Vhost: "/", Write: ".*"})
+	ops := AppendPutUser(AppendPutVhost(nil, Vhost{Name: "/"}), users.User{Name: "u"})
+	return AppendPutPermission(ops, users.Permission{User: "u", Vhost: "/", Write: ".*"})
 }
 
 // operatorOp returns a random op of the other kinds.
 func (d *driver) operatorOp(r *rand.Rand) []byte {
-	policy := Policy{Vhost: "/", Name: "p", Pattern: anyOf(r, "1", "2", "."), ApplyTo: "all"}
+	policy := policies.Policy{Vhost: "/", Name: "p", Pattern: anyOf(r, "1", "2", "."), ApplyTo: "all"}
 	policy.Definition = amqp.Table{"alternate-exchange": anyOf(r, "x1", "x3"), "max-length": int64(r.IntN(9))}
 	var relocate []byte
-	if queues := d.state.AllQueues(); len(queues) > 0 {
+	if queues := d.state.Registry().All(); len(queues) > 0 {
 		q := anyOf(r, queues...)
 		relocate = AppendRelocateQueue(nil, q.ID, q.Home(), Home{Group: anyOf[entry.GroupID](r, 1, 2), Next: anyOf[entry.GroupID](r, 0, 3)})
 	}
 	put := d.must(AppendPutPolicy(nil, &policy))
 	return anyOf(r, admitU(), admitU(), admitU(), admitU(), relocate, relocate, put, put, AppendDeletePolicy(nil, "/", "p", false),
-		AppendPutPermission(nil, Permission{User: "u", Vhost: "/", Write: "^x"}),
-		AppendPutTopicPermission(nil, TopicPermission{User: "u", Vhost: "/", Exchange: "amq.topic", Write: anyOf(r, "q1", ".*")}),
+		AppendPutPermission(nil, users.Permission{User: "u", Vhost: "/", Write: "^x"}),
+		AppendPutTopicPermission(nil, users.TopicPermission{User: "u", Vhost: "/", Exchange: "amq.topic", Write: anyOf(r, "q1", ".*")}),
 		AppendRaiseFormatLevel(nil, min(d.state.FormatLevel()+1, FormatLevel)),
 		anyOf(r, AppendDeleteUser(nil, "u"), AppendDeletePermission(nil, "u", "/"), AppendDeleteVhost(nil, "/")),
 		anyOf(r, AppendDeleteTransient(nil), appendDeleteVolatile(nil, "b", 0)))

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -314,21 +315,21 @@ func TestBehaviour06InvalidMatch(t *testing.T) {
 // RabbitMQ 3.10 doesn't name the refused action in the error text. Later versions and MirrorMQ do.
 func TestBehaviour07Permissions(t *testing.T) {
 	d := newDriver(t)
-	d.do(AppendPutUser(nil, User{Name: "limited", PasswordHash: HashPassword([]byte("salt"), "pw")}))
-	d.do(AppendPutPermission(nil, Permission{User: "limited", Vhost: "/", Configure: "^ok", Write: "^ok", Read: ""}))
+	d.do(AppendPutUser(nil, users.User{Name: "limited", PasswordHash: users.HashPassword([]byte("salt"), "pw")}))
+	d.do(AppendPutPermission(nil, users.Permission{User: "limited", Vhost: "/", Configure: "^ok", Write: "^ok", Read: ""}))
 	s := d.state
-	wantRefusal(t, "configure", s.CheckAccess("limited", "/", Configure, QueueKind, "q"), 403, channelFatal,
+	wantRefusal(t, "configure", s.CheckAccess("limited", "/", users.Configure, QueueKind, "q"), 403, channelFatal,
 		"ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'limited'")
-	wantRefusal(t, "write to the default exchange", s.CheckAccess("limited", "/", Write, ExchangeKind, ""), 403, channelFatal,
+	wantRefusal(t, "write to the default exchange", s.CheckAccess("limited", "/", users.Write, ExchangeKind, ""), 403, channelFatal,
 		"ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for user 'limited'")
-	wantRefusal(t, "read", s.CheckAccess("limited", "/", Read, QueueKind, "ok"), 403, channelFatal,
+	wantRefusal(t, "read", s.CheckAccess("limited", "/", users.Read, QueueKind, "ok"), 403, channelFatal,
 		"ACCESS_REFUSED - read access to queue 'ok' in vhost '/' refused for user 'limited'")
-	wantRefusal(t, "allowed", s.CheckAccess("limited", "/", Configure, QueueKind, "ok.q"), 0, false, "")
-	wantRefusal(t, "guest", s.CheckAccess("guest", "/", Write, ExchangeKind, "anything"), 0, false, "")
+	wantRefusal(t, "allowed", s.CheckAccess("limited", "/", users.Configure, QueueKind, "ok.q"), 0, false, "")
+	wantRefusal(t, "guest", s.CheckAccess("guest", "/", users.Write, ExchangeKind, "anything"), 0, false, "")
 	wantRefusal(t, "vhost", s.CheckVhost("limited", "/"), 0, false, "")
 	d.do(AppendPutVhost(nil, Vhost{Name: "other"}))
 	wantRefusal(t, "other vhost", s.CheckVhost("limited", "other"), 530, connectionFatal, "NOT_ALLOWED - access to vhost 'other' refused for user 'limited'")
-	if r := d.do(AppendPutPermission(nil, Permission{User: "limited", Vhost: "/", Configure: "("})); r.Code != Invalid {
+	if r := d.do(AppendPutPermission(nil, users.Permission{User: "limited", Vhost: "/", Configure: "("})); r.Code != Invalid {
 		t.Errorf("a permission that isn't a regular expression: %+v, want Invalid", r)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -65,7 +66,7 @@ func TestBrokerAcceptsExactlyTheValuesOfTheCatalogue(t *testing.T) {
 	for _, a := range catalogue.All() {
 		good, bad := samples(a)
 		for _, v := range good {
-			if a.PolicyKey != "" && !isPolicyValue(a, v) {
+			if a.PolicyKey != "" && !fieldvalue.SuitsPolicy(a, v) {
 				t.Errorf("a policy refuses %s = %v, which the catalogue allows", a.PolicyKey, v)
 			}
 		}

@@ -5,15 +5,12 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 const (
@@ -60,10 +57,7 @@ func (s *State) Snapshot() func(io.Writer) error {
 	var encoded bytes.Buffer
 	first := &checkpointWriter{w: &encoded}
 	s.checkpointTopology(first)
-	var snapshots []mqttSnapshot
-	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
-		snapshots = append(snapshots, s.vhosts[name].snapshotMQTT())
-	}
+	snapshots := s.mqtt.snapshots()
 	return func(to io.Writer) error {
 		if first.err != nil {
 			return first.err
@@ -93,7 +87,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	for _, name := range names {
 		h := s.vhosts[name]
 		w.record(AppendPutVhost(w.op, h.Vhost))
-		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
+		for _, p := range h.policies.Sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
 			w.recordChecked(AppendPutPolicy(w.op, &p))
 		}
 		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
@@ -102,16 +96,18 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 			}
 		}
 	}
-	queues := s.AllQueues()
+	queues := s.registry.All()
 	for _, q := range queues {
 		w.recordChecked(AppendDeclareQueue(w.op, q))
 		q.checkpointHome(w)
 	}
-	s.checkpointBindings(w, names, queues)
-	s.checkpointUsers(w)
-	s.checkpointLinks(w)
-	s.checkpointMigration(w)
-	s.checkpointJournal(w)
+	s.vhosts.checkpointBindings(w, names, queues)
+	checkpointUsers(w, &s.users)
+	s.limits.checkpoint(w) // Limits come after the queues, because a vhost may have more queues than its limit allows.
+	checkpointParameters(w, s.parameters)
+	checkpointLinks(w, s.links)
+	s.migration.checkpoint(w, s.parameters)
+	s.recorder.checkpoint(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
 		w.record(binary.AppendUvarint(b, s.sessions[id]))
@@ -138,17 +134,17 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	if s.definitions != "" {
 		w.record(AppendNoteDefinitions(w.op, s.definitions))
 	}
-	if s.topicKeys != (TopicKeys{}) {
-		w.record(AppendSetTopicKeys(w.op, s.topicKeys))
+	if s.mqtt.topicKeys != (TopicKeys{}) {
+		w.record(AppendSetTopicKeys(w.op, s.mqtt.topicKeys))
 	}
-	if s.sessionKey != "" {
-		w.record(AppendKeepSessionKey(w.op, s.sessionKey))
+	if key := s.users.SessionKey(); key != "" {
+		w.record(AppendKeepSessionKey(w.op, key))
 	}
 }
 
-// checkpointUsers writes users, permissions, topic permissions, limits and parameters.
-func (s *State) checkpointUsers(w *checkpointWriter) {
-	for _, u := range s.Users() {
+// checkpointUsers writes users, permissions and topic permissions.
+func checkpointUsers(w *checkpointWriter, s *users.State) {
+	for _, u := range s.All() {
 		w.record(AppendPutUser(w.op, *u))
 		if epoch := s.SessionEpoch(u.Name); epoch > 0 {
 			w.record(AppendRaiseSessionEpoch(w.op, u.Name, epoch))
@@ -160,13 +156,19 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 	for _, p := range s.TopicPermissions() {
 		w.record(AppendPutTopicPermission(w.op, p))
 	}
-	for _, of := range s.Limited() { // Limits come after the queues, because a vhost may have more queues than its limit allows.
-		limits := s.LimitsOf(of)
+}
+
+func (t *LimitTable) checkpoint(w *checkpointWriter) {
+	for _, of := range t.Limited() {
+		limits := t.Of(of)
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
 			w.record(AppendPutLimit(w.op, of, name, limits[name]))
 		}
 	}
-	for _, p := range s.Parameters() {
+}
+
+func checkpointParameters(w *checkpointWriter, s *parameters.State) {
+	for _, p := range s.All() {
 		if p.Owner == "" {
 			w.record(AppendPutParameter(w.op, p))
 		} else {
@@ -178,7 +180,7 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 // checkpointBindings writes bindings grouped by destination, with queues in the order of their
 // declaration. A leaf of a routing index (see leaf.go) lists its queues in the same order. So
 // Restore only has to append each queue to the leaf's list, which is cheap.
-func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
+func (vs vhosts) checkpointBindings(w *checkpointWriter, names []string, queues []*Queue) {
 	write := func(in []*binding) {
 		for _, b := range slices.SortedFunc(slices.Values(in), compareBindings) {
 			w.recordChecked(AppendBind(w.op, new(b.view())))
@@ -187,106 +189,10 @@ func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues 
 	for _, q := range queues {
 		write(*q.in)
 	}
-	for _, name := range vhosts {
-		h := s.vhosts[name]
+	for _, name := range names {
+		h := vs[name]
 		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
 			write(h.exchanges[x].in)
 		}
 	}
-}
-
-// Restore reads a checkpoint. It returns the reader's error, or an error that wraps ErrMalformed.
-func Restore(from io.Reader) (*State, error) {
-	r := bufio.NewReaderSize(from, 64<<10)
-	head := make([]byte, len(checkpointMagic)+1)
-	if _, err := io.ReadFull(r, head); err != nil {
-		return nil, cutShort(err)
-	}
-	if string(head) != checkpointMagic+string(rune(checkpointVersion)) {
-		return nil, fmt.Errorf("%w: checkpoint begins with %q", ErrMalformed, head)
-	}
-	applied, err := binary.ReadUvarint(r)
-	if err != nil {
-		return nil, badNumber(err)
-	}
-	s := empty()
-	fx := new(Effects)
-	var record bytes.Buffer
-	for n := uint64(0); ; n++ {
-		kind, err := r.ReadByte()
-		if err != nil {
-			return nil, cutShort(err)
-		}
-		size, err := binary.ReadUvarint(r)
-		if err != nil {
-			return nil, badNumber(err)
-		}
-		if opCode(kind) == opEnd {
-			if size != n {
-				return nil, fmt.Errorf("%w: checkpoint of %d records ends after %d", ErrMalformed, size, n)
-			}
-			break
-		}
-		if size > maxRecord {
-			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", ErrMalformed, n, size)
-		}
-		// Grow the buffer as bytes arrive, so that a corrupt length can't cause a large allocation.
-		record.Reset()
-		if _, err := io.CopyN(&record, r, int64(size)); err != nil {
-			return nil, cutShort(err)
-		}
-		if err := s.restoreRecord(opCode(kind), record.Bytes(), fx); err != nil {
-			return nil, fmt.Errorf("checkpoint record %d: %w", n, err)
-		}
-		fx.Reset()
-	}
-	if _, err := r.ReadByte(); err != io.EOF {
-		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
-	}
-	s.applied = applied // Set this last. Otherwise putUser would use the applied index as each user's session epoch.
-	s.followPolicies(fx)
-	return s, nil
-}
-
-// cutShort turns an early EOF into ErrMalformed, and returns other errors unchanged.
-func cutShort(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: checkpoint cut short", ErrMalformed)
-	}
-	return err
-}
-
-// badNumber handles an error from reading a uvarint. It returns I/O errors unchanged, and wraps
-// other errors in ErrMalformed.
-func badNumber(err error) error {
-	var failed *fs.PathError
-	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {
-		return err
-	}
-	return fmt.Errorf("%w: %v", ErrMalformed, err)
-}
-
-func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
-	r := varint.NewReader(b)
-	switch kind {
-	case opSession:
-		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
-		s.sessions[id] = sequence
-		return r.Done(ErrMalformed)
-	case opRelocateQueue, opArrival, opRelocation:
-		return s.restoreHome(kind, &r, fx)
-	case opJournal, opSetAdmission:
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
-		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue, opChangeSession, opRetain, opSetTopicKeys:
-	default:
-		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
-	}
-	o := parseOp(kind, &r)
-	if err := r.Done(ErrMalformed); err != nil {
-		return err
-	}
-	if result := s.carryOut(o, fx); result.Code != OK {
-		return fmt.Errorf("%w: %s: %s", ErrMalformed, result.Code, result.Name)
-	}
-	return nil
 }

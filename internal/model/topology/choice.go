@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -137,7 +138,7 @@ func (x *exchange) hashOf(w *walk) uint64 {
 		case []byte:
 			return StableHash(v)
 		}
-		return StableHash(encodeValue(v))
+		return StableHash(fieldvalue.Encode(v))
 	}
 	var text []byte
 	switch x.Arguments[hashPropertyArgument] {
@@ -186,7 +187,7 @@ func parseWeight(key string) (int, *amqp.Error) {
 	weight, err := strconv.Atoi(key)
 	switch {
 	case err != nil:
-		return 0, amqp.PreconditionFailed("The binding key must be an integer: %s", appendTerm(nil, key))
+		return 0, amqp.PreconditionFailed("The binding key must be an integer: %s", fieldvalue.AppendTerm(nil, key))
 	case weight < 1:
 		return 0, amqp.PreconditionFailed("The binding key must be greater than 0")
 	case weight > maxWeight:

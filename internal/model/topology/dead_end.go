@@ -1,5 +1,7 @@
 package topology
 
+import "github.com/mirrormq/mirrormq/internal/model/matching"
+
 // IsDeadEnd reports whether the named exchange exists, and has neither a binding nor an alternate
 // exchange with one. Such an exchange routes no message, whatever its keys and headers are.
 func (s *State) IsDeadEnd(vhost, name string) bool {
@@ -7,15 +9,15 @@ func (s *State) IsDeadEnd(vhost, name string) bool {
 	if v == nil || name == "" || v.exchanges[name] == nil {
 		return false
 	}
-	var seen smallSet[*exchange]
-	seen.add(v.exchanges[name])
-	for i := 0; i < seen.len(); i++ {
-		x := seen.at(i)
+	var seen matching.SmallSet[*exchange]
+	seen.Add(v.exchanges[name])
+	for i := 0; i < seen.Len(); i++ {
+		x := seen.At(i)
 		if len(x.out) > 0 || x.history != "" {
 			return false
 		}
 		if alternate := v.exchanges[x.alternate]; x.alternate != "" && alternate != nil {
-			seen.add(alternate)
+			seen.Add(alternate)
 		}
 	}
 	return true

@@ -3,6 +3,7 @@ package topology
 import (
 	"strconv"
 
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -28,7 +29,7 @@ type Deduplication struct {
 func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
 	d.Header = keyHeaderArgument
 	if v := argument(keyHeaderArgument); v != nil {
-		if fault := checkHeaderName(v); fault != "" {
+		if fault := fieldvalue.CheckHeaderName(v); fault != "" {
 			return Deduplication{}, keyHeaderArgument, fault
 		}
 		d.Header, _ = v.(string)
@@ -55,22 +56,12 @@ func integerOrDigits(v any) int64 {
 	return n
 }
 
-func isHeaderName(v any) bool {
-	name, _ := v.(string)
-	return validName(name)
-}
-
-func isBool(v any) bool {
-	_, ok := v.(bool)
-	return ok
-}
-
 // checkDeduplication validates the arguments of a new queue or exchange. The flag byType says that
 // the object deduplicates even without the argument that turns deduplication on.
 func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Error {
 	on, found := arguments[deduplicationArgument]
-	if found && !isBool(on) {
-		return invalidArgument(deduplicationArgument, what, unacceptable(on))
+	if found && !fieldvalue.IsBool(on) {
+		return invalidArgument(deduplicationArgument, what, fieldvalue.Unacceptable(on))
 	}
 	if on == true || byType {
 		if _, name, fault := parseDeduplication(func(name string) any { return arguments[name] }); fault != "" {
@@ -118,9 +109,9 @@ func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Dedu
 		reached[q] = true
 	}
 	for _, x := range exchanges {
-		before, next := len(w.dst), w.exchanges.len()
-		for v.visit(x, w); next < w.exchanges.len(); next++ {
-			v.visit(w.exchanges.at(next), w)
+		before, next := len(w.dst), w.exchanges.Len()
+		for v.visit(x, w); next < w.exchanges.Len(); next++ {
+			v.visit(w.exchanges.At(next), w)
 		}
 		behind := Deduplicated{Exchange: x.Name, Deduplication: *x.deduplication}
 		for _, q := range w.dst[before:] {

@@ -8,16 +8,32 @@
 // RabbitMQ's exact errors (docs/contributing/behaviours.md). Every broker applies the topology group's log to
 // its own State. The package messaging reads that State.
 //
-// policy.go describes how a policy changes a queue's arguments. home.go describes how a queue is
-// relocated to another group. link.go records which broker runs each shovel, federation link and move.
+// # Parts
+//
+// This package has the bytes of the log and of the checkpoint, and it has the routing. An op decodes its fields,
+// calls the parts that it changes, and reports the effects. These parts are packages, and know nothing of routing:
+//
+//	users           users, passwords and permissions
+//	policies        a vhost's policies, and how they merge with a queue's arguments
+//	parameters      the values of tools and plugins, and the brokers' own records
+//	memberlist      the cluster's brokers, and the placement of replicas
+//	linkstate       which broker runs each shovel, federation link and move
+//	mqttstate       a vhost's MQTT sessions and retained messages; the type MQTT holds all vhosts' states
+//	migrationstate  a migration's progress; the type Migration holds it
+//	journal         the history of changes; the type recorder writes it
+//
+// Registry indexes the queues, and LimitTable holds the limits. Package matching matches topics and headers.
+//
+// policy.go describes how a policy reaches a queue. home.go describes how a queue is relocated to another group.
 //
 // # Concurrency
 //
 // State has one writer (Apply) and any number of readers. The owner of a State must separate the
 // writer from the readers with a lock. Readers never modify the State, not even a cache in it.
-// Returned values (*Queue, *Exchange, *User, …) are immutable and may be kept after the lock is
+// Returned values (*Queue, *Exchange, *users.User, …) are immutable and may be kept after the lock is
 // released, because a change creates a new value. A cached route needs no lock either: its Basis tells
-// whether a change has touched it (basis.go).
+// whether a change has touched it (basis.go). But a part, such as the result of State.Users, changes with the State.
+// Use it only while the lock is held.
 //
 // # Nil errors
 //

@@ -2,12 +2,10 @@ package topology
 
 import (
 	"fmt"
-	"math"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -16,7 +14,7 @@ import (
 // with RabbitMQ or with release 0.2.0.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {
 	for _, a := range catalogue.WarnedOf() {
-		if v := wanted[a.Name]; v != nil && !sameArgument(existing[a.Name], v) {
+		if v := wanted[a.Name]; v != nil && !fieldvalue.SameArgument(existing[a.Name], v) {
 			names = append(names, a.Name)
 		}
 	}
@@ -100,7 +98,7 @@ func CheckArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 	case !has && !asks:
 		return nil
 	case has && asks:
-		if sameArgument(current, received) {
+		if fieldvalue.SameArgument(current, received) {
 			return nil
 		}
 		return inequivalent(name, what, plainText(received), plainText(current))
@@ -112,164 +110,15 @@ func CheckArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 	return inequivalent(name, what, typedText(received), "none")
 }
 
-// sameArgument reports whether RabbitMQ considers two fields equal. Two integers or two floats are
-// compared regardless of width. Other values must be the same Erlang term.
-func sameArgument(a, b any) bool {
-	if fa, ok := float(a); ok {
-		fb, ok := float(b)
-		return ok && fa == fb
-	}
-	if _, ok := float(b); ok {
-		return false
-	}
-	return string(appendValue(nil, a)) == string(appendValue(nil, b))
-}
-
-func float(v any) (float64, bool) {
-	switch v := v.(type) {
-	case float32:
-		return float64(v), true
-	case float64:
-		return v, true
-	}
-	return 0, false
-}
-
 // plainText formats the value of an argument that both tables have. Like RabbitMQ, it prints the AMQP
 // type void as "none".
 func plainText(v any) string {
 	if v == nil {
 		return "none"
 	}
-	return quoted(erlangText(v))
+	return quoted(fieldvalue.Text(v))
 }
 
 func typedText(v any) string {
-	return fmt.Sprintf("the value '%s' of type '%s'", erlangText(v), FieldType(v))
-}
-
-// FieldType returns RabbitMQ's name for a field's type.
-func FieldType(v any) string {
-	switch v.(type) {
-	case bool:
-		return "bool"
-	case int8:
-		return "byte"
-	case uint8:
-		return "unsignedbyte"
-	case int16:
-		return "short"
-	case uint16:
-		return "unsignedshort"
-	case int32:
-		return "signedint"
-	case uint32:
-		return "unsignedint"
-	case int64, int:
-		return "long"
-	case float32:
-		return "float"
-	case float64:
-		return "double"
-	case amqp.Decimal:
-		return "decimal"
-	case string:
-		return "longstr"
-	case []byte:
-		return "binary"
-	case []any:
-		return "array"
-	case time.Time:
-		return "timestamp"
-	case amqp.Table:
-		return "table"
-	}
-	return "void"
-}
-
-// erlangText prints a field's value as RabbitMQ does in its error texts: strings unchanged, and
-// everything else as an Erlang term.
-func erlangText(v any) string {
-	switch v := v.(type) {
-	case string:
-		return v
-	case []byte:
-		return string(v)
-	}
-	return string(appendTerm(nil, v))
-}
-
-// maxTerm is the length at which appendTerm stops printing. An AMQP error text holds only 255 bytes.
-const maxTerm = 300
-
-func appendTerm(dst []byte, v any) []byte {
-	if len(dst) > maxTerm {
-		return dst
-	}
-	if n, ok := amqp.Integer(v); ok {
-		return strconv.AppendInt(dst, n, 10)
-	}
-	switch v := v.(type) {
-	case bool:
-		return strconv.AppendBool(dst, v)
-	case string:
-		return append(append(append(dst, `<<"`...), v...), `">>`...)
-	case []byte:
-		return appendTerm(dst, string(v))
-	case time.Time:
-		return strconv.AppendInt(dst, v.Unix(), 10)
-	case float32:
-		return appendFloatTerm(dst, float64(v))
-	case float64:
-		return appendFloatTerm(dst, v)
-	case amqp.Decimal:
-		return fmt.Appendf(dst, "{%d,%d}", v.Scale, v.Value)
-	case []any:
-		dst = append(dst, '[')
-		for i, e := range v {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = append(append(append(dst, '{'), FieldType(e)...), ',')
-			dst = append(appendTerm(dst, e), '}')
-		}
-		return append(dst, ']')
-	case amqp.Table:
-		dst = append(dst, '[')
-		for i, name := range sortedKeys(v) {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = appendTerm(append(dst, '{'), name)
-			dst = append(append(append(dst, ','), FieldType(v[name])...), ',')
-			dst = append(appendTerm(dst, v[name]), '}')
-		}
-		return append(dst, ']')
-	}
-	return append(dst, "undefined"...)
-}
-
-// appendFloatTerm prints a float as Erlang does, with at least one digit after the point. It uses
-// an exponent if that is shorter, or if the magnitude is 2^53 or more.
-func appendFloatTerm(dst []byte, f float64) []byte {
-	if math.IsInf(f, 0) || math.IsNaN(f) { // Erlang has no such floats
-		return append(dst, "undefined"...)
-	}
-	plain := strconv.FormatFloat(f, 'f', -1, 64)
-	if !strings.Contains(plain, ".") {
-		plain += ".0"
-	}
-	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
-	if !strings.Contains(mantissa, ".") {
-		mantissa += ".0"
-	}
-	sign := ""
-	if exponent[0] == '-' {
-		sign = "-"
-	}
-	scientific := mantissa + "e" + sign + strings.TrimLeft(exponent[1:], "0")
-	if f != 0 && (len(scientific) < len(plain) || math.Abs(f) >= 1<<53) {
-		return append(dst, scientific...)
-	}
-	return append(dst, plain...)
+	return fmt.Sprintf("the value '%s' of type '%s'", fieldvalue.Text(v), fieldvalue.Type(v))
 }

@@ -1,6 +1,10 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/matching"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 // Exchange is an exchange as it was declared.
 type Exchange struct {
@@ -27,12 +31,12 @@ type exchange struct {
 
 	// x.policies holds the current policies. x.alternate is the effective alternate exchange:
 	// Exchange.Alternate if that field is set, and otherwise the value from a policy.
-	policies  *Applied
+	policies  *policies.Applied
 	alternate string
 
 	direct  map[string]*leaf
 	fanout  leaf
-	topic   topicNode
+	topic   matching.TopicTrie[leaf]
 	headers headersTable
 	choices choices
 	// downstream is set for an exchange of UpstreamExchangeKind.
@@ -93,7 +97,7 @@ func (x *exchange) attach(b *binding) {
 	case fanout:
 		x.fanout.add(b)
 	case topic:
-		x.topic.insert(b)
+		x.topic.Insert(b.key).add(b)
 	case headers:
 		x.headers.insert(b)
 	default:
@@ -114,7 +118,7 @@ func (x *exchange) detach(b *binding) {
 	case fanout:
 		x.fanout.remove(b)
 	case topic:
-		x.topic.remove(b)
+		x.topic.Remove(b.key, func(l *leaf) { l.remove(b) }, (*leaf).empty)
 	case headers:
 		x.headers.remove(b)
 	default:

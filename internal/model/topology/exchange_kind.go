@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -106,7 +107,7 @@ func checkKind(e *Exchange, what string) *amqp.Error {
 func checkText(arguments amqp.Table, name, what string) *amqp.Error {
 	v, found := arguments[name]
 	if _, isText := v.(string); found && !isText {
-		return amqp.PreconditionFailed("invalid type '%s' for arg '%s' in %s", FieldType(v), name, what)
+		return amqp.PreconditionFailed("invalid type '%s' for arg '%s' in %s", fieldvalue.Type(v), name, what)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -78,7 +79,7 @@ func TestClientsSeeAllTypesButThatOfUpstreams(t *testing.T) {
 
 func TestAHistoryQueueBelongsToItsExchangeAlone(t *testing.T) {
 	d := newDriver(t)
-	d.do(d.must(AppendPutPolicy(nil, &Policy{Vhost: "/", Name: "all", Pattern: ".*", ApplyTo: "all", Definition: amqp.Table{"expires": int64(1)}})))
+	d.do(d.must(AppendPutPolicy(nil, &policies.Policy{Vhost: "/", Name: "all", Pattern: ".*", ApplyTo: "all", Definition: amqp.Table{"expires": int64(1)}})))
 	d.exchange("x", RecentHistoryKind, amqp.Table{"alternate-exchange": "amq.fanout"})
 	d.bindAll("amq.fanout", "unrouted")
 	wanted := *d.state.Exchange("/", "x").HistoryQueue()
@@ -104,7 +105,7 @@ func TestAHistoryQueueBelongsToItsExchangeAlone(t *testing.T) {
 		}
 	}
 	d.do(AppendDeleteExchange(nil, "/", "x", false))
-	if len(d.fx.QueuesDeleted) != 1 || len(d.state.AllQueues()) != 2 {
+	if len(d.fx.QueuesDeleted) != 1 || len(d.state.Registry().All()) != 2 {
 		t.Errorf("deleting the exchange deletes %d queues, want its history queue", len(d.fx.QueuesDeleted))
 	}
 	wanted.ID = 99

@@ -27,7 +27,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		fx.Reset()
 	}
 	var queues []*Queue
-	for _, q := range s.AllQueues() {
+	for _, q := range s.registry.All() {
 		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() { // Declaring a history succeeds only if its exchange is extracted.
 			continue
 		}
@@ -43,7 +43,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		}
 		do(putVhost{v})
 		if selected.Queue == "" {
-			for _, p := range s.vhosts[v.Name].policies.sorted() {
+			for _, p := range s.vhosts[v.Name].policies.Sorted() {
 				do(putPolicy{p})
 			}
 		}
@@ -65,13 +65,13 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		}
 	}
 	if selected.Vhost == "" {
-		for _, u := range s.Users() {
+		for _, u := range s.users.All() {
 			do(putUser{*u})
 		}
-		for _, p := range s.Permissions() {
+		for _, p := range s.users.Permissions() {
 			do(putPermission{p})
 		}
-		for _, p := range s.TopicPermissions() {
+		for _, p := range s.users.TopicPermissions() {
 			do(putTopicPermission{permission: p})
 		}
 	}
@@ -86,13 +86,13 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 // Without an owner, a restored link stays stopped. That is intended, because the original link may
 // still be running.
 func (s *State) extractRules(to *State, do func(op)) {
-	for _, of := range s.Limited() {
-		for name, most := range s.LimitsOf(of) {
+	for _, of := range s.limits.Limited() {
+		for name, most := range s.limits.Of(of) {
 			do(putLimit{of: of, name: name, value: most})
 		}
 	}
-	for _, p := range s.Parameters() {
-		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || len(to.users) > 0) {
+	for _, p := range s.parameters.All() {
+		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || to.users.Len() > 0) {
 			do(putParameter{p})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -29,10 +30,10 @@ func names(s *State) string {
 			list = append(list, fmt.Sprintf("%s>%s", b.Source, b.Destination))
 		}
 	}
-	for _, u := range s.Users() {
+	for _, u := range s.Users().All() {
 		list = append(list, "user "+u.Name)
 	}
-	for _, p := range s.Permissions() {
+	for _, p := range s.Users().Permissions() {
 		list = append(list, p.User+"@"+p.Vhost)
 	}
 	return strings.Join(list, ", ")
@@ -47,7 +48,7 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 		}
 	}
 	do(putVhost{Vhost{Name: "v", DefaultQueueType: "quorum"}})
-	do(putPermission{Permission{User: Guest, Vhost: "v"}})
+	do(putPermission{users.Permission{User: users.Guest, Vhost: "v"}})
 	for _, x := range []Exchange{{Name: "x", Durable: true}, {Name: "y", Durable: true, Internal: true}, {Name: "passing"}} {
 		x.Vhost, x.Kind = "/", "fanout"
 		do(declareExchange{x})
@@ -88,10 +89,10 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 		}
 	}
 	whole, _ := s.Extract(Selection{})
-	if all := whole.AllQueues(); all[0].Name != "b" || all[0].Broker != "" || all[0].Group != 0 || len(all[0].Arguments) != 1 {
+	if all := whole.Registry().All(); all[0].Name != "b" || all[0].Broker != "" || all[0].Group != 0 || len(all[0].Arguments) != 1 {
 		t.Errorf("the first queue is %+v, want b with one argument and no broker or group", all[0])
 	}
-	if v, _ := whole.Vhost("v"); v.DefaultQueueType != "quorum" || !slices.Equal(whole.User(Guest).Tags, []string{Administrator}) {
+	if v, _ := whole.Vhost("v"); v.DefaultQueueType != "quorum" || !slices.Equal(whole.Users().Named(users.Guest).Tags, []string{users.Administrator}) {
 		t.Errorf("the vhost is %+v, want the default queue type quorum; guest must also still be an administrator", v)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 )
 
 // federated indexes a vhost's exchanges and queues whose policy names federation upstreams. With
@@ -15,26 +15,21 @@ type federated struct {
 	changes   *uint64 // the state's counter for LinksVersion
 }
 
-// namesUpstreams reports whether a policy's definition turns on federation.
-func namesUpstreams(definition amqp.Table) bool {
-	return definition[UpstreamSetting] != nil || definition[UpstreamSetSetting] != nil || definition[UpstreamPatternSetting] != nil
-}
-
 // noteExchange records an exchange's new policies. They are nil for a deleted exchange.
-func (f *federated) noteExchange(x *exchange, policies *Applied) {
-	noteFederated(&f.exchanges, x.Name, &x.Exchange, policies, f.changes)
+func (f *federated) noteExchange(x *exchange, applied *policies.Applied) {
+	noteFederated(&f.exchanges, x.Name, &x.Exchange, applied, f.changes)
 }
 
 // noteQueue is like noteExchange. As in RabbitMQ, a stream is never federated.
-func (f *federated) noteQueue(q *Queue, policies *Applied) {
+func (f *federated) noteQueue(q *Queue, applied *policies.Applied) {
 	if !q.IsStream() {
-		noteFederated(&f.queues, q.Name, q, policies, f.changes)
+		noteFederated(&f.queues, q.Name, q, applied, f.changes)
 	}
 }
 
-func noteFederated[T any](index *map[string]*T, name string, object *T, policies *Applied, changes *uint64) {
+func noteFederated[T any](index *map[string]*T, name string, object *T, applied *policies.Applied, changes *uint64) {
 	switch {
-	case policies != nil && policies.federates:
+	case applied.Federates():
 		if *index == nil {
 			*index = make(map[string]*T)
 		}

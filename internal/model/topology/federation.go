@@ -1,11 +1,6 @@
 package topology
 
-import (
-	"maps"
-	"slices"
-
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-)
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
 
 // UpstreamExchangeKind is the type of the internal exchange that a federation link declares at its
 // upstream. It routes like a fanout exchange, but drops the messages that may not travel to the
@@ -19,13 +14,6 @@ const ReceivedFromHeader = "x-received-from"
 // a MirrorMQ extension. A redeclaration must give the same id, so a link can detect that another
 // cluster has the same name as its own.
 const DownstreamIDArgument = "x-downstream-id"
-
-// These are the settings of a policy that choose upstreams. A policy has at most one of them.
-const (
-	UpstreamSetting        = "federation-upstream"
-	UpstreamSetSetting     = "federation-upstream-set"
-	UpstreamPatternSetting = "federation-upstream-pattern"
-)
 
 // Site is a vhost of a cluster, as federation names it.
 type Site struct {
@@ -108,31 +96,6 @@ func MayTravel[Table ~map[string]any](headers Table, to Downstream) bool {
 func checkUpstreamExchange(e *Exchange) *amqp.Error {
 	if _, isNumber := amqp.Integer(e.Arguments["x-max-hops"]); !isNumber {
 		return amqp.PreconditionFailed("%s needs the argument x-max-hops, a whole number", describe(ExchangeKind, e.Vhost, e.Name))
-	}
-	return nil
-}
-
-// checkFederation validates the settings of a policy that choose upstreams.
-func checkFederation(d amqp.Table) string {
-	given := 0
-	for _, name := range []string{UpstreamSetting, UpstreamSetSetting, UpstreamPatternSetting} {
-		given += boolInt(d[name] != nil)
-	}
-	if given > 1 { // RabbitMQ uses this text.
-		return "cannot specify federation-upstream, federation-upstream-set or federation-upstream-pattern together"
-	}
-	if text, isText := d[UpstreamPatternSetting].(string); isText {
-		if err := CheckPattern(text); err != nil {
-			return "federation-upstream-pattern should be regular expression but is invalid: " + err.Error()
-		}
-	}
-	return ""
-}
-
-// BindingsFrom lists the bindings whose source is the named exchange. O(n log n).
-func (s *State) BindingsFrom(vhost, exchange string) []Binding {
-	if h := s.vhosts[vhost]; h != nil && h.exchanges[exchange] != nil {
-		return views(slices.Collect(maps.Values(h.exchanges[exchange].out)))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -19,7 +20,7 @@ var ErrFenced = errors.New("another broker has taken over")
 type Fence struct {
 	kind   fenceKind
 	epoch  uint64
-	link   LinkID
+	link   linkstate.LinkID
 	broker string
 	vhost  string
 }
@@ -39,13 +40,15 @@ func TermFence(term uint64) Fence { return Fence{kind: termFence, epoch: term} }
 
 // LinkFence holds while a link has the assignment with the given number. It still holds while the leader
 // asks the same broker to give the link back, so that the link can store its last state.
-func LinkFence(id LinkID, number uint64, broker string) Fence {
+func LinkFence(id linkstate.LinkID, number uint64, broker string) Fence {
 	return Fence{kind: linkFence, epoch: number, link: id, broker: broker}
 }
 
-// RepairFence holds until the repair epoch rises. A queue is created or deleted in its group first, and in
-// the registry afterwards. If the second step is missing, the group's leader undoes the first one. It raises
-// the epoch then, so that the second step can't follow late. Take the fence before the first step.
+// RepairFence returns a fence that holds until the repair epoch rises.
+//
+// A queue is created or deleted in two steps: first in its group, and then in the registry. If the second step is
+// missing, the group's leader undoes the first one. A late second step would then make the two disagree. So the
+// writer takes this fence before the first step, and the leader raises the epoch when it undoes that step.
 func (s *State) RepairFence() Fence { return Fence{kind: repairFence, epoch: s.repairEpoch} }
 
 // SetTerm tells the state the raft term of the entry that it applies next.
@@ -57,7 +60,7 @@ func (s *State) Holds(f Fence) bool {
 	case termFence:
 		return s.term == f.epoch
 	case linkFence:
-		a := s.links.assigned[f.link]
+		a := s.links.Assignment(f.link)
 		return a.Broker == f.broker && (a.Number == f.epoch || a.Revoked)
 	case repairFence:
 		return s.repairEpoch == f.epoch
@@ -89,7 +92,7 @@ func parseFence(r *varint.Reader) op {
 	switch f.kind {
 	case termFence, repairFence:
 	case linkFence:
-		f.link = LinkID{r.Text(), r.Text(), r.Text(), r.Text()}
+		f.link = parseLinkID(r)
 		f.broker = r.Text()
 	case queuesFence:
 		f.vhost = r.Text()
@@ -123,7 +126,8 @@ func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
 	return results
 }
 
-// raiseRepairEpoch has an epoch only in checkpoints. 0 selects the entry's index.
+// raiseRepairEpoch sets the repair epoch. In the log its field is 0, which selects the entry's index. In a checkpoint
+// the field holds the epoch.
 type raiseRepairEpoch struct{ epoch uint64 }
 
 func (o raiseRepairEpoch) apply(s *State, _ *Effects) OpResult {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -30,10 +31,10 @@ func TestAFenceStopsTheWritesOfAFormerEpoch(t *testing.T) {
 	expectFence(t, s, "the leader's term", TermFence(3), OK)
 	expectFence(t, s, "a former term", TermFence(2), Fenced)
 
-	id := LinkID{Kind: MigrationLink, Name: "m"}
+	id := linkstate.LinkID{Kind: linkstate.MigrationLink, Name: "m"}
 	assign := func(broker string, revoked bool) Fence {
-		submitTo(t, s, AppendAssignLink(nil, id, s.Assignments()[id].Number, broker, revoked))
-		return LinkFence(id, s.Assignments()[id].Number, broker)
+		submitTo(t, s, AppendAssignLink(nil, id, s.Links().Assignments()[id].Number, broker, revoked))
+		return LinkFence(id, s.Links().Assignments()[id].Number, broker)
 	}
 	first := assign("b1", false)
 	expectFence(t, s, "an assigned link", first, OK)

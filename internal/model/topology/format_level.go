@@ -50,12 +50,12 @@ import (
 //	4   release 0.4.0:
 //	    gateway.BacklogPart in MsgCopy
 //	    the op queue.Sweep
-//	    Policy.Revised (policy_revision.go)
+//	    Policy.Revised (package policies)
 //	    the ops queue.EndDelays and queue.Dated
 //	    a migration's note "links", and the field links in its record
 //	    the reason queue.Released, and queue.Consumer.OfLink
 //	    read leases, and the wait of a new leader for them (raftgroup.ReadLease)
-//	    owners whose rights are not in the topology (outside_owner.go)
+//	    owners whose rights are not in the topology (package users)
 //	    MQTT sessions and retained messages (mqtt.go)
 //	    streams: their ops, settings and files, gateway.MsgStream, gateway.MsgTurn, and chunks in gateway.MsgFetch
 //	    AMQP 1.0: sections in the content of a message (entry.WithSections), and gateway.MsgReclaim
@@ -73,7 +73,7 @@ import (
 //	    the op queue.DeleteOwn
 //	    filter values in chunks
 //	    the op queue.Annotate, its section in a checkpoint, and queue.Delivery.Annotations
-//	    Member.Zone (zone.go)
+//	    Member.Zone (package memberlist)
 //	    the positions of shovels in streams, in parameters of RecordComponent
 //	    static shovels, in parameters of RecordComponent without a vhost
 //	    traces: their parameters and hidden streams (trace.go)
@@ -141,8 +141,8 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Exists}
 	}
 	s.formatLevel = o.level
-	s.links.definitions++
-	fx.QueuesConfigured = append(fx.QueuesConfigured, s.AllQueues()...) // Some settings depend on the level.
+	s.linkDefinitions++
+	fx.QueuesConfigured = append(fx.QueuesConfigured, s.registry.All()...) // Some settings depend on the level.
 	return OpResult{}
 }
 

@@ -2,11 +2,17 @@ package topology
 
 import (
 	"bytes"
+	"crypto/md5"
 	"errors"
 	"runtime"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -16,27 +22,27 @@ func sampleOps(t testing.TB) []byte {
 	d := driver{t: t}
 	arguments := amqp.Table{"x-match": "any", "a": int32(1), "t": amqp.Table{"n": nil}}
 	b := AppendPutVhost(AppendForgetTransient(nil, 0), Vhost{Name: "v", Description: "d", Tags: []string{"x"}, DefaultQueueType: "quorum"})
-	b = AppendPutUser(b, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), "p"), Tags: []string{"administrator", "y"}})
-	b = AppendPutFirstUser(b, User{Name: "w", PasswordHash: HashPassword([]byte("salt"), "p")})
-	b = AppendPutPermission(b, Permission{User: "u", Vhost: "v", Configure: ".*", Write: "^a", Read: ""})
+	b = AppendPutUser(b, users.User{Name: "u", PasswordHash: users.HashPassword([]byte("salt"), "p"), Tags: []string{"administrator", "y"}})
+	b = AppendPutFirstUser(b, users.User{Name: "w", PasswordHash: users.HashPassword([]byte("salt"), "p")})
+	b = AppendPutPermission(b, users.Permission{User: "u", Vhost: "v", Configure: ".*", Write: "^a", Read: ""})
 	b = append(b, d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "v", Name: "x", Kind: "headers", AutoDelete: true, Arguments: amqp.Table{"alternate-exchange": "y"}}))...)
 	b = append(b, d.must(AppendDeclareQueue(nil, &Queue{ID: 7, Group: 1 << 31, Vhost: "v", Name: "q", Exclusive: true, Owner: "c", Broker: "b", Boot: 9, Type: "classic"}))...)
 	b = append(b, d.must(AppendDeclareQueue(nil, &Queue{ID: 8, Group: 3, Vhost: "v", Name: "r", Durable: true, AckQuorum: "all", Arguments: amqp.Table{"x-ack-quorum": "all"}}))...)
 	b = append(b, d.must(AppendBind(nil, &Binding{Vhost: "v", Source: "x", Destination: "q", RoutingKey: "k", Arguments: arguments}))...)
 	b = append(b, d.must(AppendBind(nil, &Binding{Vhost: "v", Source: "amq.topic", Destination: "x", ToExchange: true, RoutingKey: "a.*.#"}))...)
-	b = append(b, d.must(AppendPutPolicy(nil, &Policy{Vhost: "v", Name: "p", Pattern: "^(?!amq).*", ApplyTo: "all", Priority: -1, Definition: amqp.Table{"max-length": int64(7)}}))...)
-	b = d.must(AppendPutPolicy(b, &Policy{Vhost: "v", Name: "r", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}, Revised: true}))
+	b = append(b, d.must(AppendPutPolicy(nil, &policies.Policy{Vhost: "v", Name: "p", Pattern: "^(?!amq).*", ApplyTo: "all", Priority: -1, Definition: amqp.Table{"max-length": int64(7)}}))...)
+	b = d.must(AppendPutPolicy(b, &policies.Policy{Vhost: "v", Name: "r", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}, Revised: true}))
 	b = AppendPutLimit(AppendPutLimit(b, LimitOf{Name: "v"}, MaxQueues, 9), LimitOf{true, "u"}, MaxChannels, -1)
-	b = AppendPutParameter(AppendPutParameter(b, Parameter{Name: "g", Value: "1"}), Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}"})
-	b = AppendNoteDefinitions(AppendPutUser(b, User{Name: "m", PasswordHash: MD5.hash([]byte("salt"), "p"), Hashing: MD5}), "hash")
+	b = AppendPutParameter(AppendPutParameter(b, parameters.Parameter{Name: "g", Value: "1"}), parameters.Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}"})
+	b = AppendNoteDefinitions(AppendPutUser(b, users.User{Name: "m", PasswordHash: append([]byte("salt"), make([]byte, md5.Size)...), Hashing: users.MD5}), "hash")
 	b = AppendRaiseSessionEpoch(b, "u", 1)
-	b = AppendPutOwnedParameter(b, Parameter{"v", "shovel", "owned", "{}", "u"})
-	b = AppendAdoptParameter(b, Parameter{"v", "shovel", "s", "{}", "m"})
-	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 0, "b", true), "b", true)
-	move := Parameter{Vhost: "v", Component: RecordComponent, Name: "m", Value: "1", Owner: "u"}
+	b = AppendPutOwnedParameter(b, parameters.Parameter{Vhost: "v", Component: "shovel", Name: "owned", Value: "{}", Owner: "u"})
+	b = AppendAdoptParameter(b, parameters.Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}", Owner: "m"})
+	b = AppendWithdrawBroker(AppendAssignLink(b, linkstate.LinkID{Vhost: "v", Kind: linkstate.QueueLink, Name: "r", Upstream: "up"}, 0, "b", true), "b", true)
+	move := parameters.Parameter{Vhost: "v", Component: parameters.RecordComponent, Name: "m", Value: "1", Owner: "u"}
 	b = AppendSwapRecord(AppendPutOwnedParameter(b, move), move, "2")
 	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
-	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
+	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), users.TopicPermission{User: "u", Vhost: "v", Exchange: "amq.topic", Write: "^{username}", Read: ""})
 	b = AppendMQTTLimits(b, mqttstate.Limits{Retained: 1 << 20, Sessions: 1 << 20, Queues: 1 << 20})
 	return AppendPutMembers(AppendRaiseFormatLevel(appendSampleDevices(b, "v"), 1), sampleMembers(7))
 }
@@ -50,9 +56,9 @@ func sampleEnd(t testing.TB) []byte {
 	b = appendDeleteVolatile(b, "b", 10)
 	b = AppendDeleteOwned(b, "c")
 	b = AppendDeleteTransient(b)
-	b = AppendDeleteRevision(b, Parameter{Vhost: "v", Component: "shovel", Name: "s"}, 1)
-	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 1, "", false), "b", false)
-	b = AppendPutParameter(AppendDeleteLimit(b, LimitOf{Name: "v"}, MaxQueues), Parameter{Name: "g"})
+	b = AppendDeleteRevision(b, parameters.Parameter{Vhost: "v", Component: "shovel", Name: "s"}, 1)
+	b = AppendWithdrawBroker(AppendAssignLink(b, linkstate.LinkID{Vhost: "v", Kind: linkstate.QueueLink, Name: "r", Upstream: "up"}, 1, "", false), "b", false)
+	b = AppendPutParameter(AppendDeleteLimit(b, LimitOf{Name: "v"}, MaxQueues), parameters.Parameter{Name: "g"})
 	b = AppendDeleteTopicPermission(b, "u", "v", "", true)
 	b = AppendDeletePermission(AppendDeletePolicy(b, "v", "p", false), "u", "v")
 	b = AppendDeleteUser(b, "u")
@@ -109,7 +115,7 @@ func FuzzTopic(f *testing.F) {
 	f.Add("a.*.#", "#.b", "a.x.b")
 	f.Add("#.*.#", ".", "..")
 	f.Fuzz(func(t *testing.T, one, two, key string) {
-		if len(one) > maxName || len(two) > maxName || len(key) > maxName {
+		if len(one) > objects.MaxName || len(two) > objects.MaxName || len(key) > objects.MaxName {
 			return
 		}
 		d := newDriver(t)

@@ -1,16 +1,8 @@
 package topology
 
 import (
-	"encoding/binary"
-	"math"
-	"math/big"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
-
+	"github.com/mirrormq/mirrormq/internal/model/matching"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // headersTable is a headers exchange's index. A binding requires one or more pairs; a pair is a header
@@ -32,109 +24,14 @@ type headersBucket struct {
 	all []*headersMatch
 }
 
-// headersMatch is a binding's arguments, prepared for comparing.
+// headersMatch is a binding's entry in a headersTable.
 type headersMatch struct {
 	binding *binding
-	any     bool
-	pairs   []headersPair
+	wanted  matching.Headers
 	// These fields locate a binding with x-match "all": they hold the key of the binding's bucket, and
 	// the binding's index in that bucket.
 	under string
 	at    int
-}
-
-// headersPair is a header that a binding requires.
-type headersPair struct {
-	name   string
-	exists bool   // true if the binding's argument is void; the header then may have any value
-	value  string // encoded by appendValue
-}
-
-func (p *headersPair) bucket() string {
-	b := varint.AppendBytes(nil, p.name)
-	if p.exists {
-		return string(append(b, existsTag))
-	}
-	return string(append(b, p.value...))
-}
-
-// A value's encoding begins with a tag, so that values of different kinds never encode alike.
-const (
-	existsTag = '?'
-	voidTag   = 'v'
-	boolTag   = 't'
-	numberTag = 'n'
-	stringTag = 's'
-	otherTag  = 'o'
-)
-
-// appendValue encodes a value so that two values have the same bytes if RabbitMQ's headers exchange
-// regards them as equal. RabbitMQ compares Erlang terms with ==. So the type and width of a number
-// don't matter (1, 1.0 and the timestamp 1 are equal), nor does the AMQP type of a string (long
-// string or byte array).
-func appendValue(dst []byte, v any) []byte {
-	switch v := v.(type) {
-	case nil:
-		return append(dst, voidTag)
-	case bool:
-		return append(dst, boolTag, byte(boolInt(v)))
-	case string:
-		return append(append(dst, stringTag), v...)
-	case []byte:
-		return append(append(dst, stringTag), v...)
-	case time.Time:
-		return strconv.AppendInt(append(dst, numberTag), v.Unix(), 10)
-	case float32:
-		return appendFloat(dst, float64(v))
-	case float64:
-		return appendFloat(dst, v)
-	}
-	if n, ok := amqp.Integer(v); ok {
-		return strconv.AppendInt(append(dst, numberTag), n, 10)
-	}
-	return append(append(dst, otherTag), encodeValue(v)...)
-}
-
-// encodeValue encodes decimals, tables and arrays. The encoding includes the types of their fields,
-// because Erlang's comparison distinguishes those types. encodeValue returns a new slice, so that the
-// caller's buffer can stay on the stack.
-func encodeValue(v any) []byte {
-	b, err := amqp.AppendTable(nil, amqp.Table{"": v})
-	if err != nil { // no parsed table has such a value
-		return nil
-	}
-	return b
-}
-
-func appendFloat(dst []byte, f float64) []byte {
-	if f == math.Trunc(f) && !math.IsInf(f, 0) {
-		if math.Abs(f) < 1<<63 {
-			return strconv.AppendInt(append(dst, numberTag), int64(f), 10)
-		}
-		whole, _ := big.NewFloat(f).Int(nil)
-		return append(append(dst, numberTag), whole.String()...)
-	}
-	return binary.BigEndian.AppendUint64(append(dst, numberTag, '.'), math.Float64bits(f))
-}
-
-// newHeadersMatch parses a binding's arguments. x-match defaults to "all". Other arguments that
-// begin with "x-" are ignored, unless x-match is "all-with-x" or "any-with-x".
-func newHeadersMatch(b *binding) *headersMatch {
-	mode, _ := b.table["x-match"].(string)
-	m := &headersMatch{binding: b, any: strings.HasPrefix(mode, "any")}
-	withX := strings.HasSuffix(mode, "-with-x")
-	for name, v := range b.table {
-		if name == "x-match" || (strings.HasPrefix(name, "x-") && !withX) {
-			continue
-		}
-		p := headersPair{name: name, exists: v == nil}
-		if v != nil {
-			p.value = string(appendValue(nil, v))
-		}
-		m.pairs = append(m.pairs, p)
-	}
-	slices.SortFunc(m.pairs, func(a, b headersPair) int { return strings.Compare(a.name, b.name) })
-	return m
 }
 
 func (t *headersTable) bucket(key string) *headersBucket {
@@ -156,20 +53,20 @@ func (t *headersTable) release(key string, bucket *headersBucket) {
 }
 
 func (t *headersTable) insert(b *binding) {
-	m := newHeadersMatch(b)
+	m := &headersMatch{binding: b, wanted: matching.ParseHeaders(b.table)}
 	b.match = m
 	switch {
-	case m.any:
-		for i := range m.pairs {
-			t.bucket(m.pairs[i].bucket()).any.add(b)
+	case m.wanted.Any:
+		for i := range m.wanted.Pairs {
+			t.bucket(m.wanted.Pairs[i].Key()).any.add(b)
 		}
-	case len(m.pairs) == 0:
+	case len(m.wanted.Pairs) == 0:
 		t.always.add(b)
 	default:
 		// Use the pair whose bucket has the fewest bindings: a pair that all
 		// bindings have would not narrow the search.
-		for i := range m.pairs {
-			key := m.pairs[i].bucket()
+		for i := range m.wanted.Pairs {
+			key := m.wanted.Pairs[i].Key()
 			n := 0
 			if bucket := t.buckets[key]; bucket != nil {
 				n = len(bucket.all)
@@ -186,14 +83,14 @@ func (t *headersTable) insert(b *binding) {
 func (t *headersTable) remove(b *binding) {
 	m := b.match
 	switch {
-	case m.any:
-		for i := range m.pairs {
-			key := m.pairs[i].bucket()
+	case m.wanted.Any:
+		for i := range m.wanted.Pairs {
+			key := m.wanted.Pairs[i].Key()
 			bucket := t.buckets[key]
 			bucket.any.remove(b)
 			t.release(key, bucket)
 		}
-	case len(m.pairs) == 0:
+	case len(m.wanted.Pairs) == 0:
 		t.always.remove(b)
 	default:
 		bucket := t.buckets[m.under]
@@ -216,13 +113,11 @@ func (t *headersTable) match(w *walk) {
 	var buffer [128]byte
 	table := w.headersTable()
 	for name, v := range table {
-		key := varint.AppendBytes(buffer[:0], name)
-		n := len(key)
 		if v != nil {
-			key = appendValue(key, v)
+			key := matching.AppendKey(buffer[:0], name, v)
 			t.buckets[string(key)].visit(table, w)
 		}
-		key = append(key[:n], existsTag)
+		key := matching.AppendKey(buffer[:0], name, nil)
 		t.buckets[string(key)].visit(table, w)
 	}
 }
@@ -233,24 +128,8 @@ func (b *headersBucket) visit(table amqp.Table, w *walk) {
 	}
 	b.any.visit(w)
 	for _, m := range b.all {
-		if m.holds(table) {
+		if m.wanted.AllIn(table) {
 			w.follow(m.binding)
 		}
 	}
-}
-
-// holds reports whether the message's headers contain every pair that m requires.
-func (m *headersMatch) holds(table amqp.Table) bool {
-	var buffer [64]byte
-	for i := range m.pairs {
-		p := &m.pairs[i]
-		v, found := table[p.name]
-		if !found {
-			return false
-		}
-		if !p.exists && string(appendValue(buffer[:0], v)) != p.value {
-			return false
-		}
-	}
-	return true
 }

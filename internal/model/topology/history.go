@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -53,7 +54,7 @@ func (q *Queue) HistoryLength() int {
 func checkHistoryLength(arguments amqp.Table) *amqp.Error {
 	v, given := arguments[historyLengthArgument]
 	if n, _ := amqp.Integer(v); given && (n < 1 || n > maxHistory) {
-		return amqp.PreconditionFailed("Invalid argument %s, 'x-recent-history-length' must be a positive integer, at most %d", appendTerm(nil, v), maxHistory)
+		return amqp.PreconditionFailed("Invalid argument %s, 'x-recent-history-length' must be a positive integer, at most %d", fieldvalue.AppendTerm(nil, v), maxHistory)
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// ifHolder applies an op only while an MQTT session has the given holder. A holder's id never returns, so this
-// stops a connection that was replaced, however late its op arrives.
+// ifHolder applies an op only while an MQTT session has the given holder, which is the connection that owns it. An op
+// of a replaced connection may arrive at any later time. Each connection has a new id, so such an op is refused.
 type ifHolder struct {
 	vhost, client string
 	holder        uint64
@@ -38,11 +38,11 @@ func parseIfHolder(r *varint.Reader) op {
 }
 
 func (o ifHolder) apply(s *State, fx *Effects) OpResult {
-	if session := s.MQTTState(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
+	if session := s.mqtt.Of(o.vhost).Session(o.client); session == nil || session.ID != o.holder {
 		return OpResult{Code: InUse, Name: o.client}
 	}
 	if c, is := o.then.(changeMQTT); is && o.retains {
-		d := s.MQTTState(c.vhost)
+		d := s.mqtt.Of(c.vhost)
 		d.Tickets().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)

@@ -22,7 +22,7 @@ func TestOnlyTheHolderOfASessionRetainsAndBinds(t *testing.T) {
 		op     []byte
 		isDone func() bool
 	}{
-		{"retain", AppendRetain(nil, "v", &mqttstate.Retained{Key: "k", Message: []byte("m")}), func() bool { return d.state.MQTTState("v").RetainedAt("k") != nil }},
+		{"retain", AppendRetain(nil, "v", &mqttstate.Retained{Key: "k", Message: []byte("m")}), func() bool { return d.state.MQTT().Of("v").RetainedAt("k") != nil }},
 		{"bind", must(AppendBind(nil, binding)), func() bool { return d.state.HasBinding(binding) }},
 		{"unbind", must(AppendUnbind(nil, binding)), func() bool { return !d.state.HasBinding(binding) }},
 	} {

@@ -41,8 +41,9 @@ type Place struct {
 	Arrival uint64
 }
 
-// PlaceBeforeEpochs returns where the relocations below HoldEpochLevel have left the queue. Those may reuse message
-// ids and confuse producers' records, so some producers' names include the place. Later relocations don't change it.
+// PlaceBeforeEpochs returns the queue's place after its last relocation below HoldEpochLevel. Such a relocation could
+// reuse message ids, so a producer's record could take a new message for a duplicate. Some producers therefore have
+// the place in their names. Later relocations don't change the result.
 func (q *Queue) PlaceBeforeEpochs() Place {
 	if q.Epoch == 0 {
 		return Place{q.Group, q.Arrival}
@@ -61,7 +62,7 @@ type relocateQueue struct {
 // apply returns Missing if the queue is gone, if its Home is no longer o.from, or if it has an epoch.
 // From HoldEpochLevel on, the op can only end a relocation that began below that level.
 func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
-	old := s.queues[o.id]
+	old := s.registry.byID[o.id]
 	if old == nil || old.Home() != o.from || old.Epoch != 0 || (s.formatLevel >= HoldEpochLevel && !o.ends()) {
 		return OpResult{Code: Missing}
 	}
@@ -79,7 +80,7 @@ type relocationStep struct {
 
 // apply returns Missing if the queue is gone, or if its Home or its epoch has changed.
 func (o relocationStep) apply(s *State, fx *Effects) OpResult {
-	old := s.queues[o.id]
+	old := s.registry.byID[o.id]
 	if old == nil || old.Home() != o.from || old.Epoch != o.epoch {
 		return OpResult{Code: Missing}
 	}
@@ -100,7 +101,8 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 	if q.Group != old.Group && s.formatLevel >= arrivalLevel {
 		q.Arrival = s.applied
 	}
-	s.replace(old, q)
+	s.registry.replace(old, q)
+	s.vhosts[q.Vhost].replaceQueue(q)
 	fx.QueuesRelocated = append(fx.QueuesRelocated, RelocatedQueue{old, q})
 	if s.hadPolicies { // The new group may have missed a policy change.
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
@@ -108,21 +110,16 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 	return OpResult{Queue: q}
 }
 
-// replace swaps a queue's record (its *Queue) for a new one. The old record stays unchanged, because
+// replaceQueue swaps a queue's record (its *Queue) for a new one. The old record stays unchanged, because
 // readers may still use it. O(bindings to the queue).
-func (s *State) replace(old, q *Queue) {
-	s.vhosts[q.Vhost].queues[q.Name] = q
-	s.queues[q.ID] = q
-	s.countInGroup(q, 1)
-	s.countInGroup(old, -1)
-	delete(s.relocating, q.ID)
-	if !q.Home().IsSettled() {
-		s.relocating[q.ID] = q
-	}
+func (h *vhost) replaceQueue(q *Queue) {
+	h.queues[q.Name] = q
+	// A leaf of the routing index holds one *Queue for all its bindings to that queue. So detach all bindings
+	// before attaching any.
 	for _, b := range *q.in {
 		b.source.detach(b)
 	}
-	for _, b := range *q.in { // Detach all bindings before attaching any, because a leaf of the routing index holds one *Queue for all its bindings to that queue.
+	for _, b := range *q.in {
 		b.queue = q
 		b.source.attach(b)
 	}
@@ -175,7 +172,7 @@ func (q *Queue) checkpointHome(w *checkpointWriter) {
 
 // restoreHome reads a record that checkpointHome wrote.
 func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
-	q := s.queues[entry.QueueID(r.Uint64())]
+	q := s.registry.byID[entry.QueueID(r.Uint64())]
 	if q == nil {
 		return fmt.Errorf("%w: relocation of an unknown queue", ErrMalformed)
 	}
@@ -192,18 +189,4 @@ func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 		}
 	}
 	return r.Done(ErrMalformed)
-}
-
-// countInGroup adds n to the counts of a queue's group.
-func (s *State) countInGroup(q *Queue, n int) {
-	add := func(counts map[entry.GroupID]int) {
-		counts[q.Group] += n
-		if counts[q.Group] == 0 {
-			delete(counts, q.Group)
-		}
-	}
-	add(s.inGroup)
-	if q.IsStream() {
-		add(s.streamsIn)
-	}
 }

@@ -48,12 +48,12 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 		if late := d.do(AppendRelocateQueue(nil, before.ID, home, next)); late.Code != Missing {
 			t.Fatalf("repeating step %d: result = %+v, want Missing", i, late)
 		}
-		if relocating := len(d.state.Relocating()); (relocating == 1) != (i < 2) {
+		if relocating := len(d.state.Registry().Relocating()); (relocating == 1) != (i < 2) {
 			t.Errorf("%d queues are relocating after step %d, want 1 before the last step and 0 after it", relocating, i)
 		}
 		var checkpoint strings.Builder
 		testsupport.Must(t, d.state.Checkpoint(&checkpoint))
-		if again, err := Restore(strings.NewReader(checkpoint.String())); err != nil || again.Queue("/", "q").Home() != next || len(again.Relocating()) != len(d.state.Relocating()) {
+		if again, err := Restore(strings.NewReader(checkpoint.String())); err != nil || again.Queue("/", "q").Home() != next || len(again.Registry().Relocating()) != len(d.state.Registry().Relocating()) {
 			t.Errorf("the state restored after step %d has a different Home or different relocating queues (error: %v)", i, err)
 		}
 		home = next
@@ -61,8 +61,8 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 	if before.Group == 2 {
 		t.Error("the old record was modified, although readers may hold it")
 	}
-	if d.state.QueuesIn(2) != 1 || d.state.QueuesIn(before.Group) != 0 {
-		t.Errorf("%d queues in the new group, %d in the old one, want 1 and 0", d.state.QueuesIn(2), d.state.QueuesIn(before.Group))
+	if d.state.Registry().QueuesIn(2) != 1 || d.state.Registry().QueuesIn(before.Group) != 0 {
+		t.Errorf("%d queues in the new group, %d in the old one, want 1 and 0", d.state.Registry().QueuesIn(2), d.state.Registry().QueuesIn(before.Group))
 	}
 }
 

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // A submission that names its author writes its entries into the journal while it is applied. So they need no write
@@ -25,14 +28,20 @@ func AppendJournalEntry(dst []byte, e journal.Entry) []byte {
 type addToJournal struct{ entry journal.Entry }
 
 func (o addToJournal) apply(s *State, fx *Effects) OpResult {
-	s.addEntry(o.entry, fx)
+	s.recorder.addEntry(o.entry, s.now, fx)
 	return OpResult{}
 }
 
-func (s *State) addEntry(e journal.Entry, fx *Effects) {
-	s.journal.Add(e, s.now)
+// recorder owns the journal, and decides which events enter it.
+type recorder struct {
+	journal journal.Journal
+	vhosts  vhosts // only read, to find the queue of a binding
+}
+
+func (r *recorder) addEntry(e journal.Entry, now int64, fx *Effects) {
+	r.journal.Add(e, now)
 	if fx.isAuditing {
-		e.ID = s.journal.Last()
+		e.ID = r.journal.Last()
 		fx.Journaled = append(fx.Journaled, e)
 	}
 }
@@ -40,17 +49,18 @@ func (s *State) addEntry(e journal.Entry, fx *Effects) {
 // vhostContents counts what was deleted with a vhost. An entry for each would push all others out of the journal.
 type vhostContents struct{ queues, exchanges int }
 
-func (s *State) checkpointJournal(w *checkpointWriter) {
-	for encoded := range s.journal.Encoded {
+func (r *recorder) checkpoint(w *checkpointWriter) {
+	for encoded := range r.journal.Encoded {
 		w.record(append(append(w.op, byte(opJournal)), encoded...))
 	}
 }
 
 // Journal returns a copy, which may be read while the state changes.
-func (s *State) Journal() journal.Journal { return s.journal.Clone() }
+func (s *State) Journal() journal.Journal { return s.recorder.journal.Clone() }
 
-// ShelfOf returns the shelf for a change of a queue, which is the given one for a lasting queue. It returns false
-// if the journal leaves the change out.
+// ShelfOf returns the journal's shelf for a change of a queue, or false if the journal leaves the change out. A
+// long-lived queue gets the shelf "lasting". Short-lived queues get other shelves, so that their many entries can't
+// push the important ones out.
 func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf, bool) {
 	switch {
 	case q.IsInternal():
@@ -71,7 +81,7 @@ func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf,
 	return lasting, true
 }
 
-func (s *State) shelfOf(e *Event) (journal.Shelf, bool) {
+func (r *recorder) shelfOf(e *Event) (journal.Shelf, bool) {
 	lasting := journal.DeclarationsShelf
 	if e.Kind == QueueDeleted || e.Kind == ExchangeDeleted {
 		lasting = journal.RemovalsShelf
@@ -85,7 +95,7 @@ func (s *State) shelfOf(e *Event) (journal.Shelf, bool) {
 		}
 		return lasting, true
 	case Binding:
-		if q := s.RegisteredQueue(o.Vhost, o.Destination); q != nil && !o.ToExchange {
+		if q := r.vhosts.queue(o.Vhost, o.Destination); q != nil && !o.ToExchange {
 			return ShelfOf(q, lasting, e.By)
 		}
 		return lasting, true
@@ -93,11 +103,12 @@ func (s *State) shelfOf(e *Event) (journal.Shelf, bool) {
 	return journal.SettingsShelf, true
 }
 
-// record enters an event into the journal. See OpResult.Journaled for the result.
-func (s *State) record(e *Event, fx *Effects) (tellsRequest bool) {
-	shelf, kept := s.shelfOf(e)
+// record enters an event into the journal. It reports whether the entry is a setting or a removal: see
+// OpResult.Journaled.
+func (r *recorder) record(e *Event, now int64, fx *Effects) bool {
+	shelf, kept := r.shelfOf(e)
 	if kept {
-		s.addEntry(journal.Entry{Shelf: shelf, Kind: e.Kind, Vhost: e.Vhost, Name: e.Name, Details: detailsOf(e.Object), By: e.By}, fx)
+		r.addEntry(journal.Entry{Shelf: shelf, Kind: e.Kind, Vhost: e.Vhost, Name: e.Name, Details: detailsOf(e.Object), By: e.By}, now, fx)
 	}
 	return kept && (shelf == journal.SettingsShelf || shelf == journal.RemovalsShelf)
 }
@@ -117,17 +128,17 @@ func detailsOf(object any) string {
 		return fmt.Sprintf("tags=%q", strings.Join(o, ","))
 	case Vhost:
 		return fmt.Sprintf("description=%q default_queue_type=%q", o.Description, o.DefaultQueueType)
-	case Permission:
+	case users.Permission:
 		return fmt.Sprintf("configure=%q write=%q read=%q", o.Configure, o.Write, o.Read)
-	case TopicPermission:
+	case users.TopicPermission:
 		return fmt.Sprintf("exchange=%q write=%q read=%q", o.Exchange, o.Write, o.Read)
-	case Policy:
+	case policies.Policy:
 		details := fmt.Sprintf("pattern=%q apply-to=%s priority=%d%s", o.Pattern, o.ApplyTo, o.Priority, pairsOf(o.Definition))
 		if o.Operator {
 			return "operator=true " + details
 		}
 		return details
-	case Parameter:
+	case parameters.Parameter:
 		if o.Component != "" {
 			return "component=" + o.Component
 		}

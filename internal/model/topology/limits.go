@@ -1,11 +1,11 @@
 package topology
 
 import (
+	"cmp"
 	"encoding/binary"
-	"fmt"
 	"maps"
-	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -43,6 +43,41 @@ func (of LimitOf) KnowsLimit(name string) bool {
 	return name == MaxConnections || (name == MaxChannels && of.User) || (name == MaxQueues && !of.User)
 }
 
+// LimitTable owns the limits of all vhosts and users.
+type LimitTable struct{ limits map[LimitOf]Limits }
+
+// Limits returns the limits of all vhosts and users.
+func (s *State) Limits() *LimitTable { return &s.limits }
+
+// Of returns the limits of a vhost or a user.
+func (t *LimitTable) Of(of LimitOf) Limits { return t.limits[of] }
+
+// Limited returns the vhosts and users that have limits: first the vhosts, then the users, each
+// sorted by name.
+func (t *LimitTable) Limited() (list []LimitOf) {
+	for of, limits := range t.limits {
+		if len(limits) > 0 {
+			list = append(list, of)
+		}
+	}
+	base.Sort(list, func(a, b LimitOf) int { return cmp.Or(boolInt(a.User)-boolInt(b.User), cmp.Compare(a.Name, b.Name)) })
+	return list
+}
+
+// change sets or removes one limit. It makes a new map, because readers may still hold the old one.
+func (t *LimitTable) change(o putLimit) {
+	next := Limits{}
+	maps.Copy(next, t.limits[o.of])
+	next[o.name] = o.value
+	if o.remove {
+		delete(next, o.name)
+	}
+	base.Put(&t.limits, o.of, next)
+}
+
+// forget removes the limits of a deleted vhost or user.
+func (t *LimitTable) forget(of LimitOf) { delete(t.limits, of) }
+
 type putLimit struct {
 	of     LimitOf
 	name   string
@@ -51,60 +86,17 @@ type putLimit struct {
 }
 
 func (o putLimit) apply(s *State, fx *Effects) OpResult {
-	limits := s.limitsOf(o.of)
 	switch {
-	case limits == nil && o.of.User:
+	case o.of.User && s.users.Named(o.of.Name) == nil:
 		return OpResult{Code: NoUser, Name: o.of.Name}
-	case limits == nil:
+	case !o.of.User && s.vhosts[o.of.Name] == nil:
 		return OpResult{Code: NoVhost, Name: o.of.Name}
 	case !o.of.KnowsLimit(o.name):
 		return OpResult{Code: Invalid, Name: o.name}
 	}
-	next := maps.Clone(*limits) // Readers may still hold the old map.
-	if next == nil {
-		next = make(Limits)
-	}
-	next[o.name] = o.value
-	if o.remove {
-		delete(next, o.name)
-	}
-	*limits, fx.LimitsChanged = next, true
+	s.limits.change(o)
+	fx.LimitsChanged = true
 	return OpResult{}
-}
-
-// limitsOf returns a pointer to the limits, or nil if the vhost or user does not exist.
-func (s *State) limitsOf(of LimitOf) *Limits {
-	if h := s.vhosts[of.Name]; h != nil && !of.User {
-		return &h.limits
-	}
-	if u := s.users[of.Name]; u != nil && of.User {
-		return &u.limits
-	}
-	return nil
-}
-
-// LimitsOf returns the limits of a vhost or a user.
-func (s *State) LimitsOf(of LimitOf) Limits {
-	if limits := s.limitsOf(of); limits != nil {
-		return *limits
-	}
-	return nil
-}
-
-// Limited returns the vhosts and users that have limits: first the vhosts, then the users, each
-// sorted by name.
-func (s *State) Limited() (list []LimitOf) {
-	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
-		if len(s.vhosts[name].limits) > 0 {
-			list = append(list, LimitOf{Name: name})
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.users)) {
-		if len(s.users[name].limits) > 0 {
-			list = append(list, LimitOf{true, name})
-		}
-	}
-	return list
 }
 
 func parseLimit(r *varint.Reader) op {
@@ -127,16 +119,6 @@ func AppendDeleteLimit(dst []byte, of LimitOf, name string) []byte {
 func appendLimit(dst []byte, of LimitOf, name string, value int64, remove bool) []byte {
 	dst = varint.AppendFlags(append(dst, byte(opPutLimit)), of.User, remove)
 	return binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(dst, of.Name), name), uint64(value))
-}
-
-// CheckQueueLimit returns a result with the code Full if the vhost's queue limit leaves no room for a new queue.
-func (s *State) CheckQueueLimit(q *Queue) OpResult {
-	if h := s.vhosts[q.Vhost]; h != nil && s.isLimited(q) {
-		if most, limited := h.limits.Of(MaxQueues); limited && s.limitedQueues(h) >= most {
-			return OpResult{Code: Full, Name: fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", q.Name, q.Vhost, most)}
-		}
-	}
-	return OpResult{}
 }
 
 // Use counts the connections and channels of a vhost or a user, for cluster-wide limits.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 func TestQueueLimitAppliesOnlyToNewQueues(t *testing.T) {
@@ -39,62 +41,62 @@ func TestPutLimitValidatesTargetAndName(t *testing.T) {
 		{LimitOf{Name: "/"}, MaxConnections, OK},
 		{LimitOf{Name: "/"}, MaxChannels, Invalid},
 		{LimitOf{Name: "none"}, MaxQueues, NoVhost},
-		{LimitOf{true, Guest}, MaxChannels, OK},
-		{LimitOf{true, Guest}, MaxQueues, Invalid},
+		{LimitOf{true, users.Guest}, MaxChannels, OK},
+		{LimitOf{true, users.Guest}, MaxQueues, Invalid},
 		{LimitOf{true, "nobody"}, MaxChannels, NoUser},
 	} {
 		if r := d.do(AppendPutLimit(nil, c.of, c.name, 3)); r.Code != c.want {
 			t.Errorf("%+v: setting the limit %s gave %s, want %s", c.of, c.name, r.Code, c.want)
 		}
 	}
-	if limited := d.state.Limited(); len(limited) != 2 {
+	if limited := d.state.Limits().Limited(); len(limited) != 2 {
 		t.Errorf("the vhosts and users with limits are %v, want 2", limited)
 	}
 }
 
 func TestTopicPermissions(t *testing.T) {
 	d := newDriver(t)
-	d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "amq.topic", "^{username}\\.", "^$"}))
+	d.do(AppendPutTopicPermission(nil, users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "amq.topic", Write: "^{username}\\.", Read: "^$"}))
 	d.restart()
-	may := func(action Action, exchange, key string, more ...string) bool {
-		return d.state.CheckTopics(Guest, action, d.state.Exchange("/", exchange), key, more...) == nil
+	may := func(action users.Action, exchange, key string, more ...string) bool {
+		return d.state.CheckTopics(users.Guest, action, d.state.Exchange("/", exchange), key, more...) == nil
 	}
 	for _, c := range []struct {
-		action        Action
+		action        users.Action
 		exchange, key string
 		more          []string
 		want          bool
 	}{
-		{Write, "amq.topic", "guest.x", nil, true},
-		{Write, "amq.topic", "root.x", nil, false},
-		{Write, "amq.topic", "guest.x", []string{"guest.y", "root.x"}, false}, // The extra keys come from a CC header.
-		{Read, "amq.topic", "guest.x", nil, false},
-		{Read, "amq.topic", "", nil, true},
-		{Write, "amq.direct", "root.x", nil, true},
-		{Write, "none", "root.x", nil, true},
+		{users.Write, "amq.topic", "guest.x", nil, true},
+		{users.Write, "amq.topic", "root.x", nil, false},
+		{users.Write, "amq.topic", "guest.x", []string{"guest.y", "root.x"}, false}, // The extra keys come from a CC header.
+		{users.Read, "amq.topic", "guest.x", nil, false},
+		{users.Read, "amq.topic", "", nil, true},
+		{users.Write, "amq.direct", "root.x", nil, true},
+		{users.Write, "none", "root.x", nil, true},
 	} {
 		if got := may(c.action, c.exchange, c.key, c.more...); got != c.want {
 			t.Errorf("%s access to exchange %s with the key %s and the extra keys %s: allowed = %v, want %v", c.action, c.exchange, c.key, c.more, got, c.want)
 		}
 	}
-	expectCode(t, "a malformed expression", d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "x", "(", ""})), Invalid)
-	d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "x", "", ""}))
-	if r := d.do(AppendDeleteTopicPermission(nil, Guest, "/", "x", false)); r.Code != OK || len(d.state.TopicPermissions()) != 1 {
-		t.Errorf("deleting one permission: %v, leaving %v; want OK and one left", r, d.state.TopicPermissions())
+	expectCode(t, "a malformed expression", d.do(AppendPutTopicPermission(nil, users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "x", Write: "(", Read: ""})), Invalid)
+	d.do(AppendPutTopicPermission(nil, users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "x", Write: "", Read: ""}))
+	if r := d.do(AppendDeleteTopicPermission(nil, users.Guest, "/", "x", false)); r.Code != OK || len(d.state.Users().TopicPermissions()) != 1 {
+		t.Errorf("deleting one permission: %v, leaving %v; want OK and one left", r, d.state.Users().TopicPermissions())
 	}
-	if r := d.do(AppendDeleteTopicPermission(nil, Guest, "/", "", true)); r.Code != OK || !may(Write, "amq.topic", "root.x") {
+	if r := d.do(AppendDeleteTopicPermission(nil, users.Guest, "/", "", true)); r.Code != OK || !may(users.Write, "amq.topic", "root.x") {
 		t.Errorf("deleting all permissions: %v, want OK and all keys allowed", r)
 	}
-	expectCode(t, "deleting all permissions again", d.do(AppendDeleteTopicPermission(nil, Guest, "/", "", true)), Missing)
+	expectCode(t, "deleting all permissions again", d.do(AppendDeleteTopicPermission(nil, users.Guest, "/", "", true)), Missing)
 }
 
 func TestExtractKeepsLimitsParametersAndTopicPermissions(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 5))
-	d.do(AppendPutLimit(nil, LimitOf{true, Guest}, MaxChannels, 5))
-	d.do(AppendPutParameter(nil, Parameter{Name: "g", Value: "1"}))
-	d.do(AppendPutParameter(nil, Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"a":1}`}))
-	d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "amq.topic", "a", "b"}))
+	d.do(AppendPutLimit(nil, LimitOf{true, users.Guest}, MaxChannels, 5))
+	d.do(AppendPutParameter(nil, parameters.Parameter{Name: "g", Value: "1"}))
+	d.do(AppendPutParameter(nil, parameters.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"a":1}`}))
+	d.do(AppendPutTopicPermission(nil, users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "amq.topic", Write: "a", Read: "b"}))
 	for _, c := range []struct {
 		selected           Selection
 		limits, parameters int
@@ -105,8 +107,8 @@ func TestExtractKeepsLimitsParametersAndTopicPermissions(t *testing.T) {
 		{Selection{Vhost: "/", Queue: "q"}, 0, 0, 0},
 	} {
 		s, _ := d.state.Extract(c.selected)
-		if len(s.Limited()) != c.limits || len(s.Parameters()) != c.parameters || len(s.TopicPermissions()) != c.topics {
-			t.Errorf("%+v: limits %v, parameters %v, topic permissions %v; want %d, %d and %d", c.selected, s.Limited(), s.Parameters(), s.TopicPermissions(), c.limits, c.parameters, c.topics)
+		if len(s.Limits().Limited()) != c.limits || len(s.Parameters().All()) != c.parameters || len(s.Users().TopicPermissions()) != c.topics {
+			t.Errorf("%+v: limits %v, parameters %v, topic permissions %v; want %d, %d and %d", c.selected, s.Limits().Limited(), s.Parameters().All(), s.Users().TopicPermissions(), c.limits, c.parameters, c.topics)
 		}
 		var b bytes.Buffer
 		if err := s.Checkpoint(&b); err != nil {

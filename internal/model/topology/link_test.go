@@ -6,13 +6,17 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-var testShovel = Parameter{Vhost: "/", Component: ShovelComponent, Name: "s", Value: "{}", Owner: "ann"}
+var testShovel = parameters.Parameter{Vhost: "/", Component: parameters.ShovelComponent, Name: "s", Value: "{}", Owner: "ann"}
 
 func putAnn() []byte {
-	return AppendPutUser(nil, User{Name: "ann", PasswordHash: HashPassword([]byte("salt"), "p")})
+	return AppendPutUser(nil, users.User{Name: "ann", PasswordHash: users.HashPassword([]byte("salt"), "p")})
 }
 
 func newLinkDriver(t *testing.T) *driver {
@@ -30,7 +34,7 @@ func (d *driver) expectCode(ops []byte, want Code) {
 
 func expectOwner(t *testing.T, s *State, want string) {
 	t.Helper()
-	if list := s.Parameters(); len(list) != 1 || list[0].Owner != want {
+	if list := s.Parameters().All(); len(list) != 1 || list[0].Owner != want {
 		t.Fatalf("the parameters are %+v, want one with the owner %q", list, want)
 	}
 }
@@ -55,20 +59,20 @@ func TestANewUserOfTheSameNameInheritsNoLink(t *testing.T) {
 func TestOnlyAnUnchangedParameterWithoutOwnerIsAdopted(t *testing.T) {
 	d := newLinkDriver(t)
 	adopted, changed := testShovel, testShovel
-	adopted.Owner, changed.Value = Guest, "[]"
+	adopted.Owner, changed.Value = users.Guest, "[]"
 	d.expectCode(AppendAdoptParameter(nil, adopted), Exists)
 	d.do(AppendPutParameter(nil, changed))
 	d.expectCode(AppendAdoptParameter(nil, adopted), Missing)
 	d.do(AppendPutParameter(nil, testShovel))
 	d.expectCode(AppendAdoptParameter(nil, adopted), OK)
-	expectOwner(t, d.state, Guest)
+	expectOwner(t, d.state, users.Guest)
 }
 
 func TestAFinishedLinkLeavesANewerParameterAlone(t *testing.T) {
 	d := newLinkDriver(t)
-	finished := d.state.Revision(testShovel)
+	finished := d.state.Parameters().Revision(testShovel)
 	d.do(AppendPutOwnedParameter(nil, testShovel))
-	newer := d.state.Revision(testShovel)
+	newer := d.state.Parameters().Revision(testShovel)
 	d.restart()
 	d.expectCode(AppendDeleteRevision(nil, testShovel, finished), Missing)
 	d.expectCode(AppendDeleteRevision(nil, testShovel, newer), OK)
@@ -78,7 +82,7 @@ func TestAFinishedLinkLeavesANewerParameterAlone(t *testing.T) {
 
 func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 	d := newLinkDriver(t)
-	id, size := LinkID{Vhost: "/", Kind: ShovelLink, Name: "s"}, d.state.Size()
+	id, size := linkstate.LinkID{Vhost: "/", Kind: linkstate.ShovelLink, Name: "s"}, d.state.Size()
 	d.expectCode(AppendAssignLink(nil, id, 0, "b1", false), OK)
 	first := d.state.Applied()
 	if d.state.Size() <= size {
@@ -86,25 +90,25 @@ func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 	}
 	d.expectCode(AppendAssignLink(nil, id, 0, "b2", false), Exists)
 	d.expectCode(AppendAssignLink(nil, id, first, "b1", true), OK)
-	want := map[LinkID]Assignment{id: {"b1", d.state.Applied(), true}}
+	want := map[linkstate.LinkID]linkstate.Assignment{id: {"b1", d.state.Applied(), true}}
 	d.expectCode(AppendAssignLink(nil, id, first, "", false), Exists)
 	d.do(AppendDeleteVhost(AppendWithdrawBroker(nil, "b2", true), "/"))
 	d.restart()
-	if !maps.Equal(d.state.Assignments(), want) || !slices.Equal(d.state.Withdrawn(), []string{"b2"}) {
-		t.Errorf("the assignments are %v, and %v are withdrawn; want %v and b2", d.state.Assignments(), d.state.Withdrawn(), want)
+	if !maps.Equal(d.state.Links().Assignments(), want) || !slices.Equal(d.state.Links().Withdrawn(), []string{"b2"}) {
+		t.Errorf("the assignments are %v, and %v are withdrawn; want %v and b2", d.state.Links().Assignments(), d.state.Links().Withdrawn(), want)
 	}
 }
 
 func TestBackupsAndRecoveriesStopLinks(t *testing.T) {
 	d := newLinkDriver(t)
-	move := Parameter{Vhost: "/", Component: RecordComponent, Name: "m", Value: "{}", Owner: "ann"}
-	d.do(AppendAssignLink(AppendPutOwnedParameter(nil, move), LinkID{Name: "s"}, 0, "b1", false))
+	move := parameters.Parameter{Vhost: "/", Component: parameters.RecordComponent, Name: "m", Value: "{}", Owner: "ann"}
+	d.do(AppendAssignLink(AppendPutOwnedParameter(nil, move), linkstate.LinkID{Name: "s"}, 0, "b1", false))
 	extracted, _ := d.state.Extract(Selection{})
 	expectOwner(t, extracted, "")
-	d.do(AppendDeleteRevision(nil, move, d.state.Revision(move)))
+	d.do(AppendDeleteRevision(nil, move, d.state.Parameters().Revision(move)))
 	d.state.Survive(sampleMembers(7))
 	expectOwner(t, d.state, "")
-	if n := len(d.state.Assignments()) + len(extracted.Assignments()); n > 0 {
+	if n := len(d.state.Links().Assignments()) + len(extracted.Links().Assignments()); n > 0 {
 		t.Errorf("%d assignments are left, want none", n)
 	}
 }
@@ -112,7 +116,7 @@ func TestBackupsAndRecoveriesStopLinks(t *testing.T) {
 func TestOnlyFederatedObjectsChangeTheLinksVersion(t *testing.T) {
 	d := newLinkDriver(t)
 	d.queue("fed.old")
-	policy := &Policy{Vhost: "/", Name: "p", Pattern: `^fed\.`, ApplyTo: "all", Definition: amqp.Table{"federation-upstream-set": "all"}}
+	policy := &policies.Policy{Vhost: "/", Name: "p", Pattern: `^fed\.`, ApplyTo: "all", Definition: amqp.Table{"federation-upstream-set": "all"}}
 	for _, step := range []struct {
 		do      func()
 		changes bool

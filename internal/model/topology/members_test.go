@@ -4,22 +4,24 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // sampleMembers returns a cluster of two brokers. Its queue group prefers b2 as leader.
-func sampleMembers(cluster uint64) *Members {
-	return &Members{
+func sampleMembers(cluster uint64) *memberlist.Members {
+	return &memberlist.Members{
 		Version: 1, Cluster: cluster, Founders: []string{"b1", "b2"}, Next: 3, Replicas: 2,
-		Brokers: []Member{
-			{Number: 1, Name: "b1", State: Active, RaftIDs: []uint64{11}, Backbone: "b1:6222"},
-			{Number: 2, Name: "b2", State: Active, RaftIDs: []uint64{12}, AMQP: []string{"amqp://b2:5672"}},
+		Brokers: []memberlist.Member{
+			{Number: 1, Name: "b1", State: memberlist.Active, RaftIDs: []uint64{11}, Backbone: "b1:6222"},
+			{Number: 2, Name: "b2", State: memberlist.Active, RaftIDs: []uint64{12}, AMQP: []string{"amqp://b2:5672"}},
 		},
-		Groups: []Placement{{Brokers: []uint64{1, 2}, Founders: []uint64{11, 12}}, {Brokers: []uint64{2, 1}, Founders: []uint64{11, 12}}},
+		Groups: []memberlist.Placement{{Brokers: []uint64{1, 2}, Founders: []uint64{11, 12}}, {Brokers: []uint64{2, 1}, Founders: []uint64{11, 12}}},
 	}
 }
 
 // altered applies the callback to the next version of m, and returns an op that stores the result.
-func altered(m *Members, change func(*Members)) []byte {
+func altered(m *memberlist.Members, change func(*memberlist.Members)) []byte {
 	next := m.NextVersion()
 	change(next)
 	return AppendPutMembers(nil, next)
@@ -30,36 +32,50 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 	first := sampleMembers(7)
 	for _, c := range []struct {
 		what string
-		ops  func(now *Members) []byte
+		ops  func(now *memberlist.Members) []byte
 		want Code
 	}{
-		{"the first version of the members", func(*Members) []byte { return AppendPutMembers(nil, first) }, OK},
-		{"a competing first version", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
-		{"a new raft id", func(m *Members) []byte {
-			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
+		{"the first version of the members", func(*memberlist.Members) []byte { return AppendPutMembers(nil, first) }, OK},
+		{"a competing first version", func(*memberlist.Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
+		{"a new raft id", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
 		}, OK},
-		{"a change based on an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Replicas = 1 }) }, Exists},
-		{"an earlier raft id is forgotten", func(m *Members) []byte {
-			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{13} })
+		{"a change based on an outdated version", func(*memberlist.Members) []byte {
+			return altered(first, func(m *memberlist.Members) { m.Replicas = 1 })
+		}, Exists},
+		{"an earlier raft id is forgotten", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers[1].RaftIDs = []uint64{13} })
 		}, Invalid},
-		{"the cluster id changes", func(m *Members) []byte { return altered(m, func(m *Members) { m.Cluster = 9 }) }, Invalid},
-		{"the cluster's founders change", func(m *Members) []byte { return altered(m, func(m *Members) { m.Founders = []string{"b1"} }) }, Invalid},
-		{"a group's founders change", func(m *Members) []byte {
-			return altered(m, func(m *Members) { m.Groups[1].Founders = []uint64{11} })
+		{"the cluster id changes", func(m *memberlist.Members) []byte { return altered(m, func(m *memberlist.Members) { m.Cluster = 9 }) }, Invalid},
+		{"the cluster's founders change", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Founders = []string{"b1"} })
 		}, Invalid},
-		{"a group is dropped from the list", func(m *Members) []byte { return altered(m, func(m *Members) { m.Groups = m.Groups[:1] }) }, Invalid},
-		{"b3 joins", func(m *Members) []byte {
-			return altered(m, func(m *Members) {
-				m.Brokers, m.Next = append(m.Brokers, Member{Number: 3, Name: "b3", State: Joining, RaftIDs: []uint64{14}}), 4
+		{"a group's founders change", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Groups[1].Founders = []uint64{11} })
+		}, Invalid},
+		{"a group is dropped from the list", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Groups = m.Groups[:1] })
+		}, Invalid},
+		{"b3 joins", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) {
+				m.Brokers, m.Next = append(m.Brokers, memberlist.Member{Number: 3, Name: "b3", State: memberlist.Joining, RaftIDs: []uint64{14}}), 4
 			})
 		}, OK},
-		{"b3's number would be reused", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers, m.Next = m.Brokers[:2], 3 }) }, Invalid},
-		{"b3 is dropped from the list", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers = m.Brokers[:2] }) }, Invalid},
-		{"b3 is marked as removed", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Removed }) }, OK},
-		{"b3 becomes active again", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Active }) }, Invalid},
-		{"a new broker reuses b3's name", func(m *Members) []byte {
-			return altered(m, func(m *Members) {
-				m.Brokers, m.Next = append(m.Brokers, Member{Number: 4, Name: "b3", State: Joining, RaftIDs: []uint64{15}}), 5
+		{"b3's number would be reused", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers, m.Next = m.Brokers[:2], 3 })
+		}, Invalid},
+		{"b3 is dropped from the list", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers = m.Brokers[:2] })
+		}, Invalid},
+		{"b3 is marked as removed", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers[2].State = memberlist.Removed })
+		}, OK},
+		{"b3 becomes active again", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) { m.Brokers[2].State = memberlist.Active })
+		}, Invalid},
+		{"a new broker reuses b3's name", func(m *memberlist.Members) []byte {
+			return altered(m, func(m *memberlist.Members) {
+				m.Brokers, m.Next = append(m.Brokers, memberlist.Member{Number: 4, Name: "b3", State: memberlist.Joining, RaftIDs: []uint64{15}}), 5
 			})
 		}, OK},
 	} {
@@ -79,24 +95,24 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 }
 
 func TestInconsistentMembersAreInvalid(t *testing.T) {
-	for what, spoil := range map[string]func(*Members){
-		"no version":                     func(m *Members) { m.Version = 0 },
-		"no founder":                     func(m *Members) { m.Founders = nil },
-		"no broker":                      func(m *Members) { m.Brokers = nil },
-		"no group":                       func(m *Members) { m.Groups = nil },
-		"no cluster":                     func(m *Members) { m.Cluster = 0 },
-		"no replicas":                    func(m *Members) { m.Replicas = 0 },
-		"a number not yet assigned":      func(m *Members) { m.Next = 2 },
-		"a duplicate number":             func(m *Members) { m.Brokers[1].Number = 1 },
-		"a duplicate name":               func(m *Members) { m.Brokers[1].Name = "b1" },
-		"a duplicate raft id":            func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
-		"no raft id":                     func(m *Members) { m.Brokers[1].RaftIDs = nil },
-		"an unknown state":               func(m *Members) { m.Brokers[1].State = "lost" },
-		"a replica at an unknown broker": func(m *Members) { m.Groups[1].Brokers = []uint64{3} },
-		"two replicas at one broker":     func(m *Members) { m.Groups[1].Brokers = []uint64{2, 2} },
-		"an unknown previous broker":     func(m *Members) { m.Groups[1].Before = []uint64{3} },
-		"a replica at a removed broker":  func(m *Members) { m.Brokers[1].State = Removed },
-		"a founder that is unknown":      func(m *Members) { m.Groups[1].Founders = []uint64{5} },
+	for what, spoil := range map[string]func(*memberlist.Members){
+		"no version":                     func(m *memberlist.Members) { m.Version = 0 },
+		"no founder":                     func(m *memberlist.Members) { m.Founders = nil },
+		"no broker":                      func(m *memberlist.Members) { m.Brokers = nil },
+		"no group":                       func(m *memberlist.Members) { m.Groups = nil },
+		"no cluster":                     func(m *memberlist.Members) { m.Cluster = 0 },
+		"no replicas":                    func(m *memberlist.Members) { m.Replicas = 0 },
+		"a number not yet assigned":      func(m *memberlist.Members) { m.Next = 2 },
+		"a duplicate number":             func(m *memberlist.Members) { m.Brokers[1].Number = 1 },
+		"a duplicate name":               func(m *memberlist.Members) { m.Brokers[1].Name = "b1" },
+		"a duplicate raft id":            func(m *memberlist.Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
+		"no raft id":                     func(m *memberlist.Members) { m.Brokers[1].RaftIDs = nil },
+		"an unknown state":               func(m *memberlist.Members) { m.Brokers[1].State = "lost" },
+		"a replica at an unknown broker": func(m *memberlist.Members) { m.Groups[1].Brokers = []uint64{3} },
+		"two replicas at one broker":     func(m *memberlist.Members) { m.Groups[1].Brokers = []uint64{2, 2} },
+		"an unknown previous broker":     func(m *memberlist.Members) { m.Groups[1].Before = []uint64{3} },
+		"a replica at a removed broker":  func(m *memberlist.Members) { m.Brokers[1].State = memberlist.Removed },
+		"a founder that is unknown":      func(m *memberlist.Members) { m.Groups[1].Founders = []uint64{5} },
 	} {
 		d, m := newDriver(t), sampleMembers(7)
 		spoil(m)
@@ -106,7 +122,7 @@ func TestInconsistentMembersAreInvalid(t *testing.T) {
 	}
 	// A removed broker's name may be reused with a new number.
 	m := sampleMembers(7)
-	m.Brokers[0].State, m.Brokers[1].Name = Removed, "b1"
+	m.Brokers[0].State, m.Brokers[1].Name = memberlist.Removed, "b1"
 	m.Groups[0].Brokers, m.Groups[1].Brokers = []uint64{2}, []uint64{2}
 	if !m.Valid() {
 		t.Error("reusing a removed broker's name is refused, want it accepted")
@@ -118,7 +134,7 @@ type modelMembers struct {
 	cluster, version, replicas uint64
 }
 
-func modelOf(m *Members) (w modelMembers) {
+func modelOf(m *memberlist.Members) (w modelMembers) {
 	if m != nil {
 		w = modelMembers{m.Cluster, m.Version, m.Replicas}
 	}

@@ -5,29 +5,29 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A migration's record is a parameter of MigrationComponent that belongs to no vhost. It has an owner, and defines the
-// migration's link. Parameters does not list it, so it appears in no answer of the API, no export and no backup.
-// Package migrationstate has the rest.
-
-var migrationKey = parameterKey{MigrationComponent, migrationstate.RecordName}
-
-// Migration returns the record of the migration. The value is "" if there is no migration.
-func (s *State) Migration() Parameter {
-	stored := s.migration[migrationKey]
-	return Parameter{Component: MigrationComponent, Name: migrationstate.RecordName, Value: stored.value, Owner: stored.owner}
+// Migration owns the progress of a live migration from another broker. The migration's record is a parameter: see
+// parameters.State.MigrationRecord.
+type Migration struct {
+	progress migrationstate.State
+	registry *Registry // tells whether a marked queue is gone: see twins.go
 }
 
-// MigrationFence returns "" if there is no migration.
-func (s *State) MigrationFence() migrationstate.Fence { return s.progress.Fence }
+// Migration returns the progress of the migration, which is empty if none runs.
+func (s *State) Migration() *Migration { return &s.migration }
 
-// MigrationValue returns "" if the migration has no value of that name.
-func (s *State) MigrationValue(name string) string { return s.progress.Value(name) }
+// Fence returns "" if there is no migration.
+func (m *Migration) Fence() migrationstate.Fence { return m.progress.Fence }
 
-// MigrationValues returns all values of the migration by name.
-func (s *State) MigrationValues() map[string]string { return maps.Collect(s.progress.Values()) }
+// Value returns "" if the migration has no value of that name.
+func (m *Migration) Value(name string) string { return m.progress.Value(name) }
+
+// Values returns all values of the migration by name.
+func (m *Migration) Values() map[string]string { return maps.Collect(m.progress.Values()) }
 
 type swapMigration struct {
 	fence             migrationstate.Fence
@@ -35,26 +35,21 @@ type swapMigration struct {
 }
 
 func (o swapMigration) apply(s *State, _ *Effects) OpResult {
-	stored := s.migration[migrationKey]
 	switch {
-	case stored.value != o.old || (o.old != "" && s.MigrationFence() != o.fence):
+	case s.parameters.MigrationRecord().Value != o.old || (o.old != "" && s.migration.Fence() != o.fence):
 		return OpResult{Code: Missing, Name: migrationstate.RecordName}
 	case o.value == "":
-		clear(s.migration)
-		s.progress = migrationstate.State{}
+		s.parameters.DeleteMigrationRecord()
+		s.migration.progress = migrationstate.State{}
 	case o.fence == "":
 		return OpResult{Code: Invalid, Name: migrationstate.RecordName}
-	case o.owner != "" && s.Actor(o.owner) == nil:
+	case o.owner != "" && s.users.Actor(o.owner) == nil:
 		return OpResult{Code: NoUser, Name: o.owner}
 	default:
-		stored.value = o.value
-		if o.owner != "" && o.owner != stored.owner {
-			stored.owner, stored.revision = o.owner, s.applied
-		}
-		s.migration[migrationKey] = stored
-		s.progress.Fence = o.fence
+		s.parameters.PutMigrationRecord(o.value, o.owner, s.applied)
+		s.migration.progress.Fence = o.fence
 	}
-	s.links.definitions++
+	s.linkDefinitions++
 	return OpResult{}
 }
 
@@ -73,12 +68,12 @@ type putMigrationValue struct {
 // apply leaves LinksVersion alone, so that a change of the counts makes no broker plan its links again.
 func (o putMigrationValue) apply(s *State, _ *Effects) OpResult {
 	switch {
-	case !s.progress.Admits(o.fence):
+	case !s.migration.progress.Admits(o.fence):
 		return OpResult{Code: Missing, Name: o.name}
-	case migrationstate.IsReserved(o.name) || !validName(o.name):
+	case migrationstate.IsReserved(o.name) || !objects.ValidName(o.name):
 		return OpResult{Code: Invalid, Name: o.name}
 	}
-	s.progress.Put(o.name, o.value)
+	s.migration.progress.Put(o.name, o.value)
 	return OpResult{}
 }
 
@@ -88,15 +83,15 @@ func AppendPutMigrationValue(dst []byte, fence migrationstate.Fence, name, value
 	return varint.AppendTexts(append(dst, byte(opPutMigrationValue)), string(fence), name, value)
 }
 
-// checkpointMigration writes the parameters of the migration.
-func (s *State) checkpointMigration(w *checkpointWriter) {
-	if s.progress.Fence == "" {
+// checkpoint writes the record and the values of the migration.
+func (m *Migration) checkpoint(w *checkpointWriter, all *parameters.State) {
+	if m.progress.Fence == "" {
 		return
 	}
-	record, fence, values := s.Migration(), s.MigrationFence(), s.MigrationValues()
+	record, fence, values := all.MigrationRecord(), m.Fence(), m.Values()
 	w.record(AppendSwapMigration(w.op, fence, "", record.Value, ""))
 	if record.Owner != "" {
-		w.record(appendOwnedParameter(w.op, &record, s.Revision(record)))
+		w.record(appendOwnedParameter(w.op, &record, all.Revision(record)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		w.record(AppendPutMigrationValue(w.op, fence, name, values[name]))

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"pgregory.net/rapid"
 )
@@ -21,7 +22,7 @@ type model struct {
 	users       []string
 	managers    []string // the users that can log in and manage users
 	ownPassword bool     // guest no longer has the default password
-	permissions []Permission
+	permissions []users.Permission
 	sessions    map[entry.SessionID]uint64
 	restarts    uint64
 	members     modelMembers
@@ -30,7 +31,7 @@ type model struct {
 func newModel() *model {
 	m := &model{sessions: map[entry.SessionID]uint64{}, users: []string{"guest"}, managers: []string{"guest"}}
 	m.putVhost("/")
-	m.permissions = []Permission{{"guest", "/", ".*", ".*", ".*"}}
+	m.permissions = []users.Permission{{User: "guest", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}}
 	return m
 }
 
@@ -50,7 +51,7 @@ func (m *model) deleteVhost(name string) Code {
 	m.exchanges = slices.DeleteFunc(m.exchanges, func(x Exchange) bool { return x.Vhost == name })
 	m.queues = slices.DeleteFunc(m.queues, func(q Queue) bool { return q.Vhost == name })
 	m.bindings = slices.DeleteFunc(m.bindings, func(b Binding) bool { return b.Vhost == name })
-	m.permissions = slices.DeleteFunc(m.permissions, func(p Permission) bool { return p.Vhost == name })
+	m.permissions = slices.DeleteFunc(m.permissions, func(p users.Permission) bool { return p.Vhost == name })
 	return OK
 }
 
@@ -241,7 +242,7 @@ func (m *model) putFirstUser(user string, manages bool) Code {
 		return code
 	}
 	for _, vhost := range m.vhosts {
-		m.putPermission(Permission{user, vhost, ".*", ".*", ".*"})
+		m.putPermission(users.Permission{User: user, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"})
 	}
 	if manages && !m.ownPassword {
 		m.deleteUser("guest")
@@ -249,7 +250,7 @@ func (m *model) putFirstUser(user string, manages bool) Code {
 	return OK
 }
 
-func (m *model) putPermission(p Permission) Code {
+func (m *model) putPermission(p users.Permission) Code {
 	switch {
 	case !slices.Contains(m.users, p.User):
 		return NoUser
@@ -263,7 +264,7 @@ func (m *model) putPermission(p Permission) Code {
 
 func (m *model) deletePermission(user, vhost string) Code {
 	n := len(m.permissions)
-	m.permissions = slices.DeleteFunc(m.permissions, func(p Permission) bool { return p.User == user && (vhost == "*" || p.Vhost == vhost) })
+	m.permissions = slices.DeleteFunc(m.permissions, func(p users.Permission) bool { return p.User == user && (vhost == "*" || p.Vhost == vhost) })
 	if len(m.permissions) == n {
 		return Missing
 	}
@@ -300,7 +301,7 @@ func (m *model) dump() string {
 }
 
 func dumpState(s *State) string {
-	m := model{sessions: s.sessions, permissions: s.Permissions(), members: modelOf(s.Members())}
+	m := model{sessions: s.sessions, permissions: s.Users().Permissions(), members: modelOf(s.Members())}
 	for _, v := range s.Vhosts() {
 		for _, x := range s.Exchanges(v.Name) {
 			m.exchanges = append(m.exchanges, *x)
@@ -310,7 +311,7 @@ func dumpState(s *State) string {
 		}
 		m.bindings = append(m.bindings, s.Bindings(v.Name)...)
 	}
-	for _, u := range s.Users() {
+	for _, u := range s.Users().All() {
 		m.users = append(m.users, u.Name)
 		if u.Manages() {
 			m.managers = append(m.managers, u.Name)
@@ -404,14 +405,14 @@ func drawDelete(t *rapid.T) step {
 	return step{AppendDeleteTransient(nil), (*model).deleteTransient}
 }
 
-func drawUser(t *rapid.T, name string) (u User, manages bool) {
-	u = User{Name: name}
+func drawUser(t *rapid.T, name string) (u users.User, manages bool) {
+	u = users.User{Name: name}
 	logsIn, tagged := rapid.Bool().Draw(t, "logs in"), rapid.Bool().Draw(t, "administrator")
 	if logsIn {
-		u.PasswordHash = HashPassword([]byte("salt"), "secret")
+		u.PasswordHash = users.HashPassword([]byte("salt"), "secret")
 	}
 	if tagged {
-		u.Tags = []string{Administrator}
+		u.Tags = []string{users.Administrator}
 	}
 	return u, logsIn && tagged
 }
@@ -434,7 +435,7 @@ func drawAccess(t *rapid.T) step {
 		u, manages := drawUser(t, user)
 		return step{AppendPutFirstUser(nil, u), func(m *model) Code { return m.putFirstUser(user, manages) }}
 	}
-	p := Permission{user, vhost, rapid.SampledFrom([]string{"", ".*", "^a"}).Draw(t, "configure"), ".*", ""}
+	p := users.Permission{User: user, Vhost: vhost, Configure: rapid.SampledFrom([]string{"", ".*", "^a"}).Draw(t, "configure"), Write: ".*"}
 	return step{AppendPutPermission(nil, p), func(m *model) Code { return m.putPermission(p) }}
 }
 
@@ -592,8 +593,8 @@ func (w *twins) compare(t *rapid.T) {
 		if got := dumpState(s); got != want {
 			t.Fatalf("state %d has\n%s\nwant\n%s", i, got, want)
 		}
-		if len(s.AllQueues()) != len(w.model.queues) {
-			t.Fatalf("%d queues in the registry, want %d", len(s.AllQueues()), len(w.model.queues))
+		if len(s.Registry().All()) != len(w.model.queues) {
+			t.Fatalf("%d queues in the registry, want %d", len(s.Registry().All()), len(w.model.queues))
 		}
 		if _, exchanges, bindings := s.Count(); exchanges != len(w.model.exchanges) || bindings != len(w.model.bindings) {
 			t.Fatalf("%d exchanges and %d bindings, want %d and %d", exchanges, bindings, len(w.model.exchanges), len(w.model.bindings))
@@ -602,7 +603,7 @@ func (w *twins) compare(t *rapid.T) {
 			t.Fatalf("size %d, want %d", got, want)
 		}
 		for _, q := range w.model.queues {
-			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || (q.Owner != "" && !slices.Contains(s.QueuesOwnedBy(q.Owner), s.QueueByID(q.ID))) {
+			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || (q.Owner != "" && !slices.Contains(s.Registry().OwnedBy(q.Owner), s.QueueByID(q.ID))) {
 				t.Fatalf("queue %+v: added %d times, deleted %d times; want it registered, and added once more often than deleted", q, w.added[q.ID], w.deleted[q.ID])
 			}
 		}

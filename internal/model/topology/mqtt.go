@@ -3,6 +3,7 @@ package topology
 import (
 	"encoding/binary"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,28 +11,30 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// MQTTState returns a vhost's MQTT sessions and retained messages. The caller must not change them.
-func (s *State) MQTTState(vhost string) *mqttstate.State {
-	if h := s.vhosts[vhost]; h != nil {
-		return &h.devices
+// MQTT owns the MQTT sessions and retained messages of all vhosts, and the form of their routing keys.
+type MQTT struct {
+	byVhost   map[string]*mqttstate.State // Invariant: it has exactly the keys of vhosts.
+	topicKeys TopicKeys
+	vhosts    vhosts // only read, for the sessions' queues and bindings
+}
+
+// MQTT returns MQTT's part of the state.
+func (s *State) MQTT() *MQTT { return &s.mqtt }
+
+// Of returns a vhost's sessions and retained messages. The caller must not change them.
+func (m *MQTT) Of(vhost string) *mqttstate.State {
+	if d := m.byVhost[vhost]; d != nil {
+		return d
 	}
 	return new(mqttstate.State)
 }
 
-// AllMQTTStates returns the result of MQTTState for each vhost, in no order.
-func (s *State) AllMQTTStates() iter.Seq2[string, *mqttstate.State] {
-	return func(yield func(string, *mqttstate.State) bool) {
-		for name, h := range s.vhosts {
-			if !yield(name, &h.devices) {
-				return
-			}
-		}
-	}
-}
+// All yields the sessions and retained messages of each vhost, in no order.
+func (m *MQTT) All() iter.Seq2[string, *mqttstate.State] { return maps.All(m.byVhost) }
 
-// MQTTUsage sums the usage of all vhosts. O(vhosts).
-func (s *State) MQTTUsage() (sum mqttstate.Usage) {
-	for _, d := range s.AllMQTTStates() {
+// Usage sums the usage of all vhosts. O(vhosts).
+func (m *MQTT) Usage() (sum mqttstate.Usage) {
+	for _, d := range m.All() {
 		sum.Add(d.Usage())
 	}
 	return sum
@@ -47,11 +50,11 @@ type changeMQTT struct {
 }
 
 func (o changeMQTT) apply(s *State, fx *Effects) OpResult {
-	h := s.vhosts[o.vhost]
-	if h == nil {
+	d := s.mqtt.byVhost[o.vhost]
+	if d == nil {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
-	if !o.change(&h.devices, fx) {
+	if !o.change(d, fx) {
 		return OpResult{Code: InUse}
 	}
 	fx.MQTTChanged = true
@@ -121,8 +124,13 @@ type mqttSnapshot struct {
 	retained iter.Seq[*mqttstate.Retained]
 }
 
-func (h *vhost) snapshotMQTT() mqttSnapshot {
-	return mqttSnapshot{h.Name, slices.Collect(h.devices.Sessions()), h.devices.Retained("#")}
+// snapshots returns a snapshot of each vhost, sorted by name.
+func (m *MQTT) snapshots() (list []mqttSnapshot) {
+	for _, name := range slices.Sorted(maps.Keys(m.byVhost)) {
+		d := m.byVhost[name]
+		list = append(list, mqttSnapshot{name, slices.Collect(d.Sessions()), d.Retained("#")})
+	}
+	return list
 }
 
 func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {

@@ -9,11 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// The sizes of sessions, retained messages, queues and bindings decide which ops a limit refuses. So other sizes
-// need another format level.
+// All replicas must refuse the same ops, so they must compute the same sizes for sessions, retained messages, queues
+// and bindings. A change of that computation needs a new format level.
 
-// A submission can carry the limits on MQTT's state. A broker's own check before the commit can't see the
-// submissions that are on their way, and the state machine can't use a setting, which may differ between brokers.
+// Several brokers could exceed a limit together, because none sees the others' uncommitted submissions. So the state
+// machine checks the limits. It can't read them from a setting, which may differ between brokers. Each submission
+// therefore carries its limits:
 //
 //	opMQTTLimits | retained | sessions | queues
 
@@ -52,27 +53,28 @@ func checkFits(what string, used, growth, limit int64) OpResult {
 }
 
 // CheckRetainedLimit returns Full unless the retained messages may grow by the given bytes. O(vhosts).
-func (s *State) CheckRetainedLimit(growth int64, l mqttstate.Limits) OpResult {
-	return checkFits("retained messages", s.MQTTUsage().RetainedBytes, growth, l.Retained)
+func (m *MQTT) CheckRetainedLimit(growth int64, l mqttstate.Limits) OpResult {
+	return checkFits("retained messages", m.Usage().RetainedBytes, growth, l.Retained)
 }
 
 // CheckSessionLimit returns Full unless the persistent or the clean sessions may grow by the given bytes. O(vhosts).
-func (s *State) CheckSessionLimit(persistent bool, growth int64, l mqttstate.Limits) OpResult {
+func (m *MQTT) CheckSessionLimit(persistent bool, growth int64, l mqttstate.Limits) OpResult {
 	what := "clean MQTT sessions"
 	if persistent {
 		what = "persistent MQTT sessions"
 	}
-	return checkFits(what, s.MQTTUsage().BytesOf(persistent), growth, l.Sessions)
+	return checkFits(what, m.Usage().BytesOf(persistent), growth, l.Sessions)
 }
 
 // CheckSessionQueuesLimit returns Full unless the sessions' queues may grow by the given bytes. O(vhosts).
-func (s *State) CheckSessionQueuesLimit(growth, limit int64) OpResult {
-	return checkFits("queues of MQTT sessions", s.SessionQueuesSize(), growth, limit)
+func (m *MQTT) CheckSessionQueuesLimit(growth, limit int64) OpResult {
+	return checkFits("queues of MQTT sessions", m.SessionQueuesSize(), growth, limit)
 }
 
 func isSessionQueue(name string) bool { return strings.HasPrefix(name, mqttstate.QueuePrefix) }
 
-// limitOfQueue returns the limit for a session's queue and its bindings. Clean sessions need shared queues too.
+// limitOfQueue returns the limit for a session's queue and its bindings. The queue of a shared subscription may also
+// use the reserve, so that persistent sessions can't keep clean sessions from subscribing.
 func limitOfQueue(name string, l mqttstate.Limits) int64 {
 	if mqttstate.IsSharedQueue(name) {
 		return mqttstate.WithReserve(l.Queues)
@@ -81,20 +83,20 @@ func limitOfQueue(name string, l mqttstate.Limits) int64 {
 }
 
 func (o changeMQTT) checkLimits(s *State, l mqttstate.Limits) OpResult {
-	h := s.vhosts[o.vhost]
+	d := s.mqtt.byVhost[o.vhost]
 	switch {
-	case h == nil:
+	case d == nil:
 	case o.session != nil:
-		persistent, growth := h.devices.SessionGrowth(o.session)
-		return s.CheckSessionLimit(persistent, growth, l)
+		persistent, growth := d.SessionGrowth(o.session)
+		return s.mqtt.CheckSessionLimit(persistent, growth, l)
 	case o.retained != nil:
-		return s.CheckRetainedLimit(h.devices.RetainedGrowth(o.retained), l)
+		return s.mqtt.CheckRetainedLimit(d.RetainedGrowth(o.retained), l)
 	}
 	return OpResult{}
 }
 
 func (o ifHolder) checkLimits(s *State, l mqttstate.Limits) OpResult {
-	if session := s.MQTTState(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
+	if session := s.mqtt.Of(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
 		return s.checkLimits(o.then, l)
 	}
 	return OpResult{}
@@ -106,7 +108,7 @@ func (o declareQueue) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	if h == nil || !isSessionQueue(q.Name) || h.queues[q.Name] != nil {
 		return OpResult{}
 	}
-	return s.CheckSessionQueuesLimit(q.size(), limitOfQueue(q.Name, l))
+	return s.mqtt.CheckSessionQueuesLimit(q.size(), limitOfQueue(q.Name, l))
 }
 
 func (o bind) checkLimits(s *State, l mqttstate.Limits) OpResult {
@@ -118,5 +120,5 @@ func (o bind) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	if r.Code != OK || b.source.out[b.identity()] != nil {
 		return OpResult{}
 	}
-	return s.CheckSessionQueuesLimit(b.size(), limitOfQueue(b.queue.Name, l))
+	return s.mqtt.CheckSessionQueuesLimit(b.size(), limitOfQueue(b.queue.Name, l))
 }

@@ -27,7 +27,7 @@ func TestASubmissionEndsAtTheLimitOnRetainedMessages(t *testing.T) {
 	const each = 128 + 1 + 1000
 	limits := mqttstate.Limits{Retained: 2 * each}
 	d.expectCodes("four messages", limits, retain(retain(retain(retain(nil, "a", 1000), "b", 1000), "c", 1), "a", 0), OK, OK, Full)
-	if got := d.state.MQTTUsage(); got.Retained != 2 || got.RetainedBytes != 2*each {
+	if got := d.state.MQTT().Usage(); got.Retained != 2 || got.RetainedBytes != 2*each {
 		t.Errorf("the usage is %+v, want two messages that fill the limit", got)
 	}
 	d.apply(AppendChangeSession(nil, "/", &mqttstate.Change{Parts: mqttstate.AllParts, Session: sampleSession}))
@@ -76,8 +76,8 @@ func TestTheQueuesOfSessionsHaveTheirOwnLimit(t *testing.T) {
 	d.apply(slices.Concat(declare(own), bind(own, "a")))
 	const used = 4*(queueSize+23) + bindingSize + 1
 	d.restart()
-	if d.state.Size() != before || d.state.SessionQueuesSize() != used {
-		t.Errorf("the sizes are %d and %d, want %d and %d", d.state.Size(), d.state.SessionQueuesSize(), before, used)
+	if d.state.Size() != before || d.state.MQTT().SessionQueuesSize() != used {
+		t.Errorf("the sizes are %d and %d, want %d and %d", d.state.Size(), d.state.MQTT().SessionQueuesSize(), before, used)
 	}
 	limits := mqttstate.Limits{Queues: used}
 	d.expectCodes("what exists", limits, slices.Concat(declare(own), bind(own, "a")), Exists, Exists)
@@ -85,10 +85,10 @@ func TestTheQueuesOfSessionsHaveTheirOwnLimit(t *testing.T) {
 	d.expectCodes("a binding", limits, bind(own, "b"), Full)
 	d.expectCodes("a queue of AMQP", limits, slices.Concat(declare("q"), bind("q", "a")), OK, OK)
 	d.expectCodes("the reserve", limits, slices.Concat(declare(shared), bind(shared, "t")), OK, Full)
-	for _, q := range d.state.AllQueues() {
+	for _, q := range d.state.Registry().All() {
 		d.apply(AppendDeleteQueue(nil, "/", q.Name, q.ID))
 	}
-	if d.state.Size() != before || d.state.SessionQueuesSize() != 0 {
-		t.Errorf("the sizes are %d and %d without queues, want %d and 0", d.state.Size(), d.state.SessionQueuesSize(), before)
+	if d.state.Size() != before || d.state.MQTT().SessionQueuesSize() != 0 {
+		t.Errorf("the sizes are %d and %d without queues, want %d and 0", d.state.Size(), d.state.MQTT().SessionQueuesSize(), before)
 	}
 }

@@ -33,9 +33,9 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 	if d.fx.Changed || !d.fx.MQTTChanged {
 		t.Errorf("got the effects %+v, want a change of the devices that spares the caches of routes", d.fx)
 	}
-	usage := d.state.MQTTUsage()
+	usage := d.state.MQTT().Usage()
 	d.restart()
-	restored := d.state.MQTTState("v")
+	restored := d.state.MQTT().Of("v")
 	got := fmt.Sprint(*restored.Session("c"), *restored.RetainedAt("a."), restored.RetainedAt("a"), restored.Usage())
 	if want := fmt.Sprint(sampleSession, mqttstate.Retained{Key: "a.", Expires: 9, Message: []byte("stays")}, nil, usage); got != want || usage.Retained != 2 {
 		t.Errorf("got %s, want %s and two retained messages", got, want)
@@ -48,8 +48,8 @@ func TestDevicesSurviveACheckpointAndEndWithTheirVhost(t *testing.T) {
 	}
 	expectCode(t, "a second takeover from the same holder", d.do(takeover), InUse)
 	d.apply(AppendDeleteVhost(nil, "v"))
-	if d.state.MQTTUsage() != (mqttstate.Usage{}) {
-		t.Errorf("the usage is %+v without the vhost, want none", d.state.MQTTUsage())
+	if d.state.MQTT().Usage() != (mqttstate.Usage{}) {
+		t.Errorf("the usage is %+v without the vhost, want none", d.state.MQTT().Usage())
 	}
 	expectCode(t, "a change without the vhost", d.do(takeover), NoVhost)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
@@ -99,7 +100,7 @@ func parseOp(code opCode, r *varint.Reader) op {
 	case opDeleteUser:
 		return deleteUser{r.Text()}
 	case opPutPermission:
-		p := Permission{User: r.Text(), Vhost: r.Text()}
+		p := users.Permission{User: r.Text(), Vhost: r.Text()}
 		p.Configure, p.Write, p.Read = r.Text(), r.Text(), r.Text()
 		return putPermission{p}
 	case opDeletePermission:
@@ -151,8 +152,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 	case opPutPolicy:
 		return putPolicy{parsePolicy(r)}
 	case opDeletePolicy:
-		o := deletePolicy{vhost: r.Text(), key: policyKey{name: r.Text()}}
-		r.Flags(&o.key.operator)
+		o := deletePolicy{vhost: r.Text(), name: r.Text()}
+		r.Flags(&o.operator)
 		return o
 	case opPutLimit:
 		return parseLimit(r)
@@ -162,7 +163,7 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return parseTopicPermission(r)
 	case opPutHashedUser:
 		u := parseUser(r)
-		u.Hashing = Hashing(r.Text())
+		u.Hashing = users.Hashing(r.Text())
 		return putUser{u}
 	case opNoteDefinitions:
 		return noteDefinitions{r.Text()}
@@ -205,10 +206,6 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 	return nil
 }
 
-func parseUser(r *varint.Reader) User {
-	return User{Name: r.Text(), PasswordHash: append([]byte(nil), r.Bytes()...), Tags: parseStrings(r)}
-}
-
 func parseDeclareQueue(r *varint.Reader) op {
 	q := &Queue{ID: entry.QueueID(r.Uint64()), Group: entry.GroupID(r.Uvarint())}
 	q.Vhost, q.Name = r.Text(), r.Text()
@@ -237,41 +234,6 @@ func AppendPutVhost(dst []byte, v Vhost) []byte {
 // AppendDeleteVhost deletes a vhost and everything in it.
 func AppendDeleteVhost(dst []byte, name string) []byte {
 	return varint.AppendBytes(append(dst, byte(opDeleteVhost)), name)
-}
-
-// AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
-// if no administrator would be left.
-func AppendPutUser(dst []byte, u User) []byte {
-	if u.Hashing != SHA256 {
-		return varint.AppendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
-	}
-	return appendUser(dst, opPutUser, u)
-}
-
-// AppendPutFirstUser creates a user with full permissions in all existing vhosts. It does nothing
-// if any user other than guest exists. If the new user can manage users and guest still has its
-// default password, guest is deleted.
-func AppendPutFirstUser(dst []byte, u User) []byte { return appendUser(dst, opPutFirstUser, u) }
-
-func appendUser(dst []byte, code opCode, u User) []byte {
-	dst = varint.AppendBytes(append(dst, byte(code)), u.Name)
-	return appendStrings(varint.AppendBytes(dst, u.PasswordHash), u.Tags)
-}
-
-// AppendDeleteUser deletes a user and the user's permissions. The result is Refused for the last
-// administrator.
-func AppendDeleteUser(dst []byte, name string) []byte {
-	return varint.AppendBytes(append(dst, byte(opDeleteUser)), name)
-}
-
-// AppendPutPermission sets a user's permissions in a vhost.
-func AppendPutPermission(dst []byte, p Permission) []byte {
-	return varint.AppendTexts(append(dst, byte(opPutPermission)), p.User, p.Vhost, p.Configure, p.Write, p.Read)
-}
-
-// AppendDeletePermission removes a user's permissions in a vhost.
-func AppendDeletePermission(dst []byte, user, vhost string) []byte {
-	return varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePermission)), user), vhost)
 }
 
 // AppendDeclareExchange declares an exchange. The op ignores e.Predeclared, and derives e.Alternate

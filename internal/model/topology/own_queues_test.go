@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestNoPolicyAppliesToTheBrokersOwnQueues(t *testing.T) {
 	d := newDriver(t)
 	put := func(operator bool) {
-		p := Policy{Vhost: "/", Name: "all", Operator: operator, Pattern: ".*", ApplyTo: "all", Definition: amqp.Table{"max-length": int64(1)}}
+		p := policies.Policy{Vhost: "/", Name: "all", Operator: operator, Pattern: ".*", ApplyTo: "all", Definition: amqp.Table{"max-length": int64(1)}}
 		expectCode(t, "putting a policy", d.do(d.must(AppendPutPolicy(nil, &p))), OK)
 	}
 	put(false)

@@ -4,72 +4,53 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // A parameter's owner is set by separate ops, and is never encoded in the parameter's name or value.
 // So no name or value that a user stored under an older release can be mistaken for an owner.
 
-// Revision returns a number that changes whenever the parameter with p's key is stored again or gets
-// an owner. It returns 0 if the parameter is missing or has no owner.
-func (s *State) Revision(p Parameter) uint64 { return s.parametersOf(&p)[p.key()].revision }
-
-// disown clears the selected owners. O(vhosts + parameters).
-func (s *State) disown(selected func(owner string) bool) {
-	clearIn := func(parameters map[parameterKey]storedParameter) {
-		for key, p := range parameters {
-			if selected(p.owner) {
-				parameters[key] = storedParameter{value: p.value}
-			}
-		}
-	}
-	clearIn(s.parameters)
-	clearIn(s.migration)
-	for _, h := range s.vhosts {
-		clearIn(h.parameters)
-	}
-}
-
 type putOwnedParameter struct {
-	parameter Parameter
+	parameter parameters.Parameter
 	revision  uint64 // only in checkpoints; 0 selects the entry's index
 }
 
 func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
 	p := &o.parameter
-	if s.Actor(p.Owner) == nil {
+	if s.users.Actor(p.Owner) == nil {
 		return OpResult{Code: NoUser, Name: p.Owner}
 	}
-	return s.storeParameter(p, storedParameter{p.Value, p.Owner, cmp.Or(o.revision, s.applied)})
+	return s.storeParameter(p, parameters.Stored{Value: p.Value, Owner: p.Owner, Revision: cmp.Or(o.revision, s.applied)})
 }
 
 // AppendPutOwnedParameter is like AppendPutParameter, but also stores p.Owner. The result is NoUser if
 // the owner does not exist.
-func AppendPutOwnedParameter(dst []byte, p Parameter) []byte {
+func AppendPutOwnedParameter(dst []byte, p parameters.Parameter) []byte {
 	if p.Owner == "" || p.Value == "" {
 		return AppendPutParameter(dst, p)
 	}
 	return appendOwnedParameter(dst, &p, 0)
 }
 
-func appendOwnedParameter(dst []byte, p *Parameter, revision uint64) []byte {
+func appendOwnedParameter(dst []byte, p *parameters.Parameter, revision uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(appendParameter(dst, opPutOwnedParameter, p), p.Owner), revision)
 }
 
-func parseOwnedParameter(r *varint.Reader) Parameter {
+func parseOwnedParameter(r *varint.Reader) parameters.Parameter {
 	p := parseParameter(r)
 	p.Owner = r.Text()
 	return p
 }
 
-type adoptParameter struct{ parameter Parameter }
+type adoptParameter struct{ parameter parameters.Parameter }
 
 func (o adoptParameter) apply(s *State, fx *Effects) OpResult {
 	p := &o.parameter
-	switch stored, there := s.parametersOf(p)[p.key()]; {
-	case !there || stored.value != p.Value:
+	switch stored, there := s.parameters.Get(p); {
+	case !there || stored.Value != p.Value:
 		return OpResult{Code: Missing, Name: p.Name}
-	case stored.owner != "":
+	case stored.Owner != "":
 		return OpResult{Code: Exists, Name: p.Name}
 	}
 	return putOwnedParameter{parameter: *p}.apply(s, fx)
@@ -77,25 +58,25 @@ func (o adoptParameter) apply(s *State, fx *Effects) OpResult {
 
 // AppendAdoptParameter makes p.Owner the owner of a parameter. The result is Missing if the parameter
 // no longer has the value p.Value, and Exists if it has an owner.
-func AppendAdoptParameter(dst []byte, p Parameter) []byte {
+func AppendAdoptParameter(dst []byte, p parameters.Parameter) []byte {
 	return varint.AppendBytes(appendParameter(dst, opAdoptParameter, &p), p.Owner)
 }
 
 type deleteRevision struct {
-	parameter Parameter
+	parameter parameters.Parameter
 	revision  uint64
 }
 
 func (o deleteRevision) apply(s *State, _ *Effects) OpResult {
-	if o.revision == 0 || s.Revision(o.parameter) != o.revision {
+	if o.revision == 0 || s.parameters.Revision(o.parameter) != o.revision {
 		return OpResult{Code: Missing, Name: o.parameter.Name}
 	}
-	return s.storeParameter(&o.parameter, storedParameter{})
+	return s.storeParameter(&o.parameter, parameters.Stored{})
 }
 
 // AppendDeleteRevision deletes the parameter with p's key if it still has the given revision. The
 // check keeps a finished link, such as a shovel, from deleting a newer parameter of the same name.
-func AppendDeleteRevision(dst []byte, p Parameter, revision uint64) []byte {
+func AppendDeleteRevision(dst []byte, p parameters.Parameter, revision uint64) []byte {
 	p.Value = ""
 	return binary.AppendUvarint(appendParameter(dst, opDeleteRevision, &p), revision)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -13,9 +14,9 @@ import (
 func BenchmarkPolicies(b *testing.B) {
 	for _, pattern := range [][2]string{{"prefix", `^team%d\.`}, {"anywhere", `m%d\.q`}} {
 		d := newDriver(b)
-		var policies, queues []byte
+		var puts, queues []byte
 		for i := range 1000 {
-			policies = d.must(AppendPutPolicy(policies, &Policy{
+			puts = d.must(AppendPutPolicy(puts, &policies.Policy{
 				Vhost: "/", Name: fmt.Sprint("p", i), Pattern: fmt.Sprintf(pattern[1], i), ApplyTo: "all", Definition: amqp.Table{"max-length": int64(i)},
 			}))
 		}
@@ -33,7 +34,7 @@ func BenchmarkPolicies(b *testing.B) {
 				}
 			})
 		}
-		run("first", policies, queues)
-		run("last", queues, policies)
+		run("first", puts, queues)
+		run("last", queues, puts)
 	}
 }

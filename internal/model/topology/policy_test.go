@@ -2,11 +2,10 @@ package topology
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -17,12 +16,12 @@ func policed(t *testing.T) *driver {
 		d.do(d.must(AppendDeclareQueue(nil, &Queue{ID: entry.QueueID(i + 1), Group: 1, Vhost: "/", Name: name, Durable: true, Type: "classic", Arguments: amqp.Table{"x-max-length": int32(9)}})))
 	}
 	d.do(d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "/", Name: "orders", Kind: "direct", Durable: true})))
-	d.put(Policy{Name: "long", Pattern: "^orders", ApplyTo: "all", Definition: amqp.Table{"max-length": int64(5), "alternate-exchange": "amq.fanout"}})
-	d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(3)}})
+	d.put(policies.Policy{Name: "long", Pattern: "^orders", ApplyTo: "all", Definition: amqp.Table{"max-length": int64(5), "alternate-exchange": "amq.fanout"}})
+	d.put(policies.Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(3)}})
 	return d
 }
 
-func (d *driver) put(p Policy) OpResult {
+func (d *driver) put(p policies.Policy) OpResult {
 	p.Vhost = "/"
 	return d.do(d.must(AppendPutPolicy(nil, &p)))
 }
@@ -48,7 +47,7 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	check(int64(5), int64(3), int32(9))
 	d = policed(t)
 	record := d.state.Queue("/", "orders.eu")
-	d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}})
+	d.put(policies.Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}})
 	if len(d.fx.QueuesConfigured) != 1 {
 		t.Errorf("QueuesConfigured lists %d queues, want 1", len(d.fx.QueuesConfigured))
 	}
@@ -92,56 +91,14 @@ func TestPoliciesAreExtractedWithTheirVhost(t *testing.T) {
 	}
 }
 
-func TestWithoutEffectListsIgnoredSettings(t *testing.T) {
-	p := Policy{Definition: amqp.Table{"ha-mode": "all", "ha-sync-mode": "manual", "max-length": int64(1), "federation-upstream": "x"}}
-	if got := p.WithoutEffect(); !strings.HasPrefix(got, "ha-sync-mode: ") || strings.Contains(got, "; ") {
-		t.Errorf("WithoutEffect is %q, want only ha-sync-mode", got)
-	}
-}
-
 func TestANegativeDeliveryLimitSetsNoLimit(t *testing.T) {
 	for _, c := range []struct{ argument, policy, operator, want int64 }{{-1, -1, -1, -1}, {5, -1, -1, 5}, {-1, 5, -1, 5}, {-1, -1, 0, 0}, {7, -1, 5, 5}} {
 		d := newDriver(t)
 		q := d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: "quorum", Arguments: amqp.Table{"x-delivery-limit": c.argument}})
-		d.put(Policy{Name: "p", ApplyTo: "all", Definition: amqp.Table{"delivery-limit": c.policy}})
-		d.put(Policy{Name: "p", ApplyTo: "all", Operator: true, Definition: amqp.Table{"delivery-limit": c.operator}})
+		d.put(policies.Policy{Name: "p", ApplyTo: "all", Definition: amqp.Table{"delivery-limit": c.policy}})
+		d.put(policies.Policy{Name: "p", ApplyTo: "all", Operator: true, Definition: amqp.Table{"delivery-limit": c.operator}})
 		if got := q.Argument("x-delivery-limit"); got != c.want {
 			t.Errorf("case %+v: the delivery limit is %v, want %d", c, got, c.want)
-		}
-	}
-}
-
-func TestNewerOperatorPolicyKeysAreAccepted(t *testing.T) {
-	for _, definition := range []amqp.Table{
-		{"overflow": "reject-publish", "queue-version": int64(2)},
-		{"ha-mode": "exactly", "ha-params": int64(2), "ha-sync-mode": "automatic"},
-		{"target-group-size": int64(3)},
-		{"delivery-limit": int64(-1)},
-	} {
-		p := Policy{Operator: true, ApplyTo: "queues", Definition: definition}
-		if problem := CheckPolicy(&p); problem != "" {
-			t.Errorf("the definition %v is refused with %s, want it accepted", definition, problem)
-		}
-	}
-}
-
-// The lists are the "unsupported_policies" of RabbitMQ 4.2.5's queue types.
-func TestPoliciesSkipTheQueueTypesThatRabbitMQSkips(t *testing.T) {
-	const streams = "max-age stream-max-segment-size-bytes initial-cluster-size "
-	for queueType, skipped := range map[string]string{
-		"classic": streams + "delivery-limit dead-letter-strategy max-in-memory-length max-in-memory-bytes target-group-size",
-		"quorum":  streams + "queue-mode ha-mode ha-params ha-sync-mode ha-promote-on-shutdown ha-promote-on-failure queue-master-locator",
-	} {
-		for _, a := range catalogue.All() {
-			if a.PolicyKey == "" {
-				continue
-			}
-			p := Policy{ApplyTo: "all", Definition: amqp.Table{a.PolicyKey: 1}}
-			p.Revise()
-			compiled, _ := newPolicy(p)
-			if want := !slices.Contains(strings.Fields(skipped), a.PolicyKey); compiled.appliesTo(queueType) != want {
-				t.Errorf("%s applies to a %s queue: %t, want %t", a.PolicyKey, queueType, !want, want)
-			}
 		}
 	}
 }
@@ -160,7 +117,7 @@ func TestAPolicyKeepsItsRulesUntilItChanges(t *testing.T) {
 		d.do(AppendRaiseFormatLevel(nil, 3))
 		d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: c.queueType, Arguments: amqp.Table{"x-overflow": "reject-publish"}})
 		write := func(when string, priority int64, want any) {
-			p := Policy{Name: "p", ApplyTo: "all", Priority: priority, Definition: amqp.Table{c.key: c.value, "max-length": int64(5)}}
+			p := policies.Policy{Name: "p", ApplyTo: "all", Priority: priority, Definition: amqp.Table{c.key: c.value, "max-length": int64(5)}}
 			if !d.state.IsBelowLowestLevel() {
 				p.Revise()
 			}
@@ -184,9 +141,9 @@ func TestAPolicyKeepsItsRulesUntilItChanges(t *testing.T) {
 func TestThePolicyThatSetsTheOverflowDecidesWhetherItWins(t *testing.T) {
 	d := newDriver(t)
 	q := d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: "quorum", Arguments: amqp.Table{"x-overflow": "reject-publish"}})
-	d.put(Policy{Name: "new", ApplyTo: "all", Revised: true, Definition: amqp.Table{"overflow": "reject-publish-dlx"}})
+	d.put(policies.Policy{Name: "new", ApplyTo: "all", Revised: true, Definition: amqp.Table{"overflow": "reject-publish-dlx"}})
 	alone := q.OverflowByPolicy()
-	d.put(Policy{Name: "old", Operator: true, ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}})
+	d.put(policies.Policy{Name: "old", Operator: true, ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}})
 	if got := q.Argument("x-overflow"); !alone || got != "reject-publish" {
 		t.Errorf("the new policy won: %t; beside the old one, the overflow is %v; want true and reject-publish", alone, got)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -44,7 +45,7 @@ type Queue struct {
 	AckQuorum string
 
 	// This pointer is shared by all Queue records of the same queue: see Policies.
-	policies *atomic.Pointer[Applied]
+	policies *atomic.Pointer[policies.Applied]
 	// ordinal increases with each declared queue. Route returns queues in this order.
 	ordinal uint64
 	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
@@ -53,8 +54,8 @@ type Queue struct {
 	stamp *stamp // see basis.go
 }
 
-func newPolicies(a *Applied) *atomic.Pointer[Applied] {
-	p := new(atomic.Pointer[Applied])
+func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
+	p := new(atomic.Pointer[policies.Applied])
 	p.Store(a)
 	return p
 }

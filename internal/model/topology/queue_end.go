@@ -8,13 +8,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
-// A queue on disk is deleted in its group before its name is free. So a broker with an outdated topology can't
-// store a message in a queue whose name leads elsewhere: the group tells it. This file has the exceptions, and
-// the fence that keeps that order when a vhost is deleted.
+// A broker with an outdated topology may send a message to a deleted queue whose name now belongs to a new queue. If
+// the old queue took the message, it would be lost. So a queue on disk is deleted in two steps:
+//
+//  1. Its group deletes it, and refuses its messages from then on.
+//  2. The topology frees its name.
+//
+// MayOutliveName finds the queues that don't follow this order. The fence of QueuesOnDisk keeps the order when a
+// whole vhost is deleted.
 
-// MayOutliveName reports whether a new queue may get q's name while q's group still has q. The topology alone
-// decides the end of a shared subscription, and often that of a queue in memory. No client can declare a
-// reserved name again.
+// MayOutliveName reports whether a new queue may get q's name while q's group still has q. That can happen to MQTT's
+// shared subscriptions and to queues in memory, because the topology may delete them without asking their groups.
+// It can't happen to a queue with a reserved name, because no client can declare that name again.
 func (q *Queue) MayOutliveName() bool {
 	return (q.Group >= entry.Volatile && !strings.HasPrefix(q.Name, reservedPrefix)) || mqttstate.IsSharedQueue(q.Name)
 }
@@ -36,7 +41,7 @@ func (s *State) QueuesOnDisk(vhost string) (queues []*Queue, unchanged Fence) {
 	return queues, unchanged
 }
 
-// hashOfPlace is stored in logs, as a part of a fence.
+// hashOfPlace hashes a queue's id, group and epoch. It must never change, because logs store fences made from it.
 func hashOfPlace(q *Queue) uint64 {
 	var place []byte
 	for _, n := range [...]uint64{uint64(q.ID), uint64(q.Group), q.Epoch} { // A queue that has left and returned has a new epoch.

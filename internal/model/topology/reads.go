@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func compareOrdinals(a, b *Queue) int { return cmp.Compare(a.ordinal, b.ordinal) }
@@ -35,37 +34,13 @@ func (s *State) Vhosts() []Vhost {
 }
 
 // Queue returns the named queue, or nil. It never returns a hidden queue, because clients must not reach one.
-func (s *State) Queue(vhost, name string) *Queue {
-	if isHiddenName(name) {
-		return nil
-	}
-	return s.RegisteredQueue(vhost, name)
-}
+func (s *State) Queue(vhost, name string) *Queue { return s.vhosts.visibleQueue(vhost, name) }
 
 // RegisteredQueue is like the method Queue, but also finds hidden queues.
-func (s *State) RegisteredQueue(vhost, name string) *Queue {
-	if h := s.vhosts[vhost]; h != nil {
-		return h.queues[name]
-	}
-	return nil
-}
+func (s *State) RegisteredQueue(vhost, name string) *Queue { return s.vhosts.queue(vhost, name) }
 
 // QueueByID returns the queue with the given id, or nil.
-func (s *State) QueueByID(id entry.QueueID) *Queue { return s.queues[id] }
-
-// QueuesIn returns the number of queues in a group.
-func (s *State) QueuesIn(g entry.GroupID) int { return s.inGroup[g] }
-
-// StreamsIn returns the number of streams in a group.
-func (s *State) StreamsIn(g entry.GroupID) int { return s.streamsIn[g] }
-
-// Relocating lists the queues that are being relocated, in declaration order.
-func (s *State) Relocating() []*Queue {
-	if len(s.relocating) == 0 {
-		return nil
-	}
-	return slices.SortedFunc(maps.Values(s.relocating), compareOrdinals)
-}
+func (s *State) QueueByID(id entry.QueueID) *Queue { return s.registry.byID[id] }
 
 // Queues lists a vhost's queues, sorted by name. It omits hidden queues. O(n log n).
 func (s *State) Queues(vhost string) []*Queue {
@@ -75,17 +50,6 @@ func (s *State) Queues(vhost string) []*Queue {
 	}
 	list := slices.SortedFunc(maps.Values(h.queues), func(a, b *Queue) int { return strings.Compare(a.Name, b.Name) })
 	return slices.DeleteFunc(list, (*Queue).IsHidden)
-}
-
-// AllQueues lists the queues of all vhosts in the order of their declaration.
-// O(n log n).
-func (s *State) AllQueues() []*Queue {
-	return slices.SortedFunc(maps.Values(s.queues), compareOrdinals)
-}
-
-// UnsortedQueues lists the queues of all vhosts in any order. O(n).
-func (s *State) UnsortedQueues() []*Queue {
-	return slices.AppendSeq(make([]*Queue, 0, len(s.queues)), maps.Values(s.queues))
 }
 
 // Count returns the number of vhosts, exchanges and bindings, without the default exchanges'
@@ -98,11 +62,6 @@ func (s *State) Count() (vhosts, exchanges, bindings int) {
 		}
 	}
 	return len(s.vhosts), exchanges, bindings
-}
-
-// QueuesOwnedBy lists a connection's exclusive queues.
-func (s *State) QueuesOwnedBy(owner string) []*Queue {
-	return slices.SortedFunc(maps.Values(s.owned[owner]), compareOrdinals)
 }
 
 // Exchange returns the named exchange, or nil. The default exchange is named "".
@@ -155,10 +114,7 @@ func (s *State) HasBinding(b *Binding) bool {
 
 // BindingsToQueue lists the bindings to a queue.
 func (s *State) BindingsToQueue(vhost, queue string) []Binding {
-	if q := s.Queue(vhost, queue); q != nil {
-		return views(slices.Clone(*q.in))
-	}
-	return nil
+	return s.vhosts.bindingsTo(vhost, queue)
 }
 
 // UnsortedBindings yields the bindings of all vhosts in any order, each with its encoded
@@ -205,85 +161,10 @@ func views(list []*binding) []Binding {
 	return out
 }
 
-// User returns the named user, or nil.
-func (s *State) User(name string) *User {
-	if u := s.users[name]; u != nil {
-		return &u.User
+// BindingsFrom lists the bindings whose source is the named exchange. O(n log n).
+func (s *State) BindingsFrom(vhost, exchange string) []Binding {
+	if h := s.vhosts[vhost]; h != nil && h.exchanges[exchange] != nil {
+		return views(slices.Collect(maps.Values(h.exchanges[exchange].out)))
 	}
 	return nil
 }
-
-// Users lists all users, sorted by name.
-func (s *State) Users() []*User {
-	var list []*User
-	for _, name := range slices.Sorted(maps.Keys(s.users)) {
-		list = append(list, &s.users[name].User)
-	}
-	return list
-}
-
-// Permissions lists all permissions, sorted by user and vhost.
-func (s *State) Permissions() []Permission {
-	var list []Permission
-	for _, name := range slices.Sorted(maps.Keys(s.users)) {
-		u := s.users[name]
-		for _, vhost := range slices.Sorted(maps.Keys(u.permissions)) {
-			list = append(list, u.permissions[vhost].Permission)
-		}
-	}
-	return list
-}
-
-// AccessVersion returns a number that changes with every change of a user, permission or vhost.
-// Results of CheckAccess may be cached while the number stays the same.
-func (s *State) AccessVersion() uint64 { return s.access }
-
-// Replace prepares s, which was restored from a checkpoint, to replace the old state. It raises the
-// access version of s above the old state's version, which invalidates cached access checks. A caller
-// may still hold a *Queue from the old state. From now on, that *Queue reports the policies in s.
-func (s *State) Replace(old *State) {
-	s.access += old.access + 1
-	old.stamp.Add(1) // No route of the old state stays valid.
-	s.links.definitions += old.links.definitions
-	s.links.assignments += old.links.assignments + 1
-	s.hadPolicies = s.hadPolicies || old.hadPolicies
-	for id, q := range s.queues {
-		if was := old.queues[id]; was != nil {
-			was.policies.Store(q.policies.Load())
-			q.policies = was.policies
-		}
-	}
-}
-
-// CheckVhost returns nil if the user may open the vhost. Otherwise it returns the error 530 that
-// answers connection.open.
-func (s *State) CheckVhost(user, vhost string) *amqp.Error {
-	if s.vhosts[vhost] == nil {
-		return NoSuchVhost(vhost)
-	}
-	if u := s.users[user]; (u == nil || u.permissions[vhost] == nil) && !s.isOperator(user) {
-		return VhostRefused(vhost, user)
-	}
-	return nil
-}
-
-// CheckAccess returns nil if the user may perform the action on the resource. Otherwise it returns
-// error 403, which closes the channel. CheckAccess runs a regular expression, so cache the result while
-// AccessVersion is unchanged.
-func (s *State) CheckAccess(user, vhost string, action Action, kind ResourceKind, name string) *amqp.Error {
-	asked := name
-	if kind == ExchangeKind && name == "" {
-		asked = "amq.default"
-	}
-	if u := s.users[user]; u != nil {
-		if p := u.permissions[vhost]; p != nil && p.patterns[action].matches(asked) {
-			return nil
-		}
-	} else if s.isOperator(user) {
-		return nil
-	}
-	return AccessRefused(action, kind, asked, vhost, user)
-}
-
-// QueueCount returns the number of queues in all vhosts. O(1).
-func (s *State) QueueCount() int { return len(s.queues) }

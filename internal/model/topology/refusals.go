@@ -3,6 +3,7 @@ package topology
 import (
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -44,7 +45,7 @@ func VhostRefused(vhost, user string) *amqp.Error {
 }
 
 // AccessRefused returns error 403 (docs/contributing/behaviours.md, behaviour 7).
-func AccessRefused(action Action, kind ResourceKind, name, vhost, user string) *amqp.Error {
+func AccessRefused(action users.Action, kind ResourceKind, name, vhost, user string) *amqp.Error {
 	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user).
 		OfKind(amqp.KindNoPermission)
 }

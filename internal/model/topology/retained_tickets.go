@@ -8,7 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// The writers of retained messages take tickets: see mqttstate.Tickets. Each op of this file must follow AppendIfHolder.
+// This file has the ops for tickets, which line up the writers of retained messages:
+// see mqttstate.Tickets. Each op must follow AppendIfHolder.
 
 // AppendBeginTicket begins a ticket. The holder's following retained messages belong to it.
 func AppendBeginTicket(dst []byte, number uint64) []byte {

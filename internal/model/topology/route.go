@@ -3,6 +3,7 @@ package topology
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/matching"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -44,10 +45,10 @@ type walk struct {
 	// that matches a leaf would add the leaf's queues to dst again.
 	seen map[*leaf]bool
 	// exchanges holds the exchanges reached so far. Each is visited once, so that cycles terminate.
-	exchanges smallSet[*exchange]
+	exchanges matching.SmallSet[*exchange]
 }
 
-func (w *walk) push(x *exchange) { w.exchanges.add(x) }
+func (w *walk) push(x *exchange) { w.exchanges.Add(x) }
 
 // follow adds the destination of one binding.
 func (w *walk) follow(b *binding) {
@@ -107,8 +108,8 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 	}
 	w.push(x)
 	var deduplicating []*exchange
-	for i := 0; i < w.exchanges.len(); i++ {
-		if x := w.exchanges.at(i); x.deduplication != nil && m.Deduplicated != nil {
+	for i := 0; i < w.exchanges.Len(); i++ {
+		if x := w.exchanges.At(i); x.deduplication != nil && m.Deduplicated != nil {
 			deduplicating = append(deduplicating, x)
 		} else {
 			v.visit(x, &w)
@@ -117,8 +118,8 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 	if deduplicating != nil {
 		*m.Deduplicated = v.visitDeduplicating(&w, deduplicating)
 	}
-	for i := 1; m.Passed != nil && i < w.exchanges.len(); i++ {
-		*m.Passed = append(*m.Passed, w.exchanges.at(i).Name)
+	for i := 1; m.Passed != nil && i < w.exchanges.Len(); i++ {
+		*m.Passed = append(*m.Passed, w.exchanges.At(i).Name)
 	}
 	if w.leaves > 1 {
 		w.dst = sortUnique(w.dst, before)
@@ -165,9 +166,10 @@ func (v *vhost) visit(x *exchange, w *walk) {
 			x.fanout.visit(w)
 		}
 	case topic:
-		x.topic.match(w.Key, w)
+		visit := func(l *leaf) { l.visit(w) }
+		x.topic.Match(w.Key, visit)
 		for _, key := range w.More {
-			x.topic.match([]byte(key), w)
+			x.topic.Match([]byte(key), visit)
 		}
 	case headers:
 		x.headers.match(w)

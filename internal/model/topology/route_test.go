@@ -44,7 +44,7 @@ func TestTopicPatterns(t *testing.T) {
 			}
 		}
 		d.do(d.unbind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: c.pattern}))
-		if x := d.state.vhosts["/"].exchanges["amq.topic"]; !x.topic.bare() {
+		if x := d.state.vhosts["/"].exchanges["amq.topic"]; !x.topic.IsEmpty((*leaf).empty) {
 			t.Errorf("unbinding %q leaves nodes in the trie, want none", c.pattern)
 		}
 	}

@@ -1,11 +1,15 @@
 package topology
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/users"
+)
 
 func TestASessionEpochOnlyRises(t *testing.T) {
 	d := newDriver(t)
 	put := func(before []byte, password string, tags ...string) []byte {
-		return AppendPutUser(before, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), password), Tags: tags})
+		return AppendPutUser(before, users.User{Name: "u", PasswordHash: users.HashPassword([]byte("salt"), password), Tags: tags})
 	}
 	for _, step := range []struct {
 		name  string
@@ -21,14 +25,14 @@ func TestASessionEpochOnlyRises(t *testing.T) {
 		{"deleting and recreating the user", put(AppendDeleteUser(nil, "u"), "p"), true},
 		{"signing out of an old session", AppendRaiseSessionEpoch(nil, "u", 2), false},
 	} {
-		before := d.state.SessionEpoch("u")
+		before := d.state.Users().SessionEpoch("u")
 		d.do(step.ops)
 		d.restart()
-		if after := d.state.SessionEpoch("u"); after < before || after > before != step.rises {
+		if after := d.state.Users().SessionEpoch("u"); after < before || after > before != step.rises {
 			t.Errorf("%s: the epoch went from %d to %d (a rise is expected: %v; a fall is never allowed)", step.name, before, after, step.rises)
 		}
 	}
-	if backup, _ := d.state.Extract(Selection{}); backup.SessionEpoch("u") != 0 {
+	if backup, _ := d.state.Extract(Selection{}); backup.Users().SessionEpoch("u") != 0 {
 		t.Error("a backup has a session epoch, want none")
 	}
 }

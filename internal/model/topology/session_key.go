@@ -2,17 +2,12 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/wire/varint"
 
-// SessionKey returns the key that signs web sessions, or "" before the first sign-in. It is never
-// exported in definitions or backups.
-func (s *State) SessionKey() string { return s.sessionKey }
-
 type keepSessionKey struct{ key string }
 
 func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
-	if s.sessionKey != "" {
+	if !s.users.KeepSessionKey(o.key) {
 		return OpResult{Code: Exists}
 	}
-	s.sessionKey = o.key
 	return OpResult{}
 }
 

@@ -11,9 +11,9 @@ import (
 //
 // Release 0.4.0 gave a client id with CR or LF the queues of the id without them. Such a session keeps those
 // queues until it ends. Meanwhile the id without them can have no queues, and ok is false for it.
-func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
+func (m *MQTT) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 	plain := StripName(client)
-	switch borrower := s.borrowerOf(vhost, plain); {
+	switch borrower := m.borrowerOf(vhost, plain); {
 	case borrower != "" && client == borrower:
 		return mqttstate.SessionQueues(plain), true
 	case borrower != "" && client == plain:
@@ -22,10 +22,11 @@ func (s *State) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 	return mqttstate.SessionQueues(client), true
 }
 
-// borrowerOf returns the id of the session that has the queues of another id from release 0.4.0, or "".
-func (s *State) borrowerOf(vhost, client string) string {
-	hasQueues := func(client string) bool { return len(s.QueuesNamed(vhost, mqttstate.SessionQueues(client))) > 0 }
-	d := s.MQTTState(vhost)
+// borrowerOf returns the id of the session that uses the given client's queues, or "". Such a session dates from
+// release 0.4.0, and its id differs from the client's only by CR or LF.
+func (m *MQTT) borrowerOf(vhost, client string) string {
+	hasQueues := func(client string) bool { return len(m.QueuesNamed(vhost, mqttstate.SessionQueues(client))) > 0 }
+	d := m.Of(vhost)
 	if len(d.Lookalikes(client)) == 0 || d.Session(client) != nil || !hasQueues(client) {
 		return ""
 	}
@@ -38,9 +39,9 @@ func (s *State) borrowerOf(vhost, client string) string {
 }
 
 // QueuesNamed returns those of a session's queues that exist.
-func (s *State) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
+func (m *MQTT) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
 	for _, name := range names {
-		if q := s.Queue(vhost, name); q != nil {
+		if q := m.vhosts.visibleQueue(vhost, name); q != nil {
 			found = append(found, q)
 		}
 	}
@@ -48,12 +49,12 @@ func (s *State) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
 }
 
 // HasSession reports whether an MQTT session has the queue.
-func (s *State) HasSession(q *Queue) bool { return s.MQTTState(q.Vhost).HasQueue(q.Name) }
+func (m *MQTT) HasSession(q *Queue) bool { return m.Of(q.Vhost).HasQueue(q.Name) }
 
 type deleteSharedQueue struct{ deleteQueue }
 
 func (o deleteSharedQueue) apply(s *State, fx *Effects) OpResult {
-	if s.MQTTState(o.vhost).HasQueue(o.name) {
+	if s.mqtt.Of(o.vhost).HasQueue(o.name) {
 		return OpResult{Code: InUse, Name: o.name}
 	}
 	return o.deleteQueue.apply(s, fx)

@@ -12,7 +12,7 @@ func (d *driver) putSession(client string, filters ...string) {
 	d.t.Helper()
 	c := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart}
 	c.Client, c.ID = client, 1
-	if d.state.MQTTState("/").Session(client) != nil {
+	if d.state.MQTT().Of("/").Session(client) != nil {
 		c.IfHolder = 1
 	}
 	for _, filter := range filters {
@@ -50,7 +50,7 @@ func TestASessionWithALineBreakKeepsItsFormerQueues(t *testing.T) {
 	d := newDriver(t)
 	expect := func(when, client, want string) {
 		t.Helper()
-		names, ok := d.state.SessionQueues("/", client)
+		names, ok := d.state.MQTT().SessionQueues("/", client)
 		if names[1] != want || ok != (want != "") {
 			t.Errorf("%s: %q has the queue %q (%v), want %q", when, client, names[1], ok, want)
 		}
@@ -67,7 +67,7 @@ func TestASessionWithALineBreakKeepsItsFormerQueues(t *testing.T) {
 	expect("after the upgrade", "meter\n", former)
 	expect("after the upgrade", "meter\r", own("meter\r"))
 	expect("after the upgrade", "meter", "")
-	if !d.state.HasSession(q) {
+	if !d.state.MQTT().HasSession(q) {
 		t.Error("no session has the former queue, so it could expire")
 	}
 

@@ -1,10 +1,9 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/wire/amqp"
-
-// MaxArguments limits the encoded arguments of a new exchange, queue or binding, in bytes. Every
-// broker keeps the arguments in memory for the object's lifetime.
-const MaxArguments = 8 << 10
+import (
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize
 // includes the queue's state in its group and in the HTTP server. See also mqtt_limits.go.
@@ -23,29 +22,23 @@ const (
 func (s *State) Size() (size int64) {
 	for _, h := range s.vhosts {
 		size += vhostSize + int64(len(h.Description)) + h.size
-		for _, p := range h.policies.byKey {
+		for p := range h.policies.All {
 			size += policySize + int64(len(p.Pattern)) + valueSize(p.Definition)
 		}
-		size += parametersSize(h.parameters)
 	}
-	size += parametersSize(s.parameters) + parametersSize(s.migration) + assignmentSize*int64(len(s.links.assigned))
-	for _, value := range s.progress.Values() {
+	count, bytes := s.parameters.Size()
+	size += fieldSize*count + bytes
+	size += assignmentSize * int64(s.links.Len())
+	for _, value := range s.migration.progress.Values() {
 		size += fieldSize + int64(len(value))
 	}
 	return size
 }
 
 // SessionQueuesSize estimates the memory of the MQTT sessions' queues and their bindings, in bytes. O(vhosts).
-func (s *State) SessionQueuesSize() (size int64) {
-	for _, h := range s.vhosts {
+func (m *MQTT) SessionQueuesSize() (size int64) {
+	for _, h := range m.vhosts {
 		size += h.sessionQueuesSize
-	}
-	return size
-}
-
-func parametersSize(parameters map[parameterKey]storedParameter) (size int64) {
-	for _, p := range parameters {
-		size += fieldSize + int64(len(p.value)+len(p.owner))
 	}
 	return size
 }
@@ -94,8 +87,34 @@ func checkArguments(what string, arguments amqp.Table) *amqp.Error {
 		return nil
 	}
 	encoded, err := amqp.AppendTable(nil, arguments)
-	if err != nil || len(encoded) <= MaxArguments {
+	if err != nil || len(encoded) <= objects.MaxArguments {
 		return nil // An encoding error is reported later, when the op is built.
 	}
-	return amqp.PreconditionFailed("arguments of %d bytes, where at most %d are allowed, for %s", len(encoded), MaxArguments, what)
+	return amqp.PreconditionFailed("arguments of %d bytes, where at most %d are allowed, for %s", len(encoded), objects.MaxArguments, what)
+}
+
+// Growth is the memory that new objects add to State.Size, and to MQTT.SessionQueuesSize.
+type Growth struct{ Topology, SessionQueues int64 }
+
+func (g *Growth) add(ofSession bool, size int64) {
+	if ofSession {
+		g.SessionQueues += size
+	} else {
+		g.Topology += size
+	}
+}
+
+// NewSize estimates the memory that new objects will use.
+func NewSize(queues []*Queue, exchanges []*Exchange, bindings []Binding) (g Growth) {
+	for _, q := range queues {
+		g.add(isSessionQueue(q.Name), q.size())
+	}
+	for _, x := range exchanges {
+		g.Topology += x.size()
+	}
+	for i := range bindings {
+		b := &bindings[i]
+		g.add(!b.ToExchange && isSessionQueue(b.Destination), bindingSize+int64(len(b.RoutingKey))+2*valueSize(b.Arguments))
+	}
+	return g
 }

@@ -2,55 +2,52 @@ package topology
 
 import (
 	"fmt"
-	"iter"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
-	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// State is the topology group's state.
+// State is the topology group's state. It applies the log to its parts, and routes messages through the vhosts.
 type State struct {
+	// These fields follow the log.
 	applied  uint64
-	now      int64 // the leader's time in the entry that is being applied; no checkpoint has it
-	vhosts   map[string]*vhost
-	users    map[string]*user
+	now      int64                      // the leader's time in the entry that is being applied; in no checkpoint
+	term     uint64                     // see SetTerm; in no checkpoint
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
-	// The map queues holds all queues. The map owned holds the exclusive queues, by owner. inGroup
-	// holds the number of queues in each group.
-	queues  map[entry.QueueID]*Queue
-	owned   map[string]map[entry.QueueID]*Queue
-	inGroup map[entry.GroupID]int
-	// streamsIn is like inGroup, for streams alone.
-	streamsIn map[entry.GroupID]int
-	// relocating holds the queues that are being relocated.
-	relocating map[entry.QueueID]*Queue
-	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
-	changedPolicies map[string]*policyIndex
-	// ordinal is the Queue.ordinal of the most recently declared queue.
-	ordinal uint64
-	// access is a counter that rises with each change to users, permissions or vhosts.
-	access      uint64
-	stamp       *stamp // see basis.go
+	// These are the parts. Some point to others, so none is ever replaced.
+	vhosts     vhosts
+	registry   Registry
+	users      users.State
+	limits     LimitTable
+	parameters *parameters.State
+	links      *linkstate.State
+	migration  Migration
+	mqtt       MQTT
+	describer  describer
+	recorder   recorder
+
+	// These fields describe the whole cluster.
+	members     *memberlist.Members
+	admissions  map[string]uint64 // see admission.go
 	formatLevel uint64
-	restarts    uint64
+	restarts    uint64 // see Restarts
 	repairEpoch uint64 // see RepairFence
-	term        uint64 // see SetTerm; in no checkpoint
-	hadPolicies bool
-	admissions  map[string]uint64                // see admission.go
-	parameters  map[parameterKey]storedParameter // the global parameters
-	migration   map[parameterKey]storedParameter // see migration.go
-	progress    migrationstate.State
-	links       links
-	members     *Members
 	definitions string // see Definitions
-	sessionKey  string // see SessionKey
-	topicKeys   TopicKeys
-	journal     journal.Journal
+
+	// These fields track changes. They are local to this replica.
+	access          uint64          // see AccessVersion
+	linkDefinitions uint64          // see LinksVersion
+	stamp           *stamp          // see basis.go
+	hadPolicies     bool            // set by the first policy, and never cleared
+	changedPolicies map[string]bool // the vhosts whose policies have changed since followPolicies last ran
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
@@ -59,29 +56,25 @@ type State struct {
 func New() *State {
 	s := empty()
 	s.addVhost(Vhost{Name: "/", Description: "Default virtual host"})
-	s.users[Guest] = &user{
-		User:        User{Name: Guest, PasswordHash: HashPassword([]byte(guestSalt), guestPassword), Tags: []string{Administrator}},
-		permissions: map[string]*permission{"/": everything(Guest, "/")},
-	}
+	s.users.AddGuest("/")
 	return s
 }
 
 func empty() *State {
-	return &State{
-		stamp:      new(stamp),
-		vhosts:     make(map[string]*vhost),
-		users:      make(map[string]*user),
+	s := &State{
 		sessions:   make(map[entry.SessionID]uint64),
-		queues:     make(map[entry.QueueID]*Queue),
-		owned:      make(map[string]map[entry.QueueID]*Queue),
-		streamsIn:  make(map[entry.GroupID]int),
-		inGroup:    make(map[entry.GroupID]int),
-		parameters: make(map[parameterKey]storedParameter),
-		migration:  make(map[parameterKey]storedParameter),
-		links:      links{assigned: make(map[LinkID]Assignment), withdrawn: make(map[string]bool)},
+		vhosts:     make(vhosts),
+		registry:   newRegistry(),
+		parameters: parameters.New(),
+		links:      linkstate.New(),
 		admissions: make(map[string]uint64),
-		relocating: make(map[entry.QueueID]*Queue),
+		stamp:      new(stamp),
 	}
+	s.migration = Migration{registry: &s.registry}
+	s.mqtt = MQTT{byVhost: make(map[string]*mqttstate.State), vhosts: s.vhosts}
+	s.describer = describer{vhosts: s.vhosts, users: &s.users, limits: &s.limits, parameters: s.parameters}
+	s.recorder = recorder{vhosts: s.vhosts}
+	return s
 }
 
 // Applied returns the index of the last applied entry.
@@ -185,7 +178,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	slices.SortFunc(fx.QueuesDeleted[queues:], compareOrdinals)
 	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[queues:] {
-		s.forget(q)
+		s.registry.forget(q)
 		fx.noteQueue(q)
 	}
 	if r.Code == OK || len(fx.QueuesDeleted) > queues ||
@@ -193,27 +186,4 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 		fx.Changed = true
 	}
 	return r
-}
-
-// forget removes a queue from the registry. The queue has already been removed from its vhost.
-func (s *State) forget(q *Queue) {
-	delete(s.queues, q.ID)
-	delete(s.relocating, q.ID)
-	s.countInGroup(q, -1)
-	delete(s.owned[q.Owner], q.ID)
-	if len(s.owned[q.Owner]) == 0 {
-		delete(s.owned, q.Owner)
-	}
-}
-
-// removeAll deletes queues in O(n log n). It deletes the newest queue first, because that queue is
-// at the end of the routing indexes' lists (see the type leaf). Removing an older queue would shift
-// all later ones.
-func (s *State) removeAll(queues iter.Seq[*Queue], fx *Effects) OpResult {
-	result := OpResult{Code: Missing}
-	for _, q := range slices.Backward(slices.SortedFunc(queues, compareOrdinals)) {
-		s.vhosts[q.Vhost].removeQueue(q, fx)
-		result.Code = OK
-	}
-	return result
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -20,10 +21,10 @@ func TestNewStateHasGuest(t *testing.T) {
 	d := newDriver(t)
 	for range 2 {
 		s := d.state
-		if !s.VerifyPassword("guest", "guest") || s.VerifyPassword("guest", "Guest") || s.VerifyPassword("other", "guest") || s.VerifyPassword("other", "") {
+		if !s.Users().VerifyPassword("guest", "guest") || s.Users().VerifyPassword("guest", "Guest") || s.Users().VerifyPassword("other", "guest") || s.Users().VerifyPassword("other", "") {
 			t.Fatal("want 'guest' as the only valid password of user guest")
 		}
-		if u := s.User("guest"); !u.HasTag("administrator") || s.CheckVhost("guest", "/") != nil {
+		if u := s.Users().Named("guest"); !u.HasTag("administrator") || s.CheckVhost("guest", "/") != nil {
 			t.Fatalf("guest is %+v, want an administrator with access to /", u)
 		}
 		d.restart()
@@ -32,7 +33,7 @@ func TestNewStateHasGuest(t *testing.T) {
 
 // The test uses the example in RabbitMQ's documentation ("Passwords: computing password hash").
 func TestPasswordHashMatchesRabbitMQ(t *testing.T) {
-	hash := HashPassword([]byte{0x90, 0x8d, 0xc6, 0x0a}, "test12")
+	hash := users.HashPassword([]byte{0x90, 0x8d, 0xc6, 0x0a}, "test12")
 	if got := base64.StdEncoding.EncodeToString(hash); got != "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR" {
 		t.Errorf("the hash is %s, want the one in RabbitMQ's documentation", got)
 	}
@@ -40,11 +41,11 @@ func TestPasswordHashMatchesRabbitMQ(t *testing.T) {
 
 func TestUserWithoutPasswordHashCantLogIn(t *testing.T) {
 	d := newDriver(t)
-	d.do(AppendPutUser(nil, User{Name: "u"}))
-	if d.state.VerifyPassword("u", "") {
+	d.do(AppendPutUser(nil, users.User{Name: "u"}))
+	if d.state.Users().VerifyPassword("u", "") {
 		t.Error("a user without a password hash can log in with an empty password")
 	}
-	if r := d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: []byte("short")})); r.Code != Invalid {
+	if r := d.do(AppendPutUser(nil, users.User{Name: "u", PasswordHash: []byte("short")})); r.Code != Invalid {
 		t.Errorf("putting a user whose hash is too short returned %+v, want Invalid", r)
 	}
 }
@@ -52,8 +53,8 @@ func TestUserWithoutPasswordHashCantLogIn(t *testing.T) {
 func TestAccessVersionChangesWithPermissions(t *testing.T) {
 	d := newDriver(t)
 	for _, ops := range [][]byte{
-		AppendPutUser(nil, User{Name: "u"}),
-		AppendPutPermission(nil, Permission{User: "u", Vhost: "/", Configure: ".*"}),
+		AppendPutUser(nil, users.User{Name: "u"}),
+		AppendPutPermission(nil, users.Permission{User: "u", Vhost: "/", Configure: ".*"}),
 		AppendPutVhost(nil, Vhost{Name: "v"}),
 		AppendDeletePermission(nil, "u", "/"),
 		AppendDeleteVhost(nil, "v"),
@@ -147,8 +148,8 @@ func TestVolatileQueuesOfEarlierBootsAreDeleted(t *testing.T) {
 		t.Errorf("deleted %+v, want only the queue 'old'", d.fx.QueuesDeleted)
 	}
 	d.do(appendDeleteVolatile(nil, "b1", 0))
-	if len(d.state.queues) != 2 {
-		t.Errorf("%d queues are left, want 2", len(d.state.queues))
+	if len(d.state.registry.byID) != 2 {
+		t.Errorf("%d queues are left, want 2", len(d.state.registry.byID))
 	}
 }
 
@@ -202,12 +203,12 @@ func TestUnbindingTheLastBindingDeletesItsAutoDeleteExchange(t *testing.T) {
 func TestDeletingVhostDeletesItsContents(t *testing.T) {
 	d := newDriver(t)
 	d.apply(sampleOps(t))
-	before := len(d.state.queues)
+	before := len(d.state.registry.byID)
 	d.do(AppendDeleteVhost(nil, "v"))
-	if before != 2 || len(d.state.queues) != 0 || len(d.fx.QueuesDeleted) != 2 || len(d.fx.ExchangesDeleted) != 1 || !slices.Equal(d.fx.VhostsDeleted, []string{"v"}) {
-		t.Errorf("left %d queues, effects %+v; want none left, and 2 queues, 1 exchange and vhost v deleted", len(d.state.queues), d.fx)
+	if before != 2 || len(d.state.registry.byID) != 0 || len(d.fx.QueuesDeleted) != 2 || len(d.fx.ExchangesDeleted) != 1 || !slices.Equal(d.fx.VhostsDeleted, []string{"v"}) {
+		t.Errorf("left %d queues, effects %+v; want none left, and 2 queues, 1 exchange and vhost v deleted", len(d.state.registry.byID), d.fx)
 	}
-	if got := d.state.Permissions(); len(got) != 1 {
+	if got := d.state.Users().Permissions(); len(got) != 1 {
 		t.Errorf("permissions left: %v, want 1", got)
 	}
 	if _, err := d.state.Route("v", []byte("x"), nil, nil, nil); err == nil {
@@ -231,8 +232,8 @@ func TestNamesThatAreTooLongAreInvalid(t *testing.T) {
 		d.bind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: long}),
 		d.bind(Binding{Vhost: "/", Source: "amq.match", Destination: "q", Arguments: amqp.Table{"x-match": "some"}}),
 		AppendPutVhost(nil, Vhost{Name: long}),
-		AppendPutUser(nil, User{Name: long}),
-		AppendPutPermission(nil, Permission{User: "guest", Vhost: "/", Read: strings.Repeat("a", 5000)}),
+		AppendPutUser(nil, users.User{Name: long}),
+		AppendPutPermission(nil, users.Permission{User: "guest", Vhost: "/", Read: strings.Repeat("a", 5000)}),
 	} {
 		if r := d.do(ops); r.Code != Invalid || d.fx.Changed || r.Refusal("/") == nil {
 			t.Errorf("case %d: got %+v, want Invalid with a refusal and no change", i, r)
@@ -264,7 +265,7 @@ func TestQueuesAreCountedByGroup(t *testing.T) {
 	expect := func(want ...int) {
 		t.Helper()
 		for i, n := range want {
-			if got := d.state.QueuesIn(entry.GroupID(i + 1)); got != n {
+			if got := d.state.Registry().QueuesIn(entry.GroupID(i + 1)); got != n {
 				t.Errorf("%d queues in group %d, want %d", got, i+1, n)
 			}
 		}
@@ -292,7 +293,7 @@ func TestDeletingOwnedQueuesIsNotQuadratic(t *testing.T) {
 	if took := time.Since(began); took > 8*time.Second {
 		t.Errorf("deleting %d queues took %v, want at most 8 s", queues, took)
 	}
-	if left := len(d.state.queues) + len(d.state.QueuesOwnedBy("c")); left > 0 || len(d.fx.QueuesDeleted) != queues {
+	if left := len(d.state.registry.byID) + len(d.state.Registry().OwnedBy("c")); left > 0 || len(d.fx.QueuesDeleted) != queues {
 		t.Errorf("%d queues left, %d deleted; want all deleted", left, len(d.fx.QueuesDeleted))
 	}
 }

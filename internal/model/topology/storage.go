@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // A queue is either stored or in memory. A stored queue is in a replicated group, and on the disks of its replicas.
@@ -37,17 +36,7 @@ func (q *Queue) WantsStorage() bool {
 	case q.AutoDelete || q.Mirroring == Unmirrored || strings.HasPrefix(q.Name, reservedPrefix):
 		return false // Such a queue holds replies or a subscription.
 	}
-	return q.Policies().mirrors()
-}
-
-// mirrors reports whether the policies ask for more than one replica of a classic queue. a may be nil.
-func (a *Applied) mirrors() bool {
-	if a == nil {
-		return false
-	}
-	mode := a.Definition["ha-mode"]
-	replicas, _ := amqp.Integer(a.Definition["ha-params"])
-	return mode == "all" || mode == "nodes" || (mode == "exactly" && replicas > 1)
+	return q.Policies().Mirrors()
 }
 
 // IsTemporary reports whether a queue belongs to its present clients, so that a copy in another cluster

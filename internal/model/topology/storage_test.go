@@ -3,6 +3,7 @@ package topology
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -27,7 +28,7 @@ func TestWhichQueuesAreStored(t *testing.T) {
 		"mirrored subscription":        {Queue{Mirroring: Unmirrored}, all, false},
 		"restored without its policy":  {Queue{Mirroring: Mirrored}, nil, true},
 	} {
-		attach, err := Preview([]Policy{{Name: "p", ApplyTo: "all", Definition: c.policy}})
+		attach, err := Preview([]policies.Policy{{Name: "p", ApplyTo: "all", Definition: c.policy}})
 		testsupport.Must(t, err)
 		c.queue.Type = "classic"
 		attach(&c.queue)

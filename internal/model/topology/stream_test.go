@@ -4,6 +4,8 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -35,27 +37,13 @@ func TestOtherQueuesStillIgnoreTheArgumentsOfStreams(t *testing.T) {
 	}
 }
 
-func TestWhichPoliciesApplyToAStream(t *testing.T) {
-	for _, c := range []struct {
-		applyTo, key string
-		want         bool
-	}{
-		{"streams", "max-age", true}, {"queues", "max-length-bytes", true}, {"all", "queue-leader-locator", true},
-		{"all", "consumer-timeout", true}, {"all", "federation-upstream", true}, {"classic_queues", "max-length-bytes", false},
-		{"streams", "message-ttl", false}, {"queues", "overflow", false}, {"queues", "message-deduplication", false},
-	} {
-		p, err := newPolicy(Policy{ApplyTo: c.applyTo, Definition: amqp.Table{c.key: int64(1)}})
-		if err != nil || p.appliesTo("stream") != c.want {
-			t.Errorf("a policy for %s with %s: want applies = %v (error %v)", c.applyTo, c.key, c.want, err)
-		}
-	}
-}
-
 func TestAPolicyOverridesAStreamsArgumentsEvenUpwards(t *testing.T) {
 	q := streamWith(amqp.Table{"x-max-length-bytes": int64(10), "x-max-age": "1h"})
-	user := &policy{Policy: Policy{Definition: amqp.Table{"max-length-bytes": int64(30), "max-age": "7D", "federation-upstream": "u"}}}
-	operator := &policy{Policy: Policy{Definition: amqp.Table{"max-length-bytes": int64(20)}}}
-	q.policies = newPolicies(merge([2]*policy{user, operator}))
+	user := policies.Policy{ApplyTo: "all", Definition: amqp.Table{"max-length-bytes": int64(30), "max-age": "7D", "federation-upstream": "u"}}
+	operator := policies.Policy{ApplyTo: "all", Definition: amqp.Table{"max-length-bytes": int64(20)}, Operator: true}
+	attach, err := Preview([]policies.Policy{user, operator})
+	testsupport.Must(t, err)
+	attach(q)
 	if size, age := q.Argument("x-max-length-bytes"), q.Argument("x-max-age"); size != int64(20) || age != "7D" {
 		t.Errorf("the limits are %v and %v, want the operator's 20 and the policy's 7D", size, age)
 	}

@@ -1,23 +1,25 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+)
 
 // Survive turns s into the state of a new cluster with the given members. A broker uses it to
 // continue after the other brokers are lost. Survive deletes all in-memory queues. It also stops
 // all links, because the other brokers may merely be unreachable and still be running those links.
 // REQUIRES: no concurrent use of s.
-func (s *State) Survive(members *Members) {
+func (s *State) Survive(members *memberlist.Members) {
 	fx := new(Effects)
-	for _, q := range s.AllQueues() {
+	for _, q := range s.registry.All() {
 		if q.Group >= entry.Volatile {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
 	if !members.LinksStopped { // After a promotion, one command starts them all, with their owners.
-		s.disown(func(string) bool { return true })
+		s.parameters.Disown(func(string) bool { return true })
 	}
-	clear(s.links.assigned)
-	clear(s.links.withdrawn)
+	s.links.Clear()
 	clear(s.admissions)
 	s.members, s.formatLevel = members, max(s.formatLevel, LowestLevel)
 }

@@ -21,8 +21,13 @@ type TopicKeys struct {
 	Changed int64
 }
 
-// TopicKeys returns the cluster's choice.
-func (s *State) TopicKeys() TopicKeys { return s.topicKeys }
+// hasLiteralDots reports whether the routing keys of the named exchange have the form mqttstate.LiteralDots.
+func (k *TopicKeys) hasLiteralDots(exchange string) bool {
+	return k.Form&mqttstate.LiteralDots != 0 && exchange == k.Exchange
+}
+
+// TopicKeys returns how the cluster turns topics into routing keys.
+func (m *MQTT) TopicKeys() TopicKeys { return m.topicKeys }
 
 // AppendSetTopicKeys changes the form, and converts all retained messages and the bindings of all subscriptions. It
 // takes each session from its holder, so that no late op can have a key of the old form. The op does all that at
@@ -49,8 +54,8 @@ func parseTopicKeysOp(code opCode, r *varint.Reader) op {
 type setTopicKeys TopicKeys
 
 func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
-	if o.Form != s.topicKeys.Form {
-		plans, obstacle := s.planRekeying(o.Form)
+	if o.Form != s.mqtt.topicKeys.Form {
+		plans, obstacle := s.mqtt.planRekeying(o.Form)
 		if obstacle != "" {
 			return OpResult{Code: Refused, Name: obstacle}
 		}
@@ -60,7 +65,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 			p.disconnect(o.Changed, fx)
 		}
 	}
-	s.topicKeys = TopicKeys(o)
+	s.mqtt.topicKeys = TopicKeys(o)
 	s.access++
 	fx.MQTTChanged = true
 	return OpResult{}
@@ -69,34 +74,36 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 type rebindSessions struct{ now int64 }
 
 func (o rebindSessions) apply(s *State, fx *Effects) OpResult {
-	plans, obstacle := s.planRekeying(s.topicKeys.Form)
+	plans, obstacle := s.mqtt.planRekeying(s.mqtt.topicKeys.Form)
 	if obstacle != "" {
 		return OpResult{Code: Refused, Name: obstacle}
 	}
 	for _, p := range plans {
 		p.rebind(s, fx)
 	}
-	s.topicKeys.Changed = o.now // A backup doesn't say which form the keys of its messages have.
+	s.mqtt.topicKeys.Changed = o.now // A backup doesn't say which form the keys of its messages have.
 	return OpResult{}
 }
 
 // rekeying holds the changes that bring one vhost to a form.
 type rekeying struct {
-	vhost             *vhost
+	vhost             string
+	state             *mqttstate.State
 	sessions          []*mqttstate.Session
 	added, removed    []Binding
 	retained, rekeyed []*mqttstate.Retained
 }
 
-// planRekeying changes nothing. The obstacle is a topic or a filter that has no key of its own in the form.
-func (s *State) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
-	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
-		h := s.vhosts[name]
-		p := &rekeying{vhost: h, retained: slices.Collect(h.devices.Retained("#"))}
-		p.sessions = base.Sorted(h.devices.Sessions(), func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) })
+// planRekeying computes the changes that bring each vhost to a form, without making them. If a topic or a filter would
+// have no key of its own in that form, planRekeying returns it as the obstacle.
+func (m *MQTT) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
+	for _, name := range slices.Sorted(maps.Keys(m.byVhost)) {
+		state := m.byVhost[name]
+		p := &rekeying{vhost: name, state: state, retained: slices.Collect(state.Retained("#"))}
+		p.sessions = base.Sorted(state.Sessions(), func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) })
 		p.rekeyed, obstacle = form.Rekey(p.retained)
 		for _, session := range p.sessions {
-			obstacle = cmp.Or(obstacle, p.planSession(s, session, form))
+			obstacle = cmp.Or(obstacle, p.planSession(m, session, form))
 		}
 		if obstacle != "" {
 			return nil, obstacle
@@ -106,10 +113,12 @@ func (s *State) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacl
 	return plans, ""
 }
 
-func (p *rekeying) planSession(s *State, session *mqttstate.Session, form mqttstate.KeyForm) (obstacle string) {
+// planSession plans the bindings of one session. First it computes each filter's key in the new form, and notes that
+// key as the successor of the filter's keys in the other forms. Then it replaces each binding that has a successor.
+func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttstate.KeyForm) (obstacle string) {
 	type route struct{ queue, key string }
 	needed, successors, queues := map[route]bool{}, map[route][]string{}, map[string]bool{}
-	own, _ := s.SessionQueues(p.vhost.Name, session.Client)
+	own, _ := m.SessionQueues(p.vhost, session.Client)
 	for queue, filter := range session.BoundFilters(own) {
 		key := form.Key(filter)
 		if len(key) > mqttstate.MaxKey {
@@ -124,7 +133,7 @@ func (p *rekeying) planSession(s *State, session *mqttstate.Session, form mqttst
 		}
 	}
 	for _, queue := range slices.Sorted(maps.Keys(queues)) {
-		for _, b := range s.BindingsToQueue(p.vhost.Name, queue) {
+		for _, b := range m.vhosts.bindingsTo(p.vhost, queue) {
 			old := route{queue, b.RoutingKey}
 			if len(successors[old]) > 0 && !needed[old] { // The filters a.b and a/b may have shared the binding.
 				p.removed = append(p.removed, b)
@@ -138,7 +147,7 @@ func (p *rekeying) planSession(s *State, session *mqttstate.Session, form mqttst
 	return ""
 }
 
-// rebind adds first, because an exchange may be deleted with its last binding.
+// rebind replaces the bindings. It adds the new ones first, because an exchange may be deleted with its last binding.
 func (p *rekeying) rebind(s *State, fx *Effects) {
 	for _, b := range p.added {
 		s.carryOut(bind{b}, fx)
@@ -148,20 +157,22 @@ func (p *rekeying) rebind(s *State, fx *Effects) {
 	}
 }
 
-// rekeyRetained deletes first, because one message's old key may be another's new key.
+// rekeyRetained moves the retained messages to their new keys. It deletes all old keys first, because one message's
+// old key may be another's new key.
 func (p *rekeying) rekeyRetained() {
 	var moved []*mqttstate.Retained
 	for i, old := range p.retained {
 		if p.rekeyed[i] != old {
-			p.vhost.devices.Retain(&mqttstate.Retained{Key: old.Key})
+			p.state.Retain(&mqttstate.Retained{Key: old.Key})
 			moved = append(moved, p.rekeyed[i])
 		}
 	}
 	for _, m := range moved {
-		p.vhost.devices.Retain(m)
+		p.state.Retain(m)
 	}
 }
 
+// disconnect gives each connected session a new holder's id, so that the late ops of its connection are refused.
 func (p *rekeying) disconnect(now int64, fx *Effects) {
 	for _, old := range p.sessions {
 		if old.Broker == "" {
@@ -170,7 +181,7 @@ func (p *rekeying) disconnect(now int64, fx *Effects) {
 		c := mqttstate.Change{IfHolder: old.ID, Parts: mqttstate.HolderPart}
 		c.Client = old.Client
 		c.Holder = mqttstate.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)} // as random as the old id
-		p.vhost.devices.Apply(&c)
+		p.state.Apply(&c)
 		fx.FormerHolders = append(fx.FormerHolders, old.ID)
 	}
 }

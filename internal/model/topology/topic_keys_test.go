@@ -14,7 +14,7 @@ func TestACheckpointHasTheTopicKeys(t *testing.T) {
 	if err := s.Checkpoint(&saved); err != nil {
 		t.Fatal(err)
 	}
-	if restored, err := Restore(&saved); err != nil || restored.TopicKeys() != want {
+	if restored, err := Restore(&saved); err != nil || restored.MQTT().TopicKeys() != want {
 		t.Errorf("got other keys or the error %v, want %+v", err, want)
 	}
 }

@@ -2,35 +2,40 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/model/migrationstate"
 
-// This file marks the queues whose twin at the old broker can go: see migrationstate.EndedQueue.
+// During a migration, the old broker has a queue of the same name as each queue here: its twin. Deleting a queue
+// normally leaves the twin alone. If nobody needs the twin either, these steps remove it:
+//
+//  1. The queue's owner marks the queue with AppendMarkEnded, and then deletes it.
+//  2. The migration finds the mark in EndedQueues, and deletes the twin.
+//  3. The migration removes the mark with AppendClearEnded.
 
-// HasMigratedDefinitions reports whether a migration runs, and has copied the definitions.
-func (s *State) HasMigratedDefinitions() bool { return s.progress.HasCopiedDefinitions() }
+// HasCopiedDefinitions reports whether a migration runs, and has copied the definitions.
+func (m *Migration) HasCopiedDefinitions() bool { return m.progress.HasCopiedDefinitions() }
 
-// AppendMarkEnded marks a queue that is about to be deleted. It appends nothing unless HasMigratedDefinitions is true.
-func (s *State) AppendMarkEnded(dst []byte, q *Queue) []byte {
-	if !s.HasMigratedDefinitions() {
+// AppendMarkEnded marks a queue that is about to be deleted. It appends nothing unless HasCopiedDefinitions is true.
+func (m *Migration) AppendMarkEnded(dst []byte, q *Queue) []byte {
+	if !m.HasCopiedDefinitions() {
 		return dst
 	}
 	e := migrationstate.EndedQueue{ID: q.ID, Vhost: q.Vhost, Name: q.Name}
-	return AppendPutMigrationValue(dst, s.MigrationFence(), e.Key(), e.Value())
+	return AppendPutMigrationValue(dst, m.Fence(), e.Key(), e.Value())
 }
 
 // AppendClearEnded removes a mark.
-func (s *State) AppendClearEnded(dst []byte, e migrationstate.EndedQueue) []byte {
-	return AppendPutMigrationValue(dst, s.MigrationFence(), e.Key(), "")
+func (m *Migration) AppendClearEnded(dst []byte, e migrationstate.EndedQueue) []byte {
+	return AppendPutMigrationValue(dst, m.Fence(), e.Key(), "")
 }
 
 // HasEnded reports whether a marked queue of that name was deleted. A new queue may have the name by now.
-func (s *State) HasEnded(vhost, name string) bool {
-	_, ended := s.endedQueue(migrationstate.EndedQueue{Vhost: vhost, Name: name}.Key())
+func (m *Migration) HasEnded(vhost, name string) bool {
+	_, ended := m.endedQueue(migrationstate.EndedQueue{Vhost: vhost, Name: name}.Key())
 	return ended
 }
 
 // EndedQueues lists the marked queues that were deleted. O(values of the migration).
-func (s *State) EndedQueues() (list []migrationstate.EndedQueue) {
-	for key := range s.progress.Values() {
-		if e, ended := s.endedQueue(key); ended {
+func (m *Migration) EndedQueues() (list []migrationstate.EndedQueue) {
+	for key := range m.progress.Values() {
+		if e, ended := m.endedQueue(key); ended {
 			list = append(list, e)
 		}
 	}
@@ -38,7 +43,7 @@ func (s *State) EndedQueues() (list []migrationstate.EndedQueue) {
 }
 
 // endedQueue returns the mark with the given key, if its queue is gone. Until then, the deletion may fail.
-func (s *State) endedQueue(key string) (e migrationstate.EndedQueue, ended bool) {
-	e, found := s.progress.Mark(key)
-	return e, found && s.queues[e.ID] == nil
+func (m *Migration) endedQueue(key string) (e migrationstate.EndedQueue, ended bool) {
+	e, found := m.progress.Mark(key)
+	return e, found && m.registry.byID[e.ID] == nil
 }

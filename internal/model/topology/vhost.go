@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -14,19 +15,16 @@ type Vhost struct {
 	DefaultQueueType string
 }
 
+// vhost is a Vhost with its exchanges, queues, bindings and policies.
 type vhost struct {
 	Vhost
 	exchanges map[string]*exchange
 	queues    map[string]*Queue
 	ownQueues int // how many of the queues are the broker's own
-	policies  policies
-	limits    Limits
-	// parameters holds the JSON values that tools and plugins store.
-	parameters map[parameterKey]storedParameter
-	federated  federated
-	devices    mqttstate.State
-	additions  *stamp // see basis.go
-	size       int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+	policies  policies.Set
+	federated federated
+	additions *stamp // see basis.go
+	size      int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 	// sessionQueuesSize is the memory of the MQTT sessions' queues and their bindings. size doesn't include it.
 	sessionQueuesSize int64
 }
@@ -40,12 +38,14 @@ func (h *vhost) accountOf(q *Queue) *int64 {
 }
 
 func (s *State) addVhost(v Vhost) {
-	h := &vhost{Vhost: v, exchanges: make(map[string]*exchange), queues: make(map[string]*Queue), parameters: make(map[parameterKey]storedParameter)}
+	h := &vhost{Vhost: v, exchanges: make(map[string]*exchange), queues: make(map[string]*Queue)}
 	for _, e := range predeclared(v.Name) {
 		h.exchanges[e.Name] = newExchange(e)
 	}
-	h.federated.changes, h.additions = &s.links.definitions, new(stamp)
+	h.federated.changes, h.additions = &s.linkDefinitions, new(stamp)
 	s.vhosts[v.Name] = h
+	s.parameters.AddVhost(v.Name)
+	s.mqtt.byVhost[v.Name] = new(mqttstate.State)
 }
 
 // bind adds a binding, and returns false if it already exists. REQUIRES: both ends exist, and

@@ -179,8 +179,8 @@ func (s *definitionHandlers) exportAccess(d *exportFile) {
 		says := vhostRequest{Description: v.Description, Tags: tagList{true, notNil(v.Tags)}, QueueType: &kind, Tracing: false}
 		d.Vhosts = append(d.Vhosts, vhostDefinition{v.Name, says, &says})
 	}
-	d.Permissions = views(read(s.topology, (*topology.State).Permissions), newPermissionView)
-	d.TopicPermissions = views(read(s.topology, (*topology.State).TopicPermissions), newTopicPermissionView)
+	d.Permissions = views(read(s.topology, allPermissions), newPermissionView)
+	d.TopicPermissions = views(read(s.topology, allTopicPermissions), newTopicPermissionView)
 	d.GlobalParameters = views(s.parameterAPI.keptGlobalParameters(), newGlobalParameterView)
 }
 

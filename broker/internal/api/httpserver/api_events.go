@@ -12,11 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Author and Journaled implement journal.Requester.
 func (v *viewer) Author() journal.Author {
-	return journal.Author{User: cmp.Or(v.name, topology.Operator), Address: v.address, Via: journal.ViaHTTP}
+	return journal.Author{User: cmp.Or(v.name, users.Operator), Address: v.address, Via: journal.ViaHTTP}
 }
 
 func (v *viewer) Journaled() { v.isJournaled.Store(true) }

@@ -45,8 +45,8 @@ func (s *limitsHandlers) limitRoutes() []route {
 // allLimits returns the limits of the vhosts and users that have any. The topology never modifies the inner maps.
 func allLimits(state *topology.State) map[topology.LimitOf]apitypes.Limits {
 	limits := make(map[topology.LimitOf]apitypes.Limits)
-	for _, of := range state.Limited() {
-		limits[of] = apitypes.Limits(state.LimitsOf(of))
+	for _, of := range state.Limits().Limited() {
+		limits[of] = apitypes.Limits(state.Limits().Of(of))
 	}
 	return limits
 }
@@ -127,7 +127,7 @@ func (s *limitsHandlers) putLimits(ctx context.Context, l definitions.Limits) er
 	if (l.Of.User && s.findUser(l.Of.Name) == nil) || (!l.Of.User && !s.hasVhost(l.Of.Name)) {
 		return apitypes.ErrNotFound
 	}
-	old := read(s.topology, func(state *topology.State) topology.Limits { return state.LimitsOf(l.Of) })
+	old := read(s.topology, func(state *topology.State) topology.Limits { return state.Limits().Of(l.Of) })
 	maps.DeleteFunc(l.Most, func(name string, most *int64) bool {
 		_, isSet := old[name]
 		return most == nil && !isSet

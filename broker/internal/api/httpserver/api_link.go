@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // linkHandlers serves shovels and federation links.
@@ -43,8 +44,8 @@ func (s *linkHandlers) linkRoutes() []route {
 	}
 }
 
-func linkID(l *apitypes.Link) topology.LinkID {
-	return topology.LinkID{Vhost: l.Vhost, Kind: l.Kind, Name: l.Name, Upstream: l.Upstream}
+func linkID(l *apitypes.Link) linkstate.LinkID {
+	return linkstate.LinkID{Vhost: l.Vhost, Kind: l.Kind, Name: l.Name, Upstream: l.Upstream}
 }
 
 func linkName(l *apitypes.Link) string { return l.Name }
@@ -66,7 +67,7 @@ func (s *linkHandlers) gatherLinks(w http.ResponseWriter, r *http.Request, args 
 		return nil, false
 	}
 	v := viewerOf(r)
-	own := topology.OwnerLabel(v.owner())
+	own := users.OwnerLabel(v.owner())
 	in, seesAll := shownVhosts(r, args), v.has(monitoring) || v.has(policymaking)
 	visible := func(l *apitypes.Link) bool {
 		if l.Static { // As in RabbitMQ.
@@ -91,9 +92,9 @@ func (s *linkHandlers) addStatuses(w http.ResponseWriter, r *http.Request, plann
 	asked := slices.DeleteFunc(s.peers.names(), func(broker string) bool {
 		return !slices.ContainsFunc(planned, func(l apitypes.Link) bool { return l.Node == broker })
 	})
-	reports := make(map[string]map[topology.LinkID]*apitypes.Link) // by broker
+	reports := make(map[string]map[linkstate.LinkID]*apitypes.Link) // by broker
 	add := func(broker string, statuses []apitypes.Link) {
-		reports[broker] = make(map[topology.LinkID]*apitypes.Link)
+		reports[broker] = make(map[linkstate.LinkID]*apitypes.Link)
 		for i := range statuses {
 			reports[broker][linkID(&statuses[i])] = &statuses[i]
 		}
@@ -125,7 +126,7 @@ func (s *linkHandlers) links(w http.ResponseWriter, r *http.Request, args []stri
 }
 
 func (s *linkHandlers) restartLink(w http.ResponseWriter, r *http.Request, args []string) {
-	id := topology.LinkID{Vhost: args[0], Kind: args[1], Name: args[2], Upstream: r.URL.Query().Get("upstream")}
+	id := linkstate.LinkID{Vhost: args[0], Kind: args[1], Name: args[2], Upstream: r.URL.Query().Get("upstream")}
 	s.restart(w, r, id.Vhost, func(l *apitypes.Link) bool { return linkID(l) == id })
 }
 
@@ -138,7 +139,7 @@ func (s *linkHandlers) restart(w http.ResponseWriter, r *http.Request, vhost str
 	v := viewerOf(r)
 	found := filter(s.listLinks(Links.Planned), func(l *apitypes.Link) bool { return l.Vhost == vhost && matches(l) })
 	switch {
-	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != topology.OwnerLabel(v.owner())):
+	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != users.OwnerLabel(v.owner())):
 		refuse(w, refusals[policymaking])
 	case len(found) == 0:
 		notFound(w)
@@ -150,7 +151,7 @@ func (s *linkHandlers) restart(w http.ResponseWriter, r *http.Request, vhost str
 }
 
 // restartOne restarts a link on any broker. Its error wraps the one of package apitypes that gives the status.
-func (s *linkHandlers) restartOne(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
+func (s *linkHandlers) restartOne(ctx context.Context, id linkstate.LinkID, user string, isAdministrator bool) error {
 	jobs, err := s.servingJobs()
 	if err != nil {
 		return err

@@ -108,7 +108,7 @@ func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []stri
 		writeJSON(w, own)
 		return
 	}
-	for _, p := range read(s.topology, (*topology.State).Permissions) {
+	for _, p := range read(s.topology, allPermissions) {
 		if p.User == viewerOf(r).name {
 			own = append(own, ownPermission{p.Vhost, p.Configure, p.Write, p.Read})
 		}

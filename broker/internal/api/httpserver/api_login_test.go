@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // signIn sends credentials as the web page does.
@@ -62,8 +63,8 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	for name, end := range map[string]func(*fakeSource, *http.Cookie){
 		"a changed password": func(f *fakeSource, _ *http.Cookie) {
-			hash := topology.HashPassword([]byte("salt"), "other")
-			f.must(topology.AppendPutUser(nil, topology.User{Name: "admin", PasswordHash: hash, Tags: []string{"management"}}))
+			hash := users.HashPassword([]byte("salt"), "other")
+			f.must(topology.AppendPutUser(nil, users.User{Name: "admin", PasswordHash: hash, Tags: []string{"management"}}))
 		},
 		"changed tags":         func(f *fakeSource, _ *http.Cookie) { f.addUser("admin", "administrator") },
 		"a deleted user":       func(f *fakeSource, _ *http.Cookie) { f.must(topology.AppendDeleteUser(nil, "admin")) },

@@ -5,7 +5,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // mqttHandlers serves MQTT's sessions and retained messages.
@@ -75,8 +74,8 @@ func (s *mqttHandlers) mqttSummary(w http.ResponseWriter, _ *http.Request, _ []s
 }
 
 func (s *mqttHandlers) mqttUsage() (apitypes.MQTTUsage, error) {
-	used := read(s.topology, (*topology.State).MQTTUsage)
-	queues := read(s.topology, (*topology.State).SessionQueuesSize)
+	used := read(s.topology, mqttUsage)
+	queues := read(s.topology, sessionQueuesSize)
 	usage := apitypes.MQTTUsage{Sessions: used.Sessions, Retained: used.Retained, Limits: []apitypes.MQTTLimit{}}
 	if used == (mqttstate.Usage{}) && queues == 0 {
 		return usage, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // A preview names its targets with their versions: the holder of a session, or the digest of a retained message. The
@@ -142,7 +143,7 @@ func (s *mqttHandlers) queuesEndingWith(vhost string, sessions []*mqttstate.Sess
 		}
 	}
 	for name, n := range leaving {
-		members := read(s.topology, func(state *topology.State) int { return state.MQTTState(vhost).Members(name) })
+		members := read(s.topology, func(state *topology.State) int { return state.MQTT().Of(vhost).Members(name) })
 		if n >= members {
 			names = append(names, name)
 		}
@@ -201,7 +202,7 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 	}
 	filter := r.URL.Query().Get("filter")
 	found := s.searchRetained(r, mqtt, args[0], filter)
-	writable := s.topicRights(r, mqtt, args[0], topology.Write, filter)
+	writable := s.topicRights(r, mqtt, args[0], users.Write, filter)
 	for m := range found.all {
 		switch {
 		case !writable.allows(m.Key):
@@ -223,8 +224,8 @@ func (s *mqttHandlers) deleteRetained(w http.ResponseWriter, r *http.Request, ar
 	vhost := args[0]
 	remove := func(ctx context.Context, targets []apitypes.MQTTTarget) (done deletedTargets, err error) {
 		// The result tells whether a version was right, so a user who can't read could guess values.
-		readable := s.topicRights(r, mqtt, vhost, topology.Read, "#")
-		writable := s.topicRights(r, mqtt, vhost, topology.Write, "#")
+		readable := s.topicRights(r, mqtt, vhost, users.Read, "#")
+		writable := s.topicRights(r, mqtt, vhost, users.Write, "#")
 		for _, t := range targets {
 			if !readable.allowsTopic(t.Name) || !writable.allowsTopic(t.Name) {
 				return done, cmp.Or(readable.err, writable.err, apitypes.Forbidden("deleting the topic %q needs the rights to read and write it", t.Name))
@@ -255,9 +256,9 @@ func retainedDeletions(state *topology.State, vhost string, targets []apitypes.M
 		if size >= maxDigested {
 			return ops, targets[i:]
 		}
-		key := state.TopicKeys().Form.Key(t.Name)
+		key := state.MQTT().TopicKeys().Form.Key(t.Name)
 		ops = topology.AppendDeleteRetained(ops, vhost, key, t.Version)
-		size += state.MQTTState(vhost).RetainedAt(key).Size()
+		size += state.MQTT().Of(vhost).RetainedAt(key).Size()
 	}
 	return ops, nil
 }

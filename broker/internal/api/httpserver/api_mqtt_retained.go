@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 var errSlowSearch = errors.New("the search took too long: use a narrower filter")
@@ -32,7 +33,7 @@ type retainedSearch struct {
 // searchRetained begins a search among the topics that a filter matches.
 func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost, filter string) *retainedSearch {
 	f := &retainedSearch{
-		rights:      s.topicRights(r, mqtt, vhost, topology.Read, filter),
+		rights:      s.topicRights(r, mqtt, vhost, users.Read, filter),
 		text:        appendLower(nil, []byte(r.URL.Query().Get("search"))),
 		shouldAbort: abortCheck(r),
 	}
@@ -40,7 +41,7 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 		f.err = apitypes.Invalid("filter: want a topic, in which + may stand for one level, and a final # for the rest")
 		return f
 	}
-	s.topology.View(func(state *topology.State) { f.snapshot = state.MQTTState(vhost).Matching(f.rights.form, filter) })
+	s.topology.View(func(state *topology.State) { f.snapshot = state.MQTT().Of(vhost).Matching(f.rights.form, filter) })
 	return f
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // maxOrigins bounds each list in apitypes.MQTTOrigins.
@@ -109,7 +110,7 @@ func (s *mqttHandlers) selectSessions(w http.ResponseWriter, r *http.Request, ar
 			continue
 		}
 		sessions := read(s.topology, func(state *topology.State) []*mqttstate.Session {
-			d := state.MQTTState(vhost.Name)
+			d := state.MQTT().Of(vhost.Name)
 			return slices.AppendSeq(make([]*mqttstate.Session, 0, d.Usage().Sessions), d.Sessions())
 		})
 		for _, session := range sessions {
@@ -203,7 +204,7 @@ func largestOrigins(list []*listedSession, nameOf func(*listedSession) string) [
 }
 
 func (s *mqttHandlers) findSession(vhost, client string) *mqttstate.Session {
-	return read(s.topology, func(state *topology.State) *mqttstate.Session { return state.MQTTState(vhost).Session(client) })
+	return read(s.topology, func(state *topology.State) *mqttstate.Session { return state.MQTT().Of(vhost).Session(client) })
 }
 
 func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
@@ -222,7 +223,7 @@ func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args 
 			d.Filters = append(d.Filters, apitypes.MQTTFilter{Filter: filter, QoS: qos})
 		}
 	}
-	rights := s.topicRights(r, mqtt, v.vhost, topology.Read, "#")
+	rights := s.topicRights(r, mqtt, v.vhost, users.Read, "#")
 	d.Filters = filter(d.Filters, func(f *apitypes.MQTTFilter) bool { return rights.allowsTopic(unshared(f.Filter)) })
 	base.Sort(d.Filters, func(a, b apitypes.MQTTFilter) int { return strings.Compare(a.Filter, b.Filter) })
 	if will := mqttserver.DescribeWill(v.Session); will != nil && rights.allowsTopic(will.Topic) {

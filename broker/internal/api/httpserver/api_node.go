@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 // nodeHandlers serves the facts about each broker.
@@ -103,7 +103,7 @@ func (s *nodeHandlers) putClusterName(w http.ResponseWriter, r *http.Request, _ 
 		return
 	}
 	s.change(w, r, "cluster name set over http", *body.Name, func(r *http.Request) (bool, error) {
-		_, err := s.parameterAPI.keepParameter(r.Context(), topology.Parameter{Name: clusterNameParameter, Value: string(marshal(*body.Name))})
+		_, err := s.parameterAPI.keepParameter(r.Context(), parameters.Parameter{Name: clusterNameParameter, Value: string(marshal(*body.Name))})
 		return false, err
 	})
 }

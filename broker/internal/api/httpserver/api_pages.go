@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // brokerHeader names the broker that answered. Behind a load balancer, a client can't tell otherwise.
@@ -33,7 +33,7 @@ func (s *nodeHandlers) pages(w http.ResponseWriter, r *http.Request, _ []string)
 	}
 	pages := []apitypes.BrokerPage{}
 	for _, b := range s.brokers() {
-		if b.State != string(topology.Removed) {
+		if b.State != string(memberlist.Removed) {
 			host, _, _ := net.SplitHostPort(b.Address) // A single broker has no address.
 			pages = append(pages, apitypes.BrokerPage{Name: b.Name, Host: host, Listeners: listeners[b.Name]})
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 func TestPagesListsOnlyWebListenersEvenWithoutTheMonitoringTag(t *testing.T) {
@@ -13,7 +13,7 @@ func TestPagesListsOnlyWebListenersEvenWithoutTheMonitoringTag(t *testing.T) {
 	web := []apitypes.Listener{{Node: "b2", Protocol: "https", Address: "0.0.0.0", Port: 15671}}
 	fakes[1].node.Listeners = append(fakes[1].node.Listeners, web[0], apitypes.Listener{Protocol: "http/prometheus"})
 	fakes[0].others["b3"] = nil
-	fakes[0].cluster.Brokers = append(fakes[0].cluster.Brokers, apitypes.Broker{Name: "b4", State: string(topology.Removed)})
+	fakes[0].cluster.Brokers = append(fakes[0].cluster.Brokers, apitypes.Broker{Name: "b4", State: string(memberlist.Removed)})
 	for _, f := range fakes {
 		f.addUser("mgmt", "management")
 	}

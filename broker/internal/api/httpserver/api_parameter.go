@@ -15,6 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
@@ -47,16 +49,16 @@ func (s *parameterHandlers) parameterRoutes() []route {
 	}
 }
 
-func newParameterView(p *topology.Parameter) apitypes.Parameter {
+func newParameterView(p *parameters.Parameter) apitypes.Parameter {
 	return apitypes.Parameter{Value: json.RawMessage(p.Value), Vhost: p.Vhost, Component: p.Component, Name: p.Name}
 }
 
 // parameterView returns the view function for a request. Only administrators see the secrets in URIs.
-func parameterView(r *http.Request) func(*topology.Parameter) apitypes.Parameter {
+func parameterView(r *http.Request) func(*parameters.Parameter) apitypes.Parameter {
 	if viewerOf(r).has(administrating) {
 		return newParameterView
 	}
-	return func(p *topology.Parameter) apitypes.Parameter {
+	return func(p *parameters.Parameter) apitypes.Parameter {
 		shown := *p
 		shown.Value = links.HideSecrets(shown)
 		return newParameterView(&shown)
@@ -66,21 +68,21 @@ func parameterView(r *http.Request) func(*topology.Parameter) apitypes.Parameter
 // allParameters returns the parameters of all vhosts. As in RabbitMQ, the list includes limits and
 // operator policies. It omits the parameters that describe moves of messages, so that an import of
 // definitions does not repeat a move.
-func (s *parameterHandlers) allParameters() []topology.Parameter {
-	list := filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool {
+func (s *parameterHandlers) allParameters() []parameters.Parameter {
+	list := filter(read(s.topology, allParameters), func(p *parameters.Parameter) bool {
 		return p.Vhost != "" && p.Component != "" && !p.IsHidden()
 	})
 	for of, limits := range read(s.topology, allLimits) {
 		if !of.User {
-			list = append(list, topology.Parameter{Vhost: of.Name, Component: vhostLimits, Name: vhostLimitsName, Value: string(marshal(limits))})
+			list = append(list, parameters.Parameter{Vhost: of.Name, Component: vhostLimits, Name: vhostLimitsName, Value: string(marshal(limits))})
 		}
 	}
 	for _, p := range read(s.topology, (*topology.State).Policies) {
 		if p.Operator {
-			list = append(list, topology.Parameter{Vhost: p.Vhost, Component: operatorPolicies, Name: p.Name, Value: string(marshal(newPolicyRequest(&p)))})
+			list = append(list, parameters.Parameter{Vhost: p.Vhost, Component: operatorPolicies, Name: p.Name, Value: string(marshal(newPolicyRequest(&p)))})
 		}
 	}
-	base.SortStable(list, func(a, b topology.Parameter) int {
+	base.SortStable(list, func(a, b parameters.Parameter) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
 	return list
@@ -92,17 +94,17 @@ func (s *parameterHandlers) parameters(w http.ResponseWriter, r *http.Request, a
 		return
 	}
 	mayAccess := viewerOf(r).cachedMayAccess()
-	list := filter(s.allParameters(), func(p *topology.Parameter) bool {
+	list := filter(s.allParameters(), func(p *parameters.Parameter) bool {
 		return (len(args) == 0 || p.Component == args[0]) && (len(args) < 2 || p.Vhost == args[1]) && mayAccess(p.Vhost)
 	})
-	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, parameterView(r))
+	writeList(w, r, list, func(p *parameters.Parameter) string { return p.Name }, parameterView(r))
 }
 
 func (s *parameterHandlers) parameter(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[1]) {
 		return
 	}
-	if p := withKey(s.allParameters(), topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); checkFound(w, p != nil) {
+	if p := withKey(s.allParameters(), parameters.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); checkFound(w, p != nil) {
 		writeObject(w, r, parameterView(r)(p))
 	}
 }
@@ -110,7 +112,7 @@ func (s *parameterHandlers) parameter(w http.ResponseWriter, r *http.Request, ar
 // mayChange reports whether the requesting user may change p, and writes the error response if not.
 // Only an administrator may change limits and operator policies. The dedicated routes for limits
 // and operator policies have the same rule.
-func (s *parameterHandlers) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
+func (s *parameterHandlers) mayChange(w http.ResponseWriter, r *http.Request, p parameters.Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
 		return false
@@ -119,7 +121,7 @@ func (s *parameterHandlers) mayChange(w http.ResponseWriter, r *http.Request, p 
 }
 
 func (s *parameterHandlers) putParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
+	p := parameters.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
 	}
@@ -151,14 +153,14 @@ func (s *parameterHandlers) putParameter(w http.ResponseWriter, r *http.Request,
 }
 
 // linkProblem returns why the viewer may not put a parameter that defines links, or "".
-func linkProblem(p topology.Parameter, v *viewer) string {
-	if p.Component == topology.RecordComponent {
+func linkProblem(p parameters.Parameter, v *viewer) string {
+	if p.Component == parameters.RecordComponent {
 		return "moves may not be set using this method"
 	}
 	if p.Component == traces.Component {
 		return "traces may not be set using this method"
 	}
-	if p.Component == topology.MigrationComponent {
+	if p.Component == parameters.MigrationComponent {
 		return "a migration may not be set using this method"
 	}
 	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
@@ -169,13 +171,13 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 
 // parsedParameter is the object that a parameter stands for. The parameter's component decides which field is set.
 type parsedParameter struct {
-	policy topology.Policy
+	policy policies.Policy
 	limits definitions.Limits
-	plain  topology.Parameter // with a compact value
+	plain  parameters.Parameter // with a compact value
 }
 
 // parseParameter parses a parameter, or returns why neither a PUT nor an import may store it.
-func parseParameter(p topology.Parameter) (parsed parsedParameter, problem string) {
+func parseParameter(p parameters.Parameter) (parsed parsedParameter, problem string) {
 	switch p.Component {
 	case policyComponent:
 		return parsed, "policies may not be set using this method" // RabbitMQ uses this text.
@@ -198,7 +200,7 @@ func parseParameter(p topology.Parameter) (parsed parsedParameter, problem strin
 		parsed.limits = noLimits(p.Vhost) // Omitted limits are removed.
 		maps.Copy(parsed.limits.Most, given.Most)
 		return parsed, problem
-	case topology.UpstreamComponent:
+	case parameters.UpstreamComponent:
 		problem = upstreamProblem(&p)
 	}
 	var compact bytes.Buffer
@@ -216,7 +218,7 @@ func noLimits(vhost string) definitions.Limits {
 
 // upstreamProblem returns why the uri of a federation upstream is invalid, or "". No release has
 // stored an upstream with an invalid uri, so an import may refuse such an upstream.
-func upstreamProblem(p *topology.Parameter) string {
+func upstreamProblem(p *parameters.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {
 		return invalid(describeJSONError(err))
@@ -236,11 +238,11 @@ func upstreamProblem(p *topology.Parameter) string {
 }
 
 // keepParameter creates or updates a plain parameter, with its owner.
-func (s *parameterHandlers) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
-	if problem := topology.CheckParameter(p); problem != "" {
+func (s *parameterHandlers) keepParameter(ctx context.Context, p parameters.Parameter) (created bool, err error) {
+	if problem := parameters.Check(p); problem != "" {
 		return false, apitypes.Invalid("parameter %q: %s", p.Name, problem)
 	}
-	creates := withKey(read(s.topology, (*topology.State).Parameters), p) == nil
+	creates := withKey(read(s.topology, allParameters), p) == nil
 	created, err = s.submit(ctx, edit{ops: topology.AppendPutOwnedParameter(nil, p), creates: creates})
 	if err == nil && p.Owner == "" && p.Component != "" {
 		s.logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
@@ -249,7 +251,7 @@ func (s *parameterHandlers) keepParameter(ctx context.Context, p topology.Parame
 }
 
 func (s *parameterHandlers) deleteParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
+	p := parameters.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
 	}
@@ -266,21 +268,21 @@ func (s *parameterHandlers) deleteParameter(w http.ResponseWriter, r *http.Reque
 	})
 }
 
-func newGlobalParameterView(p *topology.Parameter) apitypes.GlobalParameter {
+func newGlobalParameterView(p *parameters.Parameter) apitypes.GlobalParameter {
 	return apitypes.GlobalParameter{Name: p.Name, Value: json.RawMessage(p.Value)}
 }
 
 // These two global parameters always exist, as in RabbitMQ.
-const clusterNameParameter, clusterIDParameter = topology.ClusterNameParameter, "internal_cluster_id"
+const clusterNameParameter, clusterIDParameter = parameters.ClusterName, "internal_cluster_id"
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
-func (s *parameterHandlers) keptGlobalParameters() []topology.Parameter {
-	return filter(read(s.topology, (*topology.State).Parameters), (*topology.Parameter).IsGlobal)
+func (s *parameterHandlers) keptGlobalParameters() []parameters.Parameter {
+	return filter(read(s.topology, allParameters), (*parameters.Parameter).IsGlobal)
 }
 
-func (s *parameterHandlers) listGlobalParameters() []topology.Parameter {
+func (s *parameterHandlers) listGlobalParameters() []parameters.Parameter {
 	list, cluster := s.keptGlobalParameters(), s.broker.Cluster()
-	for _, p := range []topology.Parameter{
+	for _, p := range []parameters.Parameter{
 		{Name: clusterNameParameter, Value: string(marshal(cluster.ClusterName))},
 		{Name: clusterIDParameter, Value: string(marshal(cluster.PermanentID()))},
 	} {
@@ -288,16 +290,16 @@ func (s *parameterHandlers) listGlobalParameters() []topology.Parameter {
 			list = append(list, p)
 		}
 	}
-	base.Sort(list, func(a, b topology.Parameter) int { return cmp.Compare(a.Name, b.Name) })
+	base.Sort(list, func(a, b parameters.Parameter) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
 func (s *parameterHandlers) globalParameters(w http.ResponseWriter, r *http.Request, _ []string) {
-	writeList(w, r, s.listGlobalParameters(), func(p *topology.Parameter) string { return p.Name }, newGlobalParameterView)
+	writeList(w, r, s.listGlobalParameters(), func(p *parameters.Parameter) string { return p.Name }, newGlobalParameterView)
 }
 
 func (s *parameterHandlers) globalParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	if p := withKey(s.listGlobalParameters(), topology.Parameter{Name: args[0]}); checkFound(w, p != nil) {
+	if p := withKey(s.listGlobalParameters(), parameters.Parameter{Name: args[0]}); checkFound(w, p != nil) {
 		writeObject(w, r, newGlobalParameterView(p))
 	}
 }
@@ -307,7 +309,7 @@ func (s *parameterHandlers) putGlobalParameter(w http.ResponseWriter, r *http.Re
 	if !ok {
 		return
 	}
-	if parsed, problem := parseParameter(topology.Parameter{Name: args[0], Value: string(value)}); checkValid(w, problem) {
+	if parsed, problem := parseParameter(parameters.Parameter{Name: args[0], Value: string(value)}); checkValid(w, problem) {
 		s.change(w, r, "global parameter put over http", args[0], func(r *http.Request) (bool, error) {
 			return s.keepParameter(r.Context(), parsed.plain)
 		})
@@ -315,6 +317,6 @@ func (s *parameterHandlers) putGlobalParameter(w http.ResponseWriter, r *http.Re
 }
 
 func (s *parameterHandlers) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	ops := topology.AppendPutParameter(nil, topology.Parameter{Name: args[0]}) // An empty value deletes.
+	ops := topology.AppendPutParameter(nil, parameters.Parameter{Name: args[0]}) // An empty value deletes.
 	s.apply(w, r, "global parameter deleted over http", args[0], edit{ops: ops})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // permissionHandlers serves permissions and topic permissions.
@@ -15,7 +16,7 @@ type permissionHandlers struct {
 	*local
 }
 
-func newPermissionView(p *topology.Permission) apitypes.Permission { return apitypes.Permission(*p) }
+func newPermissionView(p *users.Permission) apitypes.Permission { return apitypes.Permission(*p) }
 
 // grantee selects permissions by vhost and user. An empty field selects all.
 type grantee struct{ vhost, user string }
@@ -56,13 +57,13 @@ func (s *permissionHandlers) permissionRoutes() []route {
 }
 
 func (s *permissionHandlers) permissions(w http.ResponseWriter, r *http.Request, of grantee) {
-	list := filter(read(s.topology, (*topology.State).Permissions), func(p *topology.Permission) bool { return of.has(p.Vhost, p.User) })
-	base.SortStable(list, func(a, b topology.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
-	writeList(w, r, list, func(p *topology.Permission) string { return p.User }, newPermissionView)
+	list := filter(read(s.topology, allPermissions), func(p *users.Permission) bool { return of.has(p.Vhost, p.User) })
+	base.SortStable(list, func(a, b users.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
+	writeList(w, r, list, func(p *users.Permission) string { return p.User }, newPermissionView)
 }
 
 func (s *permissionHandlers) permission(w http.ResponseWriter, r *http.Request, args []string) {
-	p := withKey(read(s.topology, (*topology.State).Permissions), topology.Permission{Vhost: args[0], User: args[1]})
+	p := withKey(read(s.topology, allPermissions), users.Permission{Vhost: args[0], User: args[1]})
 	if checkFound(w, p != nil) {
 		writeObject(w, r, newPermissionView(p))
 	}
@@ -72,11 +73,11 @@ func (s *permissionHandlers) permission(w http.ResponseWriter, r *http.Request, 
 type permissionRequest struct{ Configure, Write, Read *string }
 
 // permission returns the requested permission, or the name of the first missing field.
-func (r *permissionRequest) permission(user, vhost string) (p topology.Permission, missing string) {
+func (r *permissionRequest) permission(user, vhost string) (p users.Permission, missing string) {
 	if i := slices.Index([]*string{r.Configure, r.Write, r.Read}, nil); i >= 0 {
 		return p, []string{"configure", "write", "read"}[i]
 	}
-	return topology.Permission{User: user, Vhost: vhost, Configure: *r.Configure, Write: *r.Write, Read: *r.Read}, ""
+	return users.Permission{User: user, Vhost: vhost, Configure: *r.Configure, Write: *r.Write, Read: *r.Read}, ""
 }
 
 // putPermission sets a user's permissions in a vhost.
@@ -86,7 +87,7 @@ func (s *permissionHandlers) putPermission(w http.ResponseWriter, r *http.Reques
 		return
 	}
 	p, missing := body.permission(args[1], args[0])
-	if !checkValid(w, cmp.Or(keyMissing(missing), topology.CheckPermission(&p))) {
+	if !checkValid(w, cmp.Or(keyMissing(missing), users.CheckPermission(&p))) {
 		return
 	}
 	e := edit{ops: topology.AppendPutPermission(nil, p), creates: !mayEnter(s.topology, p.User, p.Vhost), missing: errNoUserOrVhost}

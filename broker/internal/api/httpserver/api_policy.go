@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
@@ -21,7 +22,7 @@ type policyHandlers struct {
 type policySource interface {
 	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
 	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlerpreparePolicy.
-	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
+	PolicyLosses(p policies.Policy) ([]apitypes.PolicyLoss, error)
 }
 
 // policyRoutes returns the routes for policies or for operator policies. Both have the same form.
@@ -49,7 +50,7 @@ type policyPath struct {
 	vhost, name string // "" for all
 }
 
-func (at policyPath) has(p *topology.Policy) bool {
+func (at policyPath) has(p *policies.Policy) bool {
 	return p.Operator == at.operator && (at.vhost == "" || p.Vhost == at.vhost) && (at.name == "" || p.Name == at.name)
 }
 
@@ -61,7 +62,7 @@ func (at policyPath) what() string {
 	return "policy"
 }
 
-func newPolicyView(p *topology.Policy) apitypes.Policy {
+func newPolicyView(p *policies.Policy) apitypes.Policy {
 	return apitypes.Policy{
 		Vhost: p.Vhost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: jsonTable(p.Definition), Priority: p.Priority,
 	}
@@ -69,13 +70,13 @@ func newPolicyView(p *topology.Policy) apitypes.Policy {
 
 func (s *policyHandlers) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
 	mayAccess := viewerOf(r).cachedMayAccess()
-	list := filter(read(s.topology, (*topology.State).Policies), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
+	list := filter(read(s.topology, (*topology.State).Policies), func(p *policies.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
 	type marked struct {
 		apitypes.Policy
 		FormerRules bool `json:"former_rules,omitempty"`
 	}
 	asked := r.URL.Query().Get("former_rules") == "true" // RabbitMQ's tools would print a field that they don't know.
-	writeList(w, r, list, func(p *topology.Policy) string { return p.Name }, func(p *topology.Policy) marked {
+	writeList(w, r, list, func(p *policies.Policy) string { return p.Name }, func(p *policies.Policy) marked {
 		return marked{newPolicyView(p), asked && p.HasFormerRules()}
 	})
 }
@@ -95,14 +96,14 @@ type policyRequest struct {
 }
 
 // newPolicyRequest returns the request that would create p.
-func newPolicyRequest(p *topology.Policy) policyRequest {
+func newPolicyRequest(p *policies.Policy) policyRequest {
 	definition := arguments(p.Definition)
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
 // policy returns the requested policy. If the policy is invalid, the second result is RabbitMQ's
 // error text.
-func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
+func (p *policyRequest) policy() (wanted policies.Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {
 		missing = append(missing, "{key_missing,pattern}")
@@ -123,7 +124,7 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	case priority != float64(int64(priority)):
 		return wanted, invalid("priority should be an integer, actually was " + string(marshal(p.Priority)))
 	}
-	wanted = topology.Policy{Pattern: text, Definition: tables.Convert[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
+	wanted = policies.Policy{Pattern: text, Definition: tables.Convert[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
 	if p.ApplyTo != nil {
 		wanted.ApplyTo = *p.ApplyTo
 	}
@@ -134,7 +135,7 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 func invalid(reason string) string { return "Validation failed\n\n" + reason + "\n" }
 
 // requested reads the policy in a request's body. If the body is invalid, it answers the request.
-func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topology.Policy, ok bool) {
+func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p policies.Policy, ok bool) {
 	var body policyRequest
 	if !decode(w, r, &body) {
 		return p, false
@@ -145,8 +146,8 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topolo
 }
 
 // preparePolicy validates a policy, and gives it the current rules.
-func preparePolicy(p *topology.Policy) error {
-	if problem := topology.CheckPolicy(p); problem != "" {
+func preparePolicy(p *policies.Policy) error {
+	if problem := policies.Check(p); problem != "" {
 		return apitypes.Invalid("%s", invalid(problem))
 	}
 	p.Revise()
@@ -154,7 +155,7 @@ func preparePolicy(p *topology.Policy) error {
 }
 
 // keepPolicy creates or replaces a policy.
-func (s *policyHandlers) keepPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
+func (s *policyHandlers) keepPolicy(ctx context.Context, p policies.Policy) (created bool, err error) {
 	if err := preparePolicy(&p); err != nil {
 		return false, err
 	}

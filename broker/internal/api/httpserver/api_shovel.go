@@ -5,7 +5,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 // changedAt formats the time at which a link entered its state, as RabbitMQ does. Tools parse the
@@ -59,12 +60,12 @@ func (s *linkHandlers) restartShovel(w http.ResponseWriter, r *http.Request, arg
 }
 
 func (s *linkHandlers) restartStaticShovel(w http.ResponseWriter, r *http.Request, args []string) {
-	id := topology.LinkID{Kind: apitypes.LinkShovel, Name: args[0]}
+	id := linkstate.LinkID{Kind: apitypes.LinkShovel, Name: args[0]}
 	s.change(w, r, "static shovel restarted over http", id.Name, func(r *http.Request) (bool, error) {
 		return false, s.restartOne(r.Context(), id, viewerOf(r).owner(), true)
 	})
 }
 
 func (s *linkHandlers) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {
-	s.parameterAPI.deleteParameter(w, r, []string{topology.ShovelComponent, args[0], args[1]})
+	s.parameterAPI.deleteParameter(w, r, []string{parameters.ShovelComponent, args[0], args[1]})
 }

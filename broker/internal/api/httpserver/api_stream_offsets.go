@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -231,7 +232,9 @@ func (s *streamHandlers) readerPlaces(w http.ResponseWriter, r *http.Request, ar
 
 // shovelPlaces returns the stored positions of a stream's shovels. A stopped shovel has no consumer.
 func (s *streamHandlers) shovelPlaces(vhost, stream string) (places []readerPlace) {
-	offsets := read(s.topology, func(state *topology.State) map[topology.LinkID]uint64 { return shovels.ShovelsOf(state, vhost, stream) })
+	offsets := read(s.topology, func(state *topology.State) map[linkstate.LinkID]uint64 {
+		return shovels.ShovelsOf(state, vhost, stream)
+	})
 	for id, next := range offsets {
 		name := "shovel of another vhost"
 		if id.Vhost == vhost {

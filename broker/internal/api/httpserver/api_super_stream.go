@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -81,7 +81,7 @@ func (s *streamHandlers) deleteSuperStream(w http.ResponseWriter, r *http.Reques
 
 // changeSuperStream also serves the local operator, because rabbitmq-streams has no user.
 func (s *streamHandlers) changeSuperStream(w http.ResponseWriter, r *http.Request, vhost string, do func(*inprocess.Client) error) {
-	if s.asUser(w, r, cmp.Or(viewerOf(r).name, topology.Operator), vhost, superStreamTime, do) {
+	if s.asUser(w, r, cmp.Or(viewerOf(r).name, users.Operator), vhost, superStreamTime, do) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

@@ -9,23 +9,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-func newTopicPermissionView(p *topology.TopicPermission) apitypes.TopicPermission {
+func newTopicPermissionView(p *users.TopicPermission) apitypes.TopicPermission {
 	return apitypes.TopicPermission(*p)
 }
 
-func (s *permissionHandlers) topicPermissionsOf(of grantee) []topology.TopicPermission {
-	return filter(read(s.topology, (*topology.State).TopicPermissions), func(p *topology.TopicPermission) bool { return of.has(p.Vhost, p.User) })
+func (s *permissionHandlers) topicPermissionsOf(of grantee) []users.TopicPermission {
+	return filter(read(s.topology, allTopicPermissions), func(p *users.TopicPermission) bool { return of.has(p.Vhost, p.User) })
 }
 
 // topicPermissions responds with 404 if the path names a vhost and a user, and nothing matches, as RabbitMQ does.
 func (s *permissionHandlers) topicPermissions(w http.ResponseWriter, r *http.Request, of grantee) {
 	if list := s.topicPermissionsOf(of); checkFound(w, len(list) > 0 || of.vhost == "" || of.user == "") {
-		base.Sort(list, func(a, b topology.TopicPermission) int {
+		base.Sort(list, func(a, b users.TopicPermission) int {
 			return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User), cmp.Compare(a.Exchange, b.Exchange))
 		})
-		writeList(w, r, list, func(p *topology.TopicPermission) string { return p.User }, newTopicPermissionView)
+		writeList(w, r, list, func(p *users.TopicPermission) string { return p.User }, newTopicPermissionView)
 	}
 }
 
@@ -33,11 +34,11 @@ func (s *permissionHandlers) topicPermissions(w http.ResponseWriter, r *http.Req
 type topicPermissionRequest struct{ Exchange, Write, Read *string }
 
 // permission returns the requested permission, or the name of the first missing field.
-func (r *topicPermissionRequest) permission(user, vhost string) (p topology.TopicPermission, missing string) {
+func (r *topicPermissionRequest) permission(user, vhost string) (p users.TopicPermission, missing string) {
 	if i := slices.Index([]*string{r.Exchange, r.Write, r.Read}, nil); i >= 0 {
 		return p, []string{"exchange", "write", "read"}[i]
 	}
-	return topology.TopicPermission{User: user, Vhost: vhost, Exchange: *r.Exchange, Write: *r.Write, Read: *r.Read}, ""
+	return users.TopicPermission{User: user, Vhost: vhost, Exchange: *r.Exchange, Write: *r.Write, Read: *r.Read}, ""
 }
 
 // putTopicPermission sets the routing keys that a user may use when publishing to an exchange, and
@@ -51,8 +52,8 @@ func (s *permissionHandlers) putTopicPermission(w http.ResponseWriter, r *http.R
 		body.Exchange = &args[2]
 	}
 	p, missing := body.permission(args[1], args[0])
-	if checkValid(w, cmp.Or(keyMissing(missing), topology.CheckTopicPermission(&p))) {
-		creates := withKey(read(s.topology, (*topology.State).TopicPermissions), p) == nil
+	if checkValid(w, cmp.Or(keyMissing(missing), users.CheckTopicPermission(&p))) {
+		creates := withKey(read(s.topology, allTopicPermissions), p) == nil
 		e := edit{ops: topology.AppendPutTopicPermission(nil, p), creates: creates, missing: errNoUserOrVhost}
 		s.apply(w, r, "topic permission put over http", p.User, e, "vhost", p.Vhost, "exchange", p.Exchange, "write", p.Write, "read", p.Read)
 	}

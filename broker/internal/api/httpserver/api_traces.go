@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // traceHandlers serves traces.
@@ -87,7 +87,7 @@ func deleteTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trac
 
 func (s *traceHandlers) changeTrace(did string, f traceChange) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
-		t := apitypes.Trace{Vhost: args[0], Name: args[1], User: cmp.Or(viewerOf(r).name, topology.Operator)}
+		t := apitypes.Trace{Vhost: args[0], Name: args[1], User: cmp.Or(viewerOf(r).name, users.Operator)}
 		if service := s.tracesOf(w, r, args); service != nil && decode(w, r, &t.TraceRequest) {
 			s.change(w, r, did, t.Name, func(r *http.Request) (bool, error) {
 				return r.Method == http.MethodPut, f(r.Context(), service, &t)

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // userHandlers serves users.
@@ -32,20 +33,20 @@ const unknownHashing = "hashing_algorithm: want " + hashingAlgorithm + "sha256, 
 const saltedMD5 = 20
 
 // hashings maps the suffix of an algorithm's name to the value of User.Hashing.
-var hashings = map[string]topology.Hashing{"sha256": topology.SHA256, "sha512": topology.SHA512, "md5": topology.MD5}
+var hashings = map[string]users.Hashing{"sha256": users.SHA256, "sha512": users.SHA512, "md5": users.MD5}
 
-func newUserView(state *topology.State, u *topology.User) apitypes.User {
+func newUserView(state *topology.State, u *users.User) apitypes.User {
 	v := apitypes.User{
 		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
 		Tags: notNil(u.Tags), Limits: apitypes.Limits{}, // An empty map prints as {}, not null.
 	}
-	maps.Copy(v.Limits, state.LimitsOf(topology.LimitOf{User: true, Name: u.Name}))
+	maps.Copy(v.Limits, state.Limits().Of(topology.LimitOf{User: true, Name: u.Name}))
 	return v
 }
 
 // userViews lists all users, sorted by name.
 func userViews(state *topology.State) (list []apitypes.User) {
-	for _, u := range state.Users() {
+	for _, u := range state.Users().All() {
 		list = append(list, newUserView(state, u))
 	}
 	return list
@@ -127,7 +128,7 @@ func (s *userHandlers) putUser(w http.ResponseWriter, r *http.Request, args []st
 	}
 	u, problem := body.user(args[0])
 	limits, limitsProblem := body.limits(u.Name)
-	if !checkValid(w, cmp.Or(limitsProblem, problem, topology.CheckUserName(u.Name))) {
+	if !checkValid(w, cmp.Or(limitsProblem, problem, users.CheckUserName(u.Name))) {
 		return
 	}
 	if u.Password != nil && *u.Password != "" { // Nobody can log in with an empty password, so treat it as no password.
@@ -151,9 +152,9 @@ func (s *userHandlers) deleteUser(w http.ResponseWriter, r *http.Request, args [
 }
 
 func (s *userHandlers) usersWithoutPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
-	permissions := read(s.topology, (*topology.State).Permissions)
+	permissions := read(s.topology, allPermissions)
 	list := filter(read(s.topology, userViews), func(u *apitypes.User) bool {
-		return !slices.ContainsFunc(permissions, func(p topology.Permission) bool { return p.User == u.Name })
+		return !slices.ContainsFunc(permissions, func(p users.Permission) bool { return p.User == u.Name })
 	})
 	writeList(w, r, list, userName, itself)
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // vhostHandlers serves vhosts.
@@ -40,7 +42,7 @@ func (s *vhostHandlers) vhostViewer() func(*topology.Vhost) apitypes.Vhost {
 	sums := s.vhostSums()
 	recents := s.sampler.Vhosts()
 	protected := s.protectedVhosts()
-	tracing := read(s.topology, (*topology.State).TracingVhosts)
+	tracing := read(s.topology, tracingVhosts)
 	state := map[string]string{}
 	for _, b := range s.brokers() {
 		if b.Running {
@@ -141,10 +143,10 @@ func (s *vhostHandlers) putVhost(w http.ResponseWriter, r *http.Request, args []
 	}
 	ops := topology.AppendPutVhost(nil, v)
 	if body.Tracing != nil {
-		ops = topology.AppendPutParameter(ops, topology.TracingParameter(v.Name, body.startsTracing()))
+		ops = topology.AppendPutParameter(ops, parameters.Tracing(v.Name, body.startsTracing()))
 	}
 	if creator := viewerOf(r).topologyName(); !exists && creator != "" {
-		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
+		ops = topology.AppendPutPermission(ops, users.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}
 	s.apply(w, r, "vhost put over http", v.Name, edit{ops: ops, creates: !exists}, "tags", v.Tags)
 }
@@ -155,7 +157,7 @@ const protection = "protected_from_deletion"
 
 func (s *vhostHandlers) protectedVhosts() map[string]bool {
 	protected := make(map[string]bool)
-	for _, p := range read(s.topology, (*topology.State).Parameters) {
+	for _, p := range read(s.topology, allParameters) {
 		if p.Component == "" && p.Vhost != "" && p.Name == protection {
 			protected[p.Vhost] = true
 		}
@@ -169,7 +171,7 @@ func (s *vhostHandlers) setProtection(did, value string) handler {
 		if !checkFound(w, s.hasVhost(args[0])) {
 			return
 		}
-		ops := topology.AppendPutParameter(nil, topology.Parameter{Vhost: args[0], Name: protection, Value: value})
+		ops := topology.AppendPutParameter(nil, parameters.Parameter{Vhost: args[0], Name: protection, Value: value})
 		s.change(w, r, did, args[0], func(r *http.Request) (bool, error) {
 			_, err := s.submit(r.Context(), edit{ops: ops, creates: value != "" && !s.protectedVhosts()[args[0]]})
 			if errors.Is(err, apitypes.ErrNotFound) { // The vhost was not protected.

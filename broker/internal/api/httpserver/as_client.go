@@ -25,7 +25,7 @@ func (s *local) asClient(w http.ResponseWriter, r *http.Request, vhost string, d
 	return s.asUser(w, r, viewerOf(r).name, vhost, changeTime, do)
 }
 
-// asUser is like asClient, with a timeout. The user is the requesting one, or topology.Operator for the local operator.
+// asUser is like asClient, with a timeout. The user is the requesting one, or users.Operator for the local operator.
 func (s *local) asUser(w http.ResponseWriter, r *http.Request, user, vhost string, timeout time.Duration, do func(*inprocess.Client) error) bool {
 	if !s.checkVhost(w, r, vhost) {
 		return false

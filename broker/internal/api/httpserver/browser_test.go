@@ -25,7 +25,7 @@ func TestCrossOriginChangesAreRefused(t *testing.T) {
 		if got := body(w); w.Code != c.code || (c.code == 403 && !strings.Contains(got, `"error":"cross_origin"`)) {
 			t.Errorf("%s, %s: %d %s, want %d", c.name, c.method, w.Code, got, c.code)
 		}
-		if made := f.state.User("fay") != nil; made != (c.code == 201) {
+		if made := f.state.Users().Named("fay") != nil; made != (c.code == 201) {
 			t.Errorf("%s, %s: user created: %v, want the opposite", c.name, c.method, made)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"net/url"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Call handles a request as if user had sent it to this broker. The path follows "/api/". The body is
@@ -26,9 +26,9 @@ func (s *Server) Call(ctx context.Context, user, method, path string, body, resu
 		return http.StatusBadRequest, err
 	}
 	id := s.internalUser(user)
-	if user == topology.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
+	if user == users.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
 		id = nil
-	} else if topology.IsOutsideOwner(user) {
+	} else if users.IsOutsideOwner(user) {
 		if id, err = s.asker(&question{User: user, Identity: []byte(user)}); err != nil {
 			return http.StatusServiceUnavailable, err
 		}

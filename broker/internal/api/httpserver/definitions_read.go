@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -70,7 +71,7 @@ func readDefinitions(text []byte, in definedIn, skips tolerance) (*definitions.F
 		return problem
 	})
 	eachDefined(r, "parameters", func(p *apitypes.Parameter, at definitions.Position) string {
-		return r.addParameter(topology.Parameter{Vhost: at.Vhost, Component: p.Component, Name: p.Name, Value: string(p.Value)}, at)
+		return r.addParameter(parameters.Parameter{Vhost: at.Vhost, Component: p.Component, Name: p.Name, Value: string(p.Value)}, at)
 	})
 	r.readObjects()
 	if sections["lavinmq_version"] != nil {
@@ -190,7 +191,7 @@ func (r *definitionsReader) readAccess() {
 		return ""
 	})
 	eachDefined(r, "global_parameters", func(p *apitypes.GlobalParameter, at definitions.Position) string {
-		return r.addParameter(topology.Parameter{Name: p.Name, Value: string(p.Value)}, at)
+		return r.addParameter(parameters.Parameter{Name: p.Name, Value: string(p.Value)}, at)
 	})
 }
 
@@ -211,7 +212,7 @@ func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position
 	}
 	define(&r.Vhosts, at, definitions.Vhost{Vhost: vhost, KeepsType: v.QueueType == nil})
 	if v.startsTracing() {
-		define(&r.Parameters, at, topology.TracingParameter(at.Name, true))
+		define(&r.Parameters, at, parameters.Tracing(at.Name, true))
 	}
 	return ""
 }
@@ -237,7 +238,7 @@ func (r *definitionsReader) addUser(u *userDefinition, at definitions.Position) 
 
 // addParameter adds a parameter to the definitions. If the parameter encodes an operator policy or
 // a vhost's limits, addParameter adds the policy or the limits instead.
-func (r *definitionsReader) addParameter(p topology.Parameter, at definitions.Position) string {
+func (r *definitionsReader) addParameter(p parameters.Parameter, at definitions.Position) string {
 	parsed, problem := parseParameter(p)
 	switch {
 	case problem != "":

@@ -10,7 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 )
 
 // Import always fails. Imports are tested in package definitions.
@@ -68,11 +69,11 @@ func (f *fakeLinks) Planned() []apitypes.Link       { return slices.Clone(f.plan
 func (f *fakeLinks) Statuses() []apitypes.Link      { return slices.Clone(f.running) }
 func (f *fakeLinks) ReportedLinks() []apitypes.Link { return slices.Clone(f.running) }
 
-func (f *fakeLinks) Restart(_ context.Context, id topology.LinkID, user string, _ bool) error {
+func (f *fakeLinks) Restart(_ context.Context, id linkstate.LinkID, user string, _ bool) error {
 	f.restarted = append(f.restarted, id.Name+" by "+user)
 	return nil
 }
 
-func (f *fakeSource) PolicyLosses(topology.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }
+func (f *fakeSource) PolicyLosses(policies.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }
 
 func (f *fakeSource) Route(string, string, string, map[string]any) ([]string, error) { return nil, nil }

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -30,7 +31,7 @@ type Jobs struct {
 type Links interface {
 	Planned() []apitypes.Link
 	Statuses() []apitypes.Link
-	Restart(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
+	Restart(ctx context.Context, id linkstate.LinkID, user string, isAdministrator bool) error
 }
 
 // Migrations is the part of migration.Service that the handlers use.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 func (f *fakeSource) jobs() Jobs {
@@ -35,7 +36,7 @@ var workForJobs = [][2]string{
 // expectCall checks a request that needs no login, like those of other brokers and of this broker's links.
 func expectCall(t *testing.T, s *Server, method, path string, wantStatus int, wantReason string) {
 	t.Helper()
-	status, err := s.Call(t.Context(), topology.Operator, method, path, nil, nil)
+	status, err := s.Call(t.Context(), users.Operator, method, path, nil, nil)
 	reason := ""
 	if err != nil {
 		reason = err.Error()

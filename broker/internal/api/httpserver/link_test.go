@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 func plannedShovel(name, broker string) apitypes.Link {
@@ -121,8 +121,8 @@ func TestMetricsShowLinks(t *testing.T) {
 
 func TestAUserWithTheOperatorsNameMovesWithItsOwnRights(t *testing.T) {
 	f := newFake()
-	f.addUser(topology.Operator, "") // An older release has created the user.
-	if _, status, err := newServer(f).MoveBatch(t.Context(), topology.Operator, "/", apitypes.MoveRequest{Queue: "q"}); status != 401 {
+	f.addUser(users.Operator, "") // An older release has created the user.
+	if _, status, err := newServer(f).MoveBatch(t.Context(), users.Operator, "/", apitypes.MoveRequest{Queue: "q"}); status != 401 {
 		t.Errorf("the batch got %d, %v; want 401 for a user without tags", status, err)
 	}
 }

@@ -92,8 +92,8 @@ func (s *mqttHandlers) addConnected(w http.ResponseWriter, r *http.Request, mqtt
 // ownQueues returns the names of those of a session's own queues that exist.
 func (s *mqttHandlers) ownQueues(vhost string, session *mqttstate.Session) (found []string) {
 	s.topology.View(func(state *topology.State) {
-		if names, ok := state.SessionQueues(vhost, session.Client); ok {
-			for _, q := range state.QueuesNamed(vhost, names) {
+		if names, ok := state.MQTT().SessionQueues(vhost, session.Client); ok {
+			for _, q := range state.MQTT().QueuesNamed(vhost, names) {
 				found = append(found, q.Name)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // maxTopicQuestions bounds the topics about which one request asks LDAP or an HTTP service.
@@ -29,8 +30,8 @@ func (t *topicRights) allowsTopic(topic string) bool { return t.allows(t.form.Ke
 func anyKey(string) bool { return true }
 
 // topicRights returns the viewer's rights on the topics that a filter matches.
-func (s *mqttHandlers) topicRights(r *http.Request, mqtt MQTTSessions, vhost string, action topology.Action, filter string) *topicRights {
-	t := &topicRights{form: read(s.topology, (*topology.State).TopicKeys).Form, rule: anyKey}
+func (s *mqttHandlers) topicRights(r *http.Request, mqtt MQTTSessions, vhost string, action users.Action, filter string) *topicRights {
+	t := &topicRights{form: read(s.topology, topicKeys).Form, rule: anyKey}
 	id := viewerOf(r).id
 	if id == nil {
 		return t
@@ -57,7 +58,7 @@ func (s *mqttHandlers) topicRights(r *http.Request, mqtt MQTTSessions, vhost str
 		return err == nil
 	}
 	// A user who may subscribe to the filter gets all its topics anyway. That spares the backend the other questions.
-	if isRemote && action == topology.Read && t.allowsTopic(filter) {
+	if isRemote && action == users.Read && t.allowsTopic(filter) {
 		t.rule = anyKey
 	}
 	return t

@@ -3,6 +3,7 @@ package httpserver
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -46,7 +47,7 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 
 func TestPoliciesWithFormerRulesAreMarkedOnlyOnRequest(t *testing.T) {
 	f := newFake()
-	old := topology.Policy{Vhost: "/", Name: "p", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}}
+	old := policies.Policy{Vhost: "/", Name: "p", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}}
 	op, _ := topology.AppendPutPolicy(nil, &old)
 	f.must(op)
 	play(t, newServer(f), "guest", []exchange{

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 const (
@@ -112,7 +112,7 @@ func (v survey) checkStop() (check apitypes.StopCheck) {
 // isGrowing reports whether groups may get more replicas. Their moves are planned only once a broker has joined.
 func (v survey) isGrowing() bool {
 	own := v.views[v.self]
-	isJoining := func(b apitypes.Broker) bool { return b.State == string(topology.Joining) }
+	isJoining := func(b apitypes.Broker) bool { return b.State == string(memberlist.Joining) }
 	return own.RebalancesLeft > 0 || slices.ContainsFunc(own.Brokers, isJoining)
 }
 
@@ -162,7 +162,7 @@ func (v survey) keepsMajority(g apitypes.ClusterGroup) bool {
 
 // stays reports whether another broker serves clients, and is not being drained for a stop of its own.
 func (v survey) stays(name string) bool {
-	return v.ready[name] && v.seenBy(v.self, name).State != string(topology.Draining)
+	return v.ready[name] && v.seenBy(v.self, name).State != string(memberlist.Draining)
 }
 
 // reaches reports whether one broker reaches another without this broker's help.

@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -31,7 +33,7 @@ func read[T any](t Topology, get func(*topology.State) T) (result T) {
 }
 
 // withKey returns the object in the list that has the same key as like, or nil.
-func withKey[T topology.Keyed](list []T, like T) *T {
+func withKey[T objects.Keyed](list []T, like T) *T {
 	if i := slices.IndexFunc(list, func(one T) bool { return one.Key() == like.Key() }); i >= 0 {
 		return &list[i]
 	}
@@ -39,8 +41,8 @@ func withKey[T topology.Keyed](list []T, like T) *T {
 }
 
 // findUser returns the named user, or nil. The topology never modifies the record.
-func (s *local) findUser(name string) *topology.User {
-	return read(s.topology, func(state *topology.State) *topology.User { return state.User(name) })
+func (s *local) findUser(name string) *users.User {
+	return read(s.topology, func(state *topology.State) *users.User { return state.Users().Named(name) })
 }
 
 func (s *local) findVhost(name string) (v topology.Vhost, there bool) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // localTopology is a real topology without a log or other brokers.
@@ -62,9 +63,9 @@ func (l *localTopology) must(op []byte) {
 
 // addUser stores a user with one tag. The user may enter the given vhosts, but use nothing in them.
 func (l *localTopology) addUser(name, tag string, vhosts ...string) {
-	l.must(topology.AppendPutUser(nil, topology.User{Name: name, Tags: []string{tag}}))
+	l.must(topology.AppendPutUser(nil, users.User{Name: name, Tags: []string{tag}}))
 	for _, vhost := range vhosts {
-		l.must(topology.AppendPutPermission(nil, topology.Permission{User: name, Vhost: vhost}))
+		l.must(topology.AppendPutPermission(nil, users.Permission{User: name, Vhost: vhost}))
 	}
 }
 

@@ -76,7 +76,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		{"PUT", "users/a%2Fb%20c", `{"password":"x","tags":""}`, 201, ""},
 		{"GET", "users/a%2Fb%20c", "", 200, `"name":"a/b c"`},
 	})
-	if !f.state.VerifyPassword("alice", "secret") {
+	if !f.state.Users().VerifyPassword("alice", "secret") {
 		t.Error("alice's hash does not match the password that was put")
 	}
 	var names []string

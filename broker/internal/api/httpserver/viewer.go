@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // right is an access level. Each resource requires such a level, and a user's tags grant the levels.
@@ -102,13 +102,13 @@ func (v *viewer) topologyName() string {
 var nobody = strings.Repeat("?", 256)
 
 // owner returns the user for whom the viewer's links run. An administrator from another backend acts as
-// topology.Operator, because a migration needs all rights.
+// users.Operator, because a migration needs all rights.
 func (v *viewer) owner() string {
 	switch {
 	case v.topologyName() != "":
 		return v.name
 	case v.has(administrating):
-		return topology.Operator
+		return users.Operator
 	}
 	return v.id.AsOwner()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // asked is a request with the expected reason for its refusal. The reason is "" for an allowed request.
@@ -31,7 +32,7 @@ func withPeople() *fakeSource {
 		f.addUser(name, tag)
 	}
 	f.addUser("mgmt", "management", "/")
-	f.must(topology.AppendPutPermission(nil, topology.Permission{User: "none", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
+	f.must(topology.AppendPutPermission(nil, users.Permission{User: "none", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
 	return f
 }
 

@@ -8,7 +8,7 @@ import (
 
 func (s *Source) Bindings() (bindings []apitypes.Binding) {
 	s.View(func(state *topology.State) {
-		queues := state.UnsortedQueues()
+		queues := state.Registry().Unsorted()
 		_, _, count := state.Count()
 		bindings = appendDefaultBindings(make([]apitypes.Binding, 0, len(queues)+count), queues...)
 		for b, encoded := range state.UnsortedBindings() {

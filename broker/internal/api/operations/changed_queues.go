@@ -30,7 +30,7 @@ func (s *Source) ChangedQueues() (names []apitypes.QueueName) {
 		if !anyUnknown {
 			return
 		}
-		for _, q := range state.UnsortedQueues() {
+		for _, q := range state.Registry().Unsorted() {
 			if c := changes[q.Group]; c != nil && c.All {
 				changed = append(changed, q)
 			}
@@ -49,7 +49,7 @@ func (s *Source) askForChanges() map[entry.GroupID]*gateway.Changes {
 	changes, living := make(map[entry.GroupID]*gateway.Changes), s.Membership.Peers.Living()
 	var asking sync.WaitGroup
 	for id, w := range s.Gateways.All() {
-		if read(s, func(state *topology.State) int { return state.QueuesIn(id) }) == 0 {
+		if read(s, func(state *topology.State) int { return state.Registry().QueuesIn(id) }) == 0 {
 			continue
 		}
 		c := &gateway.Changes{All: true}

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -98,7 +99,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 	}
 	v.FormatLevel, v.Replicas = s.Metadata.FormatLevel(), s.Layout.Replicas()
 	s.View(func(state *topology.State) {
-		v.QueuesRelocating, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
+		v.QueuesRelocating, v.ClusterName = len(state.Registry().Relocating()), cmp.Or(state.ClusterName(), s.Name)
 	})
 	members := s.Metadata.Members()
 	if members != nil {
@@ -147,7 +148,7 @@ func (s *Source) addressOf(name string) string {
 }
 
 // memberOf returns a broker's number, its membership state, and whether it will be removed.
-func memberOf(members *topology.Members, name string) (number uint64, state string, leaves bool) {
+func memberOf(members *memberlist.Members, name string) (number uint64, state string, leaves bool) {
 	if m := members.Named(name); m != nil {
 		return m.Number, string(m.State), m.Leaves
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -19,17 +20,17 @@ import (
 // Drain implements httpserver.Source. It returns once the change is committed. The method Groups shows
 // the progress of the drain.
 func (s *Source) Drain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return placement.Drain(m, name, false) })
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Drain(m, name, false) })
 }
 
 // Undrain implements httpserver.Source.
 func (s *Source) Undrain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return placement.Undrain(m, name) })
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Undrain(m, name) })
 }
 
 // Remove implements httpserver.Source.
 func (s *Source) Remove(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		if err := s.checkRemovalLoss(m, name); err != nil {
 			return nil, err
 		}
@@ -39,21 +40,21 @@ func (s *Source) Remove(ctx context.Context, name string) error {
 
 // Resize implements httpserver.Source.
 func (s *Source) Resize(ctx context.Context, replicas, groups int) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		return placement.Resize(m, replicas, groups, s.reaches(m))
 	})
 }
 
 // Place implements httpserver.Source.
 func (s *Source) Place(ctx context.Context, group uint32, brokers []string) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		return placement.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
 	})
 }
 
 // SpreadQueues implements httpserver.Source.
 func (s *Source) SpreadQueues(ctx context.Context) error {
-	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		next := m.NextVersion()
 		next.Spreading = true
 		return next, nil
@@ -109,7 +110,7 @@ func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
 }
 
 // reaches returns a function that reports whether the broker with a given number is reachable.
-func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
+func (s *Source) reaches(m *memberlist.Members) func(number uint64) bool {
 	return func(number uint64) bool {
 		name := m.Member(number).Name
 		return name == s.Name || s.Membership.Peers.Trusted(name)
@@ -119,14 +120,14 @@ func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 // changeMembers commits an operator's change of the member list. It also commits a change that seems to
 // be needless, because this broker's list may be stale. The list's version reveals that, and the change
 // is then tried on the current list.
-func (s *Source) changeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+func (s *Source) changeMembers(ctx context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {
 	if err := s.Serving(); err != nil {
 		return err
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
 	var refusal error
-	err := s.Metadata.ChangeMembers(ctx, func(m *topology.Members) (next *topology.Members, err error) {
+	err := s.Metadata.ChangeMembers(ctx, func(m *memberlist.Members) (next *memberlist.Members, err error) {
 		next, refusal = change(m)
 		if next == nil {
 			next = m.NextVersion()
@@ -147,7 +148,7 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 // checkRemovalLoss returns an error if removing an unreachable broker would lose groups. Such a
 // removal loses each group that has a replica on that broker and lacks a majority: the group has no
 // leader, and only a leader can add new replicas.
-func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
+func (s *Source) checkRemovalLoss(m *memberlist.Members, name string) error {
 	if name == s.Name || s.Membership.Peers.Trusted(name) {
 		return nil
 	}
@@ -162,7 +163,7 @@ func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	}
 	var queues []string
 	s.View(func(state *topology.State) {
-		for _, q := range state.AllQueues() {
+		for _, q := range state.Registry().All() {
 			if slices.Contains(groups, q.Group) {
 				queues = append(queues, fmt.Sprintf("%q in %q", q.Name, q.Vhost))
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // checkRight is login.Identity.Check. The local operator, nil, has all rights.
@@ -22,7 +23,7 @@ func checkRight(ctx context.Context, user *login.Identity, q login.Question) err
 }
 
 func reading(vhost, queue string) login.Question {
-	return login.Question{Vhost: vhost, Action: topology.Read, Kind: topology.QueueKind, Name: queue}
+	return login.Question{Vhost: vhost, Action: users.Read, Kind: topology.QueueKind, Name: queue}
 }
 
 // readable returns the queue if the user may read the queue's messages.
@@ -77,7 +78,7 @@ func (s *Source) checkMove(ctx context.Context, m backlog.Move) error {
 	if _, err := s.readable(ctx, m.By, m.Vhost, m.From); err != nil {
 		return err
 	}
-	if err := checkRight(ctx, m.By, login.Question{Vhost: m.Vhost, Action: topology.Write, Kind: topology.ExchangeKind}); err != nil {
+	if err := checkRight(ctx, m.By, login.Question{Vhost: m.Vhost, Action: users.Write, Kind: topology.ExchangeKind}); err != nil {
 		return err
 	}
 	if m.To == m.From {

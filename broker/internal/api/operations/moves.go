@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // StartMove implements httpserver.Messages.
@@ -59,5 +60,5 @@ func (s *Source) StopMove(ctx context.Context, vhost, name, user string) (apityp
 	if err := s.Serving(); err != nil {
 		return apitypes.Move{}, err
 	}
-	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, topology.Operator))
+	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, users.Operator))
 }

@@ -5,12 +5,13 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // PolicyLosses implements httpserver.Source.
-func (s *Source) PolicyLosses(p topology.Policy) (losses []apitypes.PolicyLoss, _ error) {
-	list := slices.DeleteFunc(read(s, (*topology.State).Policies), func(old topology.Policy) bool {
+func (s *Source) PolicyLosses(p policies.Policy) (losses []apitypes.PolicyLoss, _ error) {
+	list := slices.DeleteFunc(read(s, (*topology.State).Policies), func(old policies.Policy) bool {
 		return old.Vhost != p.Vhost || (len(p.Definition) == 0 && old.Key() == p.Key())
 	})
 	if len(p.Definition) > 0 {

@@ -23,7 +23,7 @@ import (
 // Queues returns the queues unsorted. Sorting under the topology's lock would block changes to the
 // topology, and also the publishers that wait behind those changes.
 func (s *Source) Queues() []apitypes.Queue {
-	records := read(s, (*topology.State).UnsortedQueues)
+	records := read(s, unsortedQueues)
 	if s.Life.Ready() {
 		s.Counters.Totals.KeepOnly(records)
 	}
@@ -32,7 +32,7 @@ func (s *Source) Queues() []apitypes.Queue {
 
 // LedQueues implements httpserver.Source.
 func (s *Source) LedQueues() []apitypes.Queue {
-	records := read(s, (*topology.State).UnsortedQueues)
+	records := read(s, unsortedQueues)
 	leads := make(map[entry.GroupID]bool)
 	records = slices.DeleteFunc(messaging.WithoutHiddenQueues(records), func(q *topology.Queue) bool {
 		if _, known := leads[q.Group]; !known {
@@ -91,7 +91,7 @@ func (s *Source) QueueNames() []apitypes.QueueName {
 	if known := s.names.Load(); known != nil && known.version == version {
 		return known.list
 	}
-	records := read(s, (*topology.State).UnsortedQueues)
+	records := read(s, unsortedQueues)
 	if s.Life.Ready() {
 		s.Counters.Totals.KeepOnly(records)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // ClusterWithShares implements httpserver.Source. It queries the leaders of all groups concurrently.
@@ -27,7 +27,7 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
 		at := slices.IndexFunc(v.Brokers, func(shown apitypes.Broker) bool { return shown.Name == b.Name })
-		if at < 0 || b.State == topology.Removed {
+		if at < 0 || b.State == memberlist.Removed {
 			continue
 		}
 		share := &v.Brokers[at]
@@ -78,7 +78,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 
 // replicasOn counts the queue groups that a broker has a replica of. While a group is being rebalanced,
 // its replicas are counted on the brokers that had them before the rebalance.
-func replicasOn(m *topology.Members, number uint64) (replicas int) {
+func replicasOn(m *memberlist.Members, number uint64) (replicas int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers
 		if len(p.Before) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -147,7 +148,7 @@ func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream 
 // CutStream implements httpserver.Offsets. Unlike a purge, it needs the right to configure: a stream's reader
 // can't take messages away from others in any other way.
 func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error {
-	question := login.Question{Vhost: stream.Vhost, Action: topology.Configure, Kind: topology.QueueKind, Name: stream.Name}
+	question := login.Question{Vhost: stream.Vhost, Action: users.Configure, Kind: topology.QueueKind, Name: stream.Name}
 	if err := checkRight(ctx, user, question); err != nil {
 		return err
 	}

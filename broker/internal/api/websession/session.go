@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // defaultLifetime is the default of Config.Lifetime.
@@ -41,8 +42,8 @@ func New(c Config) *Sessions { return &Sessions{c} }
 // Account is what the topology knew of a user at one moment.
 type Account struct {
 	name  string
-	user  *topology.User // nil if the topology has no such user
-	epoch uint64         // rises whenever the user's sessions end
+	user  *users.User // nil if the topology has no such user
+	epoch uint64      // rises whenever the user's sessions end
 }
 
 // Account returns the named user's account. Read it before checking the password. If the password changes
@@ -51,8 +52,8 @@ type Account struct {
 func (s *Sessions) Account(name string) Account {
 	a := Account{name: name}
 	s.config.View(func(state *topology.State) {
-		a.user = state.User(name)
-		a.epoch = state.SessionEpoch(name)
+		a.user = state.Users().Named(name)
+		a.epoch = state.Users().SessionEpoch(name)
 	})
 	return a
 }
@@ -67,7 +68,7 @@ func (a Account) Check(id *login.Identity) error {
 
 // key returns the key with which all brokers sign sessions, or "" before the first sign-in.
 func (s *Sessions) key() (key string) {
-	s.config.View(func(state *topology.State) { key = state.SessionKey() })
+	s.config.View(func(state *topology.State) { key = state.Users().SessionKey() })
 	return key
 }
 

@@ -11,11 +11,12 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testlogin"
 )
 
-var admin = topology.User{Name: "admin", Tags: []string{"management"}}
+var admin = users.User{Name: "admin", Tags: []string{"management"}}
 
 // newSessions returns the sessions of a topology that has the user admin, but no key yet.
 func newSessions(t *testing.T) *Sessions {
@@ -77,7 +78,7 @@ func TestAPasswordThatChangesDuringTheLoginGetsNoSession(t *testing.T) {
 	s := newSessions(t)
 	before := s.Account(admin.Name)
 	changed := admin
-	changed.PasswordHash = topology.HashPassword([]byte("salt"), "other")
+	changed.PasswordHash = users.HashPassword([]byte("salt"), "other")
 	testsupport.Must(t, s.config.Change(t.Context(), topology.AppendPutUser(nil, changed)))
 	expectValid(t, s, "the old password's session", start(t, s, before), false)
 }

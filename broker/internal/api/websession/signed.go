@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // The cookie of a user of the topology has three parts:
@@ -21,7 +21,7 @@ import (
 //
 // The signature covers the user's password hash, tags and session epoch, so changing any of them ends the session.
 
-func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
+func sign(key string, u *users.User, epoch uint64, ends int64) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
 	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
 	if epoch > 0 { // Brokers of release 0.2.0 sign without the epoch.
@@ -33,12 +33,12 @@ func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
 }
 
 // newSigned returns the value of a user's cookie.
-func newSigned(key string, u *topology.User, epoch uint64, ends time.Time) string {
+func newSigned(key string, u *users.User, epoch uint64, ends time.Time) string {
 	return signedValue(key, u, epoch, ends.Unix())
 }
 
 // signedValue returns the value of a cookie that is valid until the given Unix time.
-func signedValue(key string, u *topology.User, epoch uint64, ends int64) string {
+func signedValue(key string, u *users.User, epoch uint64, ends int64) string {
 	text := base64.RawURLEncoding.EncodeToString
 	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, epoch, ends))
 }

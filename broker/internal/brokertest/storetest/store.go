@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
@@ -130,4 +131,4 @@ func (noObserver) OnPolicies([]*topology.Queue)                                 
 func (noObserver) OnTracing([]string)                                             {}
 func (noObserver) OnRelocated(context.Context, uint64, []topology.RelocatedQueue) {}
 func (noObserver) OnRevived(string, entry.GroupID)                                {}
-func (noObserver) OnMembers(*topology.Members)                                    {}
+func (noObserver) OnMembers(*memberlist.Members)                                  {}

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -199,7 +200,7 @@ func (j *moveJob) checkRetry(l *letter) error {
 	if j.to != nil || j.user == nil {
 		return nil
 	}
-	q := login.Question{Vhost: j.from.Vhost, Action: topology.Write, Kind: topology.ExchangeKind, Name: string(l.exchange)}
+	q := login.Question{Vhost: j.from.Vhost, Action: users.Write, Kind: topology.ExchangeKind, Name: string(l.exchange)}
 	err := j.user.Check(context.Background(), q)
 	j.Metadata.View(func(state *topology.State) {
 		x := state.Exchange(q.Vhost, q.Name)

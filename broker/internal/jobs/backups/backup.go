@@ -129,7 +129,7 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 		return nil, err
 	}
 	var queues []*topology.Queue
-	s.Metadata.View(func(state *topology.State) { queues = state.UnsortedQueues() })
+	s.Metadata.View(func(state *topology.State) { queues = state.Registry().Unsorted() })
 	queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return !selected.Has(q.Vhost, q.Name) })
 	groups, err := s.groupsOf(selected)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 // mqttStateOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
 func mqttStateOf(now *topology.State, selected topology.Selection) map[string]backupfile.MQTTState {
 	byVhost := make(map[string]backupfile.MQTTState)
-	for vhost, d := range now.AllMQTTStates() {
+	for vhost, d := range now.MQTT().All() {
 		if hasMQTTState(selected, vhost) {
 			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *mqttstate.Session) bool { return s.Expiry == 0 })
 			byVhost[vhost] = backupfile.MQTTState{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
@@ -42,20 +42,20 @@ func (b *mqttBytes) add(d backupfile.MQTTState) {
 // compareMQTTState plans the sessions and retained messages that the cluster lacks. Those that it has are newer,
 // so they stay even if they differ. REQUIRES: the plan has its queues and bindings.
 func (s *Store) compareMQTTState(p *plan, r *backupfile.Reader, selected topology.Selection, wanted, now *topology.State) error {
-	all := mqttBytes{queues: wanted.SessionQueuesSize()}
+	all := mqttBytes{queues: wanted.MQTT().SessionQueuesSize()}
 	more := mqttBytes{queues: min(all.queues, topology.NewSize(p.queues, nil, p.bindings).SessionQueues)} // NewSize rounds up.
 	for vhost, d := range r.MQTTState {
 		if !hasMQTTState(selected, vhost) {
 			continue
 		}
-		rekeyed, obstacle := now.TopicKeys().Form.Rekey(d.Retained)
+		rekeyed, obstacle := now.MQTT().TopicKeys().Form.Rekey(d.Retained)
 		if obstacle != "" {
 			return apitypes.Refused("the retained message of the topic %q would have no routing key of its own: "+
 				"set mqtt.dots_separate_levels and mqtt.sparkplug as in the backup's cluster", obstacle)
 		}
 		copy(d.Retained, rekeyed)
 		all.add(d)
-		there, count := now.MQTTState(vhost), len(d.Sessions)+len(d.Retained)
+		there, count := now.MQTT().Of(vhost), len(d.Sessions)+len(d.Retained)
 		d.Sessions = slices.DeleteFunc(d.Sessions, func(s *mqttstate.Session) bool { return there.Session(s.Client) != nil })
 		d.Retained = slices.DeleteFunc(d.Retained, func(m *mqttstate.Retained) bool { return there.RetainedAt(m.Key) != nil })
 		p.kept += count - len(d.Sessions) - len(d.Retained)
@@ -83,12 +83,12 @@ func limitsFor(backup mqttBytes, theirs, ours mqttstate.Limits) mqttstate.Limits
 
 func checkMQTTLimits(more mqttBytes, limits mqttstate.Limits, now *topology.State) error {
 	const refusal = "the %s would exceed their limit of %d bytes: raise %s"
-	switch used := now.MQTTUsage(); {
+	switch used := now.MQTT().Usage(); {
 	case !mqttstate.Fits(used.RetainedBytes, more.retained, limits.Retained):
 		return apitypes.Refused(refusal, "retained messages", limits.Retained, "mqtt.max_retained_bytes")
 	case !mqttstate.Fits(used.PersistentBytes, more.sessions, limits.Sessions):
 		return apitypes.Refused(refusal, "persistent MQTT sessions", limits.Sessions, "the memory watermark")
-	case !mqttstate.Fits(now.SessionQueuesSize(), more.queues, limits.Queues):
+	case !mqttstate.Fits(now.MQTT().SessionQueuesSize(), more.queues, limits.Queues):
 		return apitypes.Refused(refusal, "queues of MQTT sessions", limits.Queues, "the memory watermark")
 	}
 	return nil

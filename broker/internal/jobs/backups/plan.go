@@ -13,19 +13,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // plan lists the objects that a restore must create, and the conflicts that prevent it.
 type plan struct {
 	vhosts      []topology.Vhost
-	policies    []topology.Policy
+	policies    []policies.Policy
 	exchanges   []*topology.Exchange
 	queues      []*topology.Queue
 	bindings    []topology.Binding
-	users       []topology.User
-	permissions []topology.Permission
+	users       []users.User
+	permissions []users.Permission
 	rules       rules
 	mqtt        map[string]backupfile.MQTTState // by vhost
 	limits      mqttstate.Limits                // see limitsFor
@@ -79,7 +82,7 @@ func compare(wanted, now *topology.State, by string) *plan {
 	for _, v := range wanted.Vhosts() {
 		p.compareVhost(wanted, now, v)
 	}
-	for _, q := range wanted.AllQueues() {
+	for _, q := range wanted.Registry().All() {
 		existing := now.RegisteredQueue(q.Vhost, q.Name)
 		if existing == nil {
 			p.queues = append(p.queues, q)
@@ -94,7 +97,7 @@ func compare(wanted, now *topology.State, by string) *plan {
 		}
 		p.existing[q] = existing
 	}
-	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one topology.Policy) string {
+	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one policies.Policy) string {
 		if slices.ContainsFunc(now.Policies(), one.SameAs) {
 			return ""
 		}
@@ -109,8 +112,8 @@ func compare(wanted, now *topology.State, by string) *plan {
 // missing returns the objects of the backup that don't exist now. If an object exists but differs,
 // the callback describes the difference, and a non-empty description is recorded as a conflict. All
 // other existing objects count as kept.
-func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
-	index := topology.ByKey(now)
+func missing[T objects.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
+	index := objects.ByKey(now)
 	for _, one := range wanted {
 		switch existing, exists := index[one.Key()]; {
 		case !exists:
@@ -161,15 +164,15 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 // because a new cluster already has that user with a different password hash. An unmodified default
 // guest is replaced by the backup's guest, if there is one.
 func (p *plan) compareUsers(wanted, now *topology.State, by string) {
-	same := func(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
-	unmodified := now.GuestHasDefaultPassword() && slices.Equal(now.User(topology.Guest).Tags, []string{topology.Administrator})
-	p.dropsGuest = unmodified && wanted.User(topology.Guest) == nil &&
-		slices.ContainsFunc(wanted.Users(), (*topology.User).Manages)
+	same := func(a, b *users.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
+	unmodified := now.Users().GuestHasDefaultPassword() && slices.Equal(now.Users().Named(users.Guest).Tags, []string{users.Administrator})
+	p.dropsGuest = unmodified && wanted.Users().Named(users.Guest) == nil &&
+		slices.ContainsFunc(wanted.Users().All(), (*users.User).Manages)
 	replaced := make(map[string]bool)
-	for _, u := range wanted.Users() {
-		existing := now.User(u.Name)
+	for _, u := range wanted.Users().All() {
+		existing := now.Users().Named(u.Name)
 		switch {
-		case existing == nil, u.Name == topology.Guest && unmodified && !same(existing, u):
+		case existing == nil, u.Name == users.Guest && unmodified && !same(existing, u):
 			replaced[u.Name] = true
 			p.users = append(p.users, *u)
 		case same(existing, u), u.Name == by:
@@ -180,9 +183,9 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	}
 	// First create the users that can manage users. The restore may take away guest's right to manage
 	// users, and that change is refused while no other user has the right.
-	base.SortStable(p.users, topology.ManagersFirst)
-	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
-	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
+	base.SortStable(p.users, users.ManagersFirst)
+	staying := slices.DeleteFunc(now.Users().Permissions(), func(one users.Permission) bool { return replaced[one.User] })
+	p.permissions = missing(p, wanted.Users().Permissions(), staying, func(one users.Permission) string {
 		if one.User == by {
 			return ""
 		}

@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // withUsers returns a new cluster's state after applying ops.
@@ -25,10 +28,10 @@ func withUsers(t *testing.T, ops []byte) *topology.State {
 }
 
 func TestPlanRestoresUsers(t *testing.T) {
-	user := func(name, salt string, tags ...string) topology.User {
-		return topology.User{Name: name, PasswordHash: topology.HashPassword([]byte(salt), "secret"), Tags: tags}
+	user := func(name, salt string, tags ...string) users.User {
+		return users.User{Name: name, PasswordHash: users.HashPassword([]byte(salt), "secret"), Tags: tags}
 	}
-	root, guest := user("root", "1", topology.Administrator), user(topology.Guest, "2")
+	root, guest := user("root", "1", users.Administrator), user(users.Guest, "2")
 	for _, r := range []struct {
 		what        string
 		wanted, now []byte
@@ -40,9 +43,9 @@ func TestPlanRestoresUsers(t *testing.T) {
 		{what: "guest is the only user", by: "guest"},
 		{what: "guest is no longer an administrator", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
 		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
-		{what: "the restoring user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
-		{what: "another user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
-		{what: "guest was changed in the target cluster", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
+		{what: "the restoring user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", users.Administrator)), by: "root"},
+		{what: "another user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", users.Administrator)), by: "guest", conflict: `user "root"`},
+		{what: "guest was changed in the target cluster", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", users.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
 	} {
 		now := withUsers(t, r.now)
 		p := compare(withUsers(t, r.wanted), now, r.by)
@@ -59,7 +62,7 @@ func TestPlanRestoresUsers(t *testing.T) {
 			t.Errorf("%s: the conflicts are %q, want %q", r.what, all, r.conflict)
 		}
 		if p.dropsGuest {
-			ops = topology.AppendDeleteUser(ops, topology.Guest)
+			ops = topology.AppendDeleteUser(ops, users.Guest)
 		}
 		fx := new(topology.Effects)
 		if err := now.Apply(2, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 2, ops), fx); err != nil {
@@ -74,10 +77,10 @@ func TestPlanRestoresUsers(t *testing.T) {
 }
 
 func TestPlanRestoresRules(t *testing.T) {
-	vhost, user := topology.LimitOf{Name: "/"}, topology.LimitOf{User: true, Name: topology.Guest}
+	vhost, user := topology.LimitOf{Name: "/"}, topology.LimitOf{User: true, Name: users.Guest}
 	backup := topology.AppendPutLimit(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 5), user, topology.MaxChannels, 7)
-	backup = topology.AppendPutParameter(topology.AppendPutParameter(backup, topology.Parameter{Name: "g", Value: "1"}), topology.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: "{}"})
-	backup = topology.AppendPutTopicPermission(backup, topology.TopicPermission{User: topology.Guest, Vhost: "/", Exchange: "x", Write: "a"})
+	backup = topology.AppendPutParameter(topology.AppendPutParameter(backup, parameters.Parameter{Name: "g", Value: "1"}), parameters.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: "{}"})
+	backup = topology.AppendPutTopicPermission(backup, users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "x", Write: "a"})
 	wanted := withUsers(t, backup)
 	for _, r := range []struct {
 		what      string
@@ -89,7 +92,7 @@ func TestPlanRestoresRules(t *testing.T) {
 		{what: "all rules exist already", now: backup, kept: 5},
 		{
 			what: "three rules exist with different values", conflicts: 3, new: 2,
-			now: topology.AppendPutTopicPermission(topology.AppendPutParameter(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 6), topology.Parameter{Name: "g", Value: "2"}), topology.TopicPermission{User: topology.Guest, Vhost: "/", Exchange: "x"}),
+			now: topology.AppendPutTopicPermission(topology.AppendPutParameter(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 6), parameters.Parameter{Name: "g", Value: "2"}), users.TopicPermission{User: users.Guest, Vhost: "/", Exchange: "x"}),
 		},
 	} {
 		p := &plan{}
@@ -108,7 +111,7 @@ func TestPlanRestoresRules(t *testing.T) {
 
 func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
 	state := func(revised bool) *topology.State {
-		ops, err := topology.AppendPutPolicy(nil, &topology.Policy{
+		ops, err := topology.AppendPutPolicy(nil, &policies.Policy{
 			Vhost: "/", Name: "p", Pattern: ".", ApplyTo: "all", Revised: revised,
 			Definition: map[string]any{"max-length": int64(3), "queue-leader-locator": "balanced"},
 		})

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Options say how a backup is restored.
@@ -195,12 +196,12 @@ func (j *restoration) grantAccess(ctx context.Context) error {
 	}
 	if len(j.plan.permissions) == 0 {
 		for _, v := range j.plan.vhosts {
-			c.add(topology.AppendPutPermission(c.ops, topology.Permission{User: j.by, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"}), nil)
+			c.add(topology.AppendPutPermission(c.ops, users.Permission{User: j.by, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"}), nil)
 		}
 	}
 	j.plan.rules.ofVhosts(&c)
 	if j.plan.dropsGuest {
-		c.add(topology.AppendDeleteUser(c.ops, topology.Guest), nil)
+		c.add(topology.AppendDeleteUser(c.ops, users.Guest), nil)
 	}
 	err := c.flush()
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -31,7 +32,7 @@ func (r *room) String() string {
 // only the total of all messages. So the plan can find a conflict only in a backup of one queue.
 func (p *plan) findTighter(r *backupfile.Reader, wanted, now *topology.State) error {
 	for _, v := range wanted.Vhosts() {
-		policies := slices.DeleteFunc(slices.Concat(now.Policies(), p.policies), func(one topology.Policy) bool { return one.Vhost != v.Name })
+		policies := slices.DeleteFunc(slices.Concat(now.Policies(), p.policies), func(one policies.Policy) bool { return one.Vhost != v.Name })
 		attach, err := topology.Preview(policies)
 		if err != nil {
 			return err
@@ -44,7 +45,7 @@ func (p *plan) findTighter(r *backupfile.Reader, wanted, now *topology.State) er
 			}
 		}
 	}
-	if len(p.tighter) == 1 && len(r.Topology.AllQueues()) == 1 && r.Head.Messages > p.tighter[0].limits[0] {
+	if len(p.tighter) == 1 && len(r.Topology.Registry().All()) == 1 && r.Head.Messages > p.tighter[0].limits[0] {
 		p.tighter[0].used[0] = r.Head.Messages
 		p.conflict("%s", p.tighter[0])
 	}

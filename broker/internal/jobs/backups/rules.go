@@ -6,14 +6,16 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // rules holds the limits, parameters and topic permissions that a restore must create.
 type rules struct {
 	limits     []limit
-	parameters []topology.Parameter
-	topics     []topology.TopicPermission
+	parameters []parameters.Parameter
+	topics     []users.TopicPermission
 }
 
 type limit struct {
@@ -24,8 +26,8 @@ type limit struct {
 
 // compareRules plans the limits, parameters and topic permissions.
 func (p *plan) compareRules(wanted, now *topology.State, by string) {
-	for _, of := range wanted.Limited() {
-		there, limits := now.LimitsOf(of), wanted.LimitsOf(of)
+	for _, of := range wanted.Limits().Limited() {
+		there, limits := now.Limits().Of(of), wanted.Limits().Of(of)
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
 			switch most, is := there[name]; {
 			case !is:
@@ -37,14 +39,14 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 			}
 		}
 	}
-	existing := now.Parameters()
+	existing := now.Parameters().All()
 	for i := range existing {
 		existing[i].Owner = "" // A backup holds no owners.
 	}
-	p.rules.parameters = missing(p, wanted.Parameters(), existing, func(one topology.Parameter) string {
+	p.rules.parameters = missing(p, wanted.Parameters().All(), existing, func(one parameters.Parameter) string {
 		return fmt.Sprintf("parameter %q has a different value", one.Name)
 	})
-	p.rules.topics = missing(p, wanted.TopicPermissions(), now.TopicPermissions(), func(one topology.TopicPermission) string {
+	p.rules.topics = missing(p, wanted.Users().TopicPermissions(), now.Users().TopicPermissions(), func(one users.TopicPermission) string {
 		if one.User == by {
 			return ""
 		}
@@ -80,7 +82,7 @@ func (r *rules) ofVhosts(c *changes) {
 // findFull records a conflict for each vhost in which the restore would exceed the queue limit.
 func (p *plan) findFull(now *topology.State) {
 	for vhost, would := range base.InKeyOrder(now.QueueCountsWith(p.queues)) {
-		if most, limited := now.LimitsOf(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && would > most {
+		if most, limited := now.Limits().Of(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && would > most {
 			p.conflict("vhost %q is limited to %d queues, but would have %d", vhost, most, would)
 		}
 	}

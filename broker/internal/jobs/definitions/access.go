@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // placeholder matches template variables that were not filled in.
@@ -26,19 +27,19 @@ func (p *plan) planUsers(d *File) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The guest user's password may be replaced while it is still the default, or while guest is locked.
-		first := u.Name == p.options.New || (u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked()))
+		first := u.Name == p.options.New || (u.Name == users.Guest && (p.now.Users().GuestHasDefaultPassword() || p.now.Users().GuestIsLocked()))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
-			if (u.Password == nil && !existing.SameHash(wanted)) || (u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password)) {
+			if (u.Password == nil && !existing.SameHash(wanted)) || (u.Password != nil && !p.now.Users().VerifyPassword(u.Name, *u.Password)) {
 				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run mirrormq user password")
 			}
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
-		case u.Password != nil && existing != nil && p.now.User(u.Name) == existing && p.now.VerifyPassword(u.Name, *u.Password):
+		case u.Password != nil && existing != nil && p.now.Users().Named(u.Name) == existing && p.now.Users().VerifyPassword(u.Name, *u.Password):
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing // A new salt would look like a change.
 		case u.Password != nil && *u.Password != "":
 			wanted.PasswordHash = metadata.HashPassword(*u.Password)
 		}
-		if problem := topology.CheckUser(wanted); problem != "" {
+		if problem := users.CheckUser(wanted); problem != "" {
 			return errors.New(problem)
 		}
 		p.warnOfPlaceholder(at)
@@ -55,7 +56,7 @@ func (p *plan) planUsers(d *File) error {
 	for _, name := range slices.Sorted(maps.Keys(p.users)) {
 		u := p.users[name]
 		manages = manages || u.Manages()
-		if u != p.now.User(name) {
+		if u != p.now.Users().Named(name) {
 			p.newUsers = append(p.newUsers, *u)
 		}
 	}
@@ -64,16 +65,16 @@ func (p *plan) planUsers(d *File) error {
 	}
 	// Put the users who can manage the broker first. Otherwise the import might demote the only
 	// manager before it has added the new ones, and the demotion would be refused.
-	base.SortStable(p.newUsers, topology.ManagersFirst)
+	base.SortStable(p.newUsers, users.ManagersFirst)
 	return nil
 }
 
 // planGrants plans permissions of one kind, and returns those that are new or changed.
 func planGrants[T interface {
 	comparable
-	topology.Keyed
+	objects.Keyed
 }](p *plan, defined []Defined[T], existing []T, check func(*T) string) (changed []T, err error) {
-	there := topology.ByKey(existing)
+	there := objects.ByKey(existing)
 	err = each(p, defined, func(wanted T, at Position) error {
 		if p.users[at.Name] == nil {
 			return errors.New("no_such_user")
@@ -94,6 +95,6 @@ func planGrants[T interface {
 }
 
 func (p *plan) planPermissions(d *File) (err error) {
-	p.permissions, err = planGrants(p, d.Permissions, p.now.Permissions(), topology.CheckPermission)
+	p.permissions, err = planGrants(p, d.Permissions, p.now.Users().Permissions(), users.CheckPermission)
 	return err
 }

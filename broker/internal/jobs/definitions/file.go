@@ -5,18 +5,21 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // File holds the objects to import.
 type File struct {
 	Vhosts           []Defined[Vhost]
 	Users            []Defined[User]
-	Permissions      []Defined[topology.Permission]
-	TopicPermissions []Defined[topology.TopicPermission]
-	Policies         []Defined[topology.Policy]
+	Permissions      []Defined[users.Permission]
+	TopicPermissions []Defined[users.TopicPermission]
+	Policies         []Defined[policies.Policy]
 	Limits           []Defined[Limits]
-	Parameters       []Defined[topology.Parameter]
+	Parameters       []Defined[parameters.Parameter]
 	Queues           []Defined[topology.Queue]
 	Exchanges        []Defined[topology.Exchange]
 	Bindings         []Defined[topology.Binding]
@@ -38,7 +41,7 @@ type Vhost struct {
 
 // User is a user to create or change.
 type User struct {
-	topology.User
+	users.User
 	Password *string // if set, it is hashed and replaces PasswordHash
 }
 

@@ -3,6 +3,7 @@ package definitions
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	_ "github.com/mirrormq/mirrormq/internal/testsupport/isolate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -32,8 +33,8 @@ func TestTheTransientPartHasOnlyWhatARestartMayEnd(t *testing.T) {
 
 func TestClassicQueuesGetLavinMQsPolicyWithoutItsDeliveryLimit(t *testing.T) {
 	file := File{Policies: defined(
-		topology.Policy{Name: "p", ApplyTo: "queues", Definition: amqp.Table{"delivery-limit": int64(3), "max-length": int64(5)}},
-		topology.Policy{Name: "other", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(5)}},
+		policies.Policy{Name: "p", ApplyTo: "queues", Definition: amqp.Table{"delivery-limit": int64(3), "max-length": int64(5)}},
+		policies.Policy{Name: "other", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(5)}},
 	)}
 	file.FitLavinMQ()
 	if len(file.Policies) != 3 || len(file.LeftOut) != 1 {

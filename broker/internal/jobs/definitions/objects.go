@@ -9,6 +9,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -32,7 +35,7 @@ func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) error {
 	if refusal != nil {
 		return errorOf(refusal)
 	}
-	if problem := cmp.Or(topology.CheckName(name), topology.CheckTable(arguments)); problem != "" {
+	if problem := cmp.Or(objects.CheckName(name), topology.CheckTable(arguments)); problem != "" {
 		return errors.New(problem)
 	}
 	return nil
@@ -143,7 +146,7 @@ func (p *plan) planQueues(d *File) error {
 // attachPolicies gives a new queue the policies that it has after the import. They decide whether it is stored.
 func (p *plan) attachPolicies(q *topology.Queue) {
 	if p.previews == nil {
-		byVhost := make(map[string][]topology.Policy)
+		byVhost := make(map[string][]policies.Policy)
 		for _, one := range slices.Concat(p.now.Policies(), p.policies) {
 			byVhost[one.Vhost] = append(byVhost[one.Vhost], one)
 		}
@@ -163,7 +166,7 @@ func (p *plan) attachPolicies(q *topology.Queue) {
 
 func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
 	if quorum, given := q.Arguments[queueargs.AckQuorumKey]; given {
-		q.AckQuorum, _ = topology.AckQuorum(quorum) // CheckNewQueue refuses an invalid quorum.
+		q.AckQuorum, _ = fieldvalue.AckQuorum(quorum) // CheckNewQueue refuses an invalid quorum.
 	}
 	refusal := topology.CheckNewQueue(q)
 	if refusal != nil {

@@ -9,25 +9,27 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // planParameters plans the parameters. The importing user becomes the owner of each link that the
 // import creates or changes. An unchanged link keeps its owner, or stays without one. The reason is
 // that deployments repeat their imports, and a repeat must not start a link that nobody has reviewed.
 func (p *plan) planParameters(d *File) error {
-	there := topology.ByKey(p.now.Parameters())
-	return each(p, d.Parameters, func(one topology.Parameter, at Position) error {
+	there := objects.ByKey(p.now.Parameters().All())
+	return each(p, d.Parameters, func(one parameters.Parameter, at Position) error {
 		if one.Vhost != "" && !one.IsTracing() { // Tracing comes with its vhost.
 			if err := p.inVhost(at); err != nil {
 				return err
 			}
 		}
-		if problem := topology.CheckParameter(one); problem != "" {
+		if problem := parameters.Check(one); problem != "" {
 			return errors.New(problem)
 		}
-		if one.Component == topology.RecordComponent {
+		if one.Component == parameters.RecordComponent {
 			p.skip(at, "a move of messages is not a definition")
 			return nil
 		}
@@ -35,7 +37,7 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, "a trace is not a definition")
 			return nil
 		}
-		if one.Component == topology.MigrationComponent {
+		if one.Component == parameters.MigrationComponent {
 			p.skip(at, "a migration is not a definition")
 			return nil
 		}
@@ -44,7 +46,7 @@ func (p *plan) planParameters(d *File) error {
 			return nil
 		}
 		if links.IsComponent(one.Component) {
-			one.Owner = cmp.Or(p.options.By, topology.Operator)
+			one.Owner = cmp.Or(p.options.By, users.Operator)
 		}
 		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value)) {
 			if old.Owner == "" && one.Owner != "" {
@@ -64,7 +66,7 @@ func (p *plan) planParameters(d *File) error {
 // whyIdle returns the reason why a parameter has no effect, as a suffix for the warning. It returns ""
 // if no warning is due.
 // An invalid link does not fail the import, because older releases stored and exported such links.
-func whyIdle(one topology.Parameter) string {
+func whyIdle(one parameters.Parameter) string {
 	switch problem := links.Check(one, true); { // Only administrators import.
 	case one.Component == "":
 		return ""

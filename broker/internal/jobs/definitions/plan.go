@@ -7,7 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -18,15 +21,15 @@ type plan struct {
 	replicas int
 
 	vhosts      map[string]topology.Vhost // all vhosts after the import, by name
-	users       map[string]*topology.User
+	users       map[string]*users.User
 	newVhosts   []topology.Vhost
 	created     []string // names of the newVhosts that don't exist yet
-	newUsers    []topology.User
+	newUsers    []users.User
 	exchanges   []*topology.Exchange
 	queues      []*topology.Queue
 	bindings    []topology.Binding
-	policies    []topology.Policy
-	permissions []topology.Permission
+	policies    []policies.Policy
+	permissions []users.Permission
 	rules       rules
 
 	named struct { // planned objects, by vhost and name
@@ -47,13 +50,13 @@ type key struct{ vhost, name string }
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
 func newPlan(now *topology.State, d *File, o Options, replicas int) (*plan, error) {
-	p := &plan{now: now, options: o, replicas: replicas, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
+	p := &plan{now: now, options: o, replicas: replicas, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*users.User)}
 	p.leftOut = slices.Clone(d.LeftOut)
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v
 	}
-	for _, u := range now.Users() {
+	for _, u := range now.Users().All() {
 		p.users[u.Name] = u
 	}
 	defer func() { p.now = nil }() // The state is valid only under the caller's lock.
@@ -145,15 +148,15 @@ func (p *plan) planVhosts(d *File) error {
 }
 
 func (p *plan) planPolicies(d *File) error {
-	there := topology.ByKey(p.now.Policies())
-	return each(p, d.Policies, func(wanted topology.Policy, at Position) error {
+	there := objects.ByKey(p.now.Policies())
+	return each(p, d.Policies, func(wanted policies.Policy, at Position) error {
 		if err := p.inVhost(at); err != nil {
 			return err
 		}
-		if problem := topology.CheckPolicy(&wanted); problem != "" {
+		if problem := policies.Check(&wanted); problem != "" {
 			return errors.New("Validation failed: " + problem + when(p.options.SkipInvalid, d.successorsOf(&wanted)))
 		}
-		if problem := topology.CheckName(wanted.Name); problem != "" {
+		if problem := objects.CheckName(wanted.Name); problem != "" {
 			return errors.New(problem)
 		}
 		if p.keep(there[wanted.Key()].SameAs(wanted)) {
@@ -183,7 +186,7 @@ func (p *plan) ops() ([]byte, error) {
 	}
 	for _, vhost := range p.created {
 		if p.options.By != "" {
-			b = topology.AppendPutPermission(b, topology.Permission{User: p.options.By, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"})
+			b = topology.AppendPutPermission(b, users.Permission{User: p.options.By, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"})
 		}
 	}
 	for i := range p.policies { // Policies come first, so that they apply to new queues from the start.
@@ -227,7 +230,7 @@ func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 func (p *plan) checkRoom(*File) error {
 	for vhost, would := range base.InKeyOrder(p.now.QueueCountsWith(p.queues)) {
 		of := topology.LimitOf{Name: vhost}
-		limits := p.now.LimitsOf(of)
+		limits := p.now.Limits().Of(of)
 		most, limited := limits.Of(topology.MaxQueues)
 		if !limited {
 			continue

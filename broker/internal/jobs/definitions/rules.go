@@ -4,15 +4,17 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // rules holds the limits, parameters and topic permissions of an import.
 type rules struct {
 	limits     []Limits
 	lifted     []Limits // limits suspended during the import
-	parameters []topology.Parameter
-	topics     []topology.TopicPermission
+	parameters []parameters.Parameter
+	topics     []users.TopicPermission
 }
 
 // sets reports whether the imported file sets the given limit.
@@ -72,7 +74,7 @@ func (p *plan) planRules(d *File) (err error) {
 	if err := p.planParameters(d); err != nil {
 		return err
 	}
-	p.rules.topics, err = planGrants(p, d.TopicPermissions, p.now.TopicPermissions(), topology.CheckTopicPermission)
+	p.rules.topics, err = planGrants(p, d.TopicPermissions, p.now.Users().TopicPermissions(), users.CheckTopicPermission)
 	return err
 }
 
@@ -82,7 +84,7 @@ func (p *plan) planLimits(l Limits, at Position) error {
 			return err
 		}
 	}
-	there, same := p.now.LimitsOf(l.Of), true
+	there, same := p.now.Limits().Of(l.Of), true
 	for name, most := range l.Most {
 		now, is := there[name]
 		same = same && ((most == nil && !is) || (most != nil && is && now == *most))

@@ -40,7 +40,7 @@ func New(c Config) *Store { return &Store{c} }
 // Options say how definitions are imported.
 type Options struct {
 	// By is the name of the user who gets full access to new vhosts and who owns new links. If the
-	// name is empty, topology.Operator owns the links.
+	// name is empty, users.Operator owns the links.
 	By string
 	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
 	// the topology. In such an import, existing users keep their passwords.

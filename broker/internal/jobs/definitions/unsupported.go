@@ -8,7 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 )
 
@@ -27,7 +30,7 @@ const foreignPattern = "MirrorMQ does not support the syntax of its regular expr
 // hasForeignPattern reports whether MirrorMQ refuses one of the patterns because of a missing feature.
 func hasForeignPattern(patterns ...string) bool {
 	return slices.ContainsFunc(patterns, func(text string) bool {
-		return foreignSyntax.MatchString(text) && topology.CheckPattern(text) != nil
+		return foreignSyntax.MatchString(text) && objects.CheckPattern(text) != nil
 	})
 }
 
@@ -48,14 +51,14 @@ func (d *File) RemoveUnsupported() {
 		return ""
 	})
 	all := &File{Policies: slices.Clone(d.Policies)}
-	remove(d, &d.Policies, func(p *topology.Policy) string {
+	remove(d, &d.Policies, func(p *policies.Policy) string {
 		if !hasForeignPattern(p.Pattern) {
 			return ""
 		}
 		return foreignPattern + all.successorsOf(p)
 	})
-	d.RemoveSettings("MirrorMQ does not support the setting", (*topology.Policy).UnknownSettings)
-	remove(d, &d.Permissions, func(p *topology.Permission) string {
+	d.RemoveSettings("MirrorMQ does not support the setting", (*policies.Policy).UnknownSettings)
+	remove(d, &d.Permissions, func(p *users.Permission) string {
 		return when(hasForeignPattern(p.Configure, p.Write, p.Read), foreignPattern)
 	})
 	for i := range d.TopicPermissions {
@@ -79,8 +82,8 @@ func (d *File) removeDependants() {
 	lacks := func(kind, vhost, name string) string {
 		return when(gone[[3]string{kind, vhost, name}], "the "+kind+" '"+name+"' is left out")
 	}
-	remove(d, &d.Permissions, func(p *topology.Permission) string { return lacks("user", "", p.User) })
-	remove(d, &d.TopicPermissions, func(p *topology.TopicPermission) string { return lacks("user", "", p.User) })
+	remove(d, &d.Permissions, func(p *users.Permission) string { return lacks("user", "", p.User) })
+	remove(d, &d.TopicPermissions, func(p *users.TopicPermission) string { return lacks("user", "", p.User) })
 	remove(d, &d.Bindings, func(b *topology.Binding) string {
 		if why := lacks("exchange", b.Vhost, b.Source); why != "" {
 			return why
@@ -96,8 +99,8 @@ func (d *File) removeDependants() {
 //
 // A policy without any other setting is removed too, unless it overrides another policy. Only one policy
 // applies to a queue, so the removal would let that other policy expire or drop the queue's messages.
-func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []string) {
-	var kept []Defined[topology.Policy]
+func (d *File) RemoveSettings(reason string, choose func(*policies.Policy) []string) {
+	var kept []Defined[policies.Policy]
 	for _, one := range d.Policies {
 		names := choose(&one.Is)
 		rest := maps.Clone(one.Is.Definition)
@@ -121,13 +124,13 @@ func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []str
 }
 
 // mayOverride reports whether p can take precedence over another policy, if both match a queue.
-func mayOverride(p, other *topology.Policy) bool {
+func mayOverride(p, other *policies.Policy) bool {
 	return other.Vhost == p.Vhost && other.Name != p.Name && other.Operator == p.Operator && other.Priority <= p.Priority
 }
 
 // successorsOf names the policies that may drop the messages of p's queues once p is left out. The result
 // is a suffix for the reason, or "".
-func (d *File) successorsOf(p *topology.Policy) string {
+func (d *File) successorsOf(p *policies.Policy) string {
 	var names []string
 	for _, other := range d.Policies {
 		drops := slices.ContainsFunc(droppingSettings, func(name string) bool { return other.Is.Definition[name] != nil })
@@ -140,9 +143,9 @@ func (d *File) successorsOf(p *topology.Policy) string {
 
 // OverridesAnother reports whether p may override another policy. A lower priority is enough, because
 // clients can declare queues that the file lacks. With equal priorities, both must match a queue of the file.
-func (d *File) OverridesAnother(p *topology.Policy) bool {
+func (d *File) OverridesAnother(p *policies.Policy) bool {
 	matched := d.QueuesOf(p)
-	return slices.ContainsFunc(d.Policies, func(other Defined[topology.Policy]) bool {
+	return slices.ContainsFunc(d.Policies, func(other Defined[policies.Policy]) bool {
 		o := &other.Is
 		if !mayOverride(p, o) {
 			return false
@@ -160,9 +163,9 @@ func (d *File) OverridesAnother(p *topology.Policy) bool {
 }
 
 // QueuesOf returns the names of the file's queues that a policy selects by vhost, pattern and apply-to.
-func (d *File) QueuesOf(p *topology.Policy) map[string]bool {
+func (d *File) QueuesOf(p *policies.Policy) map[string]bool {
 	names := make(map[string]bool)
-	if topology.CheckPattern(p.Pattern) != nil {
+	if objects.CheckPattern(p.Pattern) != nil {
 		return names
 	}
 	m, _ := pattern.NewMatcher(p.Pattern, math.MaxInt32) // CheckPattern has compiled the same text.

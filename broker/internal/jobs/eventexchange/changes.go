@@ -6,7 +6,10 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
@@ -86,18 +89,18 @@ func objectHeaders(object any) amqp.Table {
 		return amqp.Table{"description": o.Description, "tags": list(o.Tags), "default_queue_type": o.QueueType("")}
 	case topology.Tags:
 		return amqp.Table{"tags": list(o)}
-	case topology.Permission:
+	case users.Permission:
 		return amqp.Table{"configure": o.Configure, "write": o.Write, "read": o.Read}
-	case topology.TopicPermission:
+	case users.TopicPermission:
 		return amqp.Table{"exchange": o.Exchange, "write": o.Write, "read": o.Read}
-	case topology.Policy:
+	case policies.Policy:
 		return amqp.Table{"pattern": o.Pattern, "definition": o.Definition, "priority": o.Priority, "apply-to": o.ApplyTo}
 	case topology.QueuePolicy:
 		if o.Policy != nil {
 			headers = objectHeaders(*o.Policy)
 		}
 		headers["type"] = queueType(o.Queue)
-	case topology.Parameter:
+	case parameters.Parameter:
 		return parameterHeaders(o)
 	case topology.Limits:
 		for name, value := range o {
@@ -110,7 +113,7 @@ func objectHeaders(object any) amqp.Table {
 func queueType(q *topology.Queue) string { return "rabbit_" + q.Type + "_queue" }
 
 // parameterHeaders shows only the values of links. In other values, the broker can't tell what is secret.
-func parameterHeaders(p topology.Parameter) amqp.Table {
+func parameterHeaders(p parameters.Parameter) amqp.Table {
 	headers := amqp.Table{"component": cmp.Or(p.Component, either(p.IsGlobal(), "global", "vhost"))}
 	if !links.IsComponent(p.Component) {
 		return headers

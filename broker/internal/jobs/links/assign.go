@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 )
 
 // standing is a broker's state, which decides what the topology's leader may do with the broker's links.
@@ -25,13 +25,13 @@ const (
 
 // wanted is a link that needs a broker.
 type wanted struct {
-	id     topology.LinkID
+	id     linkstate.LinkID
 	finite bool // see Spec.Finite
 }
 
 // change replaces a link's assignment. Its fields are the arguments of topology.AppendAssignLink.
 type change struct {
-	id       topology.LinkID
+	id       linkstate.LinkID
 	replaces uint64
 	broker   string
 	revoked  bool
@@ -44,9 +44,9 @@ type change struct {
 // old broker deletes the assignment, or assign replaces the assignment if that broker is still expired.
 // Revoking comes first even for an expired broker, because that broker may come back while the change
 // is being committed.
-func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, brokers map[string]standing, rebalance bool) (changes []change) {
+func assign(links []wanted, assigned map[linkstate.LinkID]linkstate.Assignment, brokers map[string]standing, rebalance bool) (changes []change) {
 	load := loadOf(links, assigned, brokers)
-	needed := make(map[topology.LinkID]bool, len(links))
+	needed := make(map[linkstate.LinkID]bool, len(links))
 	for _, l := range links {
 		needed[l.id] = true
 		switch a, has := assigned[l.id]; {
@@ -60,7 +60,7 @@ func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, br
 		}
 	}
 	// A broker that is alive deletes the assignments of deleted links itself.
-	for _, id := range base.Sorted(maps.Keys(assigned), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(assigned), linkstate.LinkID.Compare) {
 		switch a := assigned[id]; {
 		case needed[id] || brokers[a.Broker] != expired:
 		case a.Revoked:
@@ -78,7 +78,7 @@ func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, br
 // load holds the number of links of each available broker.
 type load map[string]int
 
-func loadOf(links []wanted, assigned map[topology.LinkID]topology.Assignment, brokers map[string]standing) load {
+func loadOf(links []wanted, assigned map[linkstate.LinkID]linkstate.Assignment, brokers map[string]standing) load {
 	counts := make(load)
 	for name, s := range brokers {
 		if s == available {
@@ -106,8 +106,8 @@ func (l load) take() string {
 }
 
 // even balances the loads so that they will differ by at most one. It revokes as few links as possible.
-func (l load) even(links []wanted, assigned map[topology.LinkID]topology.Assignment) (changes []change) {
-	movable := make(map[string][]topology.LinkID)
+func (l load) even(links []wanted, assigned map[linkstate.LinkID]linkstate.Assignment) (changes []change) {
+	movable := make(map[string][]linkstate.LinkID)
 	for _, link := range links {
 		if broker := assigned[link.id].Broker; !link.finite && l[broker] > 0 {
 			movable[broker] = append(movable[broker], link.id)

@@ -8,20 +8,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 )
 
 // placementOf parses one word for each link, such as "a a! - a* a?". The letter is the link's broker,
 // and "-" means none. "!" marks a revoked assignment, "*" a finite link, and "?" a deleted link.
-func placementOf(text string) (links []wanted, assigned map[topology.LinkID]topology.Assignment) {
-	assigned = make(map[topology.LinkID]topology.Assignment)
+func placementOf(text string) (links []wanted, assigned map[linkstate.LinkID]linkstate.Assignment) {
+	assigned = make(map[linkstate.LinkID]linkstate.Assignment)
 	for i, word := range strings.Fields(text) {
-		id := topology.LinkID{Name: fmt.Sprint(i)}
+		id := linkstate.LinkID{Name: fmt.Sprint(i)}
 		if !strings.Contains(word, "?") {
 			links = append(links, wanted{id, strings.Contains(word, "*")})
 		}
 		if word[0] != '-' {
-			assigned[id] = topology.Assignment{Broker: word[:1], Number: 1, Revoked: strings.Contains(word, "!")}
+			assigned[id] = linkstate.Assignment{Broker: word[:1], Number: 1, Revoked: strings.Contains(word, "!")}
 		}
 	}
 	return links, assigned
@@ -74,10 +74,10 @@ func TestEveryPlacementBecomesEvenAndNoLinkMovesTwice(t *testing.T) {
 			words = append(words, string("aaaabcde-"[random.IntN(9)]))
 		}
 		links, assigned := placementOf(strings.Join(words, " "))
-		revoked := make(map[topology.LinkID]bool)
+		revoked := make(map[linkstate.LinkID]bool)
 		for steps := assign(links, assigned, brokers, true); len(steps) > 0; steps = assign(links, assigned, brokers, true) {
 			for _, step := range steps {
-				assigned[step.id] = topology.Assignment{Broker: step.broker, Number: step.replaces + 1, Revoked: step.revoked}
+				assigned[step.id] = linkstate.Assignment{Broker: step.broker, Number: step.replaces + 1, Revoked: step.revoked}
 				if step.revoked && revoked[step.id] {
 					t.Fatalf("seed %d: link %s is revoked twice, want at most once", seed, step.id.Name)
 				}

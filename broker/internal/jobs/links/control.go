@@ -7,6 +7,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -24,7 +27,7 @@ func (e *Engine) Statuses() (list []apitypes.Link) {
 	v := e.views.current()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, id := range base.Sorted(maps.Keys(e.mu.runners), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(e.mu.runners), linkstate.LinkID.Compare) {
 		if r, p := e.mu.runners[id], v.byID[id]; p != nil && !p.Unlisted && !r.stopping && r.matches(p, v.assigned[id].Number) {
 			list = append(list, r.attempt.Load().Status())
 		}
@@ -54,7 +57,7 @@ func (e *Engine) Planned() (list []apitypes.Link) {
 //
 // Errors: ErrNotFound; ErrNoOwner; ErrOldBrokers; apitypes.ErrRefused if the link has a problem that a
 // restart can't solve; the errors of Metadata.Change.
-func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
+func (e *Engine) Restart(ctx context.Context, id linkstate.LinkID, user string, isAdministrator bool) error {
 	v := e.views.current()
 	p, a := v.byID[id], v.assigned[id]
 	switch {
@@ -75,9 +78,11 @@ func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, i
 }
 
 // adopt makes user the owner of the parameter with the given key.
-func (e *Engine) adopt(ctx context.Context, key topology.Parameter, user string) error {
-	var stored topology.Parameter
-	e.config.Metadata.View(func(s *topology.State) { stored = topology.ByKey(append(s.Parameters(), s.Migration()))[key.Key()] })
+func (e *Engine) adopt(ctx context.Context, key parameters.Parameter, user string) error {
+	var stored parameters.Parameter
+	e.config.Metadata.View(func(s *topology.State) {
+		stored = objects.ByKey(append(s.Parameters().All(), s.Parameters().MigrationRecord()))[key.Key()]
+	})
 	stored.Owner = user
 	results, err := e.config.Metadata.Change(ctx, topology.AppendAdoptParameter(nil, stored))
 	switch {

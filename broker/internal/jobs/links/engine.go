@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -67,12 +68,12 @@ type Engine struct {
 	graceEnds time.Time
 	// released maps a link to the number of an assignment that this broker has asked to delete. Such a
 	// link must not start again, because a delete request that has timed out may still be applied.
-	released map[topology.LinkID]uint64
+	released map[linkstate.LinkID]uint64
 
 	// Only the engine's goroutine changes the runners, so it reads them without the lock.
 	mu struct {
 		sync.Mutex
-		runners map[topology.LinkID]*runner
+		runners map[linkstate.LinkID]*runner
 	}
 }
 
@@ -90,10 +91,10 @@ func start(ctx context.Context, config link.Config, host HostConfig, plan func(*
 	e := &Engine{
 		config: config, host: host, views: viewCache{metadata: config.Metadata, plan: plan},
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		lease: lease{replica: host.Replica}, graceEnds: time.Now().Add(startGrace), released: make(map[topology.LinkID]uint64),
+		lease: lease{replica: host.Replica}, graceEnds: time.Now().Add(startGrace), released: make(map[linkstate.LinkID]uint64),
 	}
 	e.views.static = shovels.Configured{Broker: config.Name, Values: host.Shovels}
-	e.mu.runners = make(map[topology.LinkID]*runner)
+	e.mu.runners = make(map[linkstate.LinkID]*runner)
 	ctx, e.cancel = context.WithCancel(ctx)
 	go e.run(ctx)
 	return e
@@ -188,8 +189,8 @@ func (e *Engine) round(ctx context.Context) (busy bool) {
 }
 
 // own returns the links that this broker should run, with the numbers of their assignments.
-func (e *Engine) own(v *view, serves bool) map[topology.LinkID]uint64 {
-	own := make(map[topology.LinkID]uint64)
+func (e *Engine) own(v *view, serves bool) map[linkstate.LinkID]uint64 {
+	own := make(map[linkstate.LinkID]uint64)
 	for _, l := range v.wanted {
 		if a := v.assigned[l.id]; serves && a.Broker == e.config.Name && !a.Revoked && e.released[l.id] != a.Number {
 			own[l.id] = a.Number
@@ -199,7 +200,7 @@ func (e *Engine) own(v *view, serves bool) map[topology.LinkID]uint64 {
 }
 
 // stopOthers stops the runners that are outdated, and forgets them once they have ended.
-func (e *Engine) stopOthers(ctx context.Context, v *view, own map[topology.LinkID]uint64) {
+func (e *Engine) stopOthers(ctx context.Context, v *view, own map[linkstate.LinkID]uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
@@ -217,10 +218,10 @@ func (e *Engine) stopOthers(ctx context.Context, v *view, own map[topology.LinkI
 
 // startMissing starts the links that have no goroutine. A link's new runner waits until the old one
 // has ended.
-func (e *Engine) startMissing(v *view, own map[topology.LinkID]uint64) {
+func (e *Engine) startMissing(v *view, own map[linkstate.LinkID]uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, id := range base.Sorted(maps.Keys(own), topology.LinkID.Compare) {
+	for _, id := range base.Sorted(maps.Keys(own), linkstate.LinkID.Compare) {
 		if v.byID[id].Describe.Static && len(v.staticUpdates) > 0 {
 			continue // The record may be from a former configuration.
 		}
@@ -246,14 +247,14 @@ func (e *Engine) appendReleases(ops []byte, v *view, serves bool) []byte {
 	if withdrawn := slices.Contains(v.withdrawn, e.config.Name); withdrawn == serves && (serves || len(v.wanted) > 0) {
 		ops = topology.AppendWithdrawBroker(ops, e.config.Name, !serves)
 	}
-	maps.DeleteFunc(e.released, func(id topology.LinkID, number uint64) bool { return v.assigned[id].Number != number })
+	maps.DeleteFunc(e.released, func(id linkstate.LinkID, number uint64) bool { return v.assigned[id].Number != number })
 	own := e.own(v, serves)
 	for id, a := range v.assigned {
 		if a.Broker == e.config.Name && own[id] == 0 && e.mu.runners[id] == nil {
 			e.released[id] = a.Number
 		}
 	}
-	ids := base.Sorted(maps.Keys(e.released), topology.LinkID.Compare)
+	ids := base.Sorted(maps.Keys(e.released), linkstate.LinkID.Compare)
 	for _, id := range ids[:min(len(ids), maxChanges)] {
 		ops = topology.AppendAssignLink(ops, id, e.released[id], "", false)
 	}

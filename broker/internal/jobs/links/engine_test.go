@@ -13,7 +13,11 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // engineRig is a cluster of one broker with a topology in memory. It runs in a synctest bubble, which
@@ -37,23 +41,23 @@ type engineRig struct {
 
 const slowPlan = 50 * time.Millisecond
 
-var rigLink = topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
+var rigLink = linkstate.LinkID{Vhost: "/", Kind: linkstate.ShovelLink, Name: "s"}
 
 // withEngine starts an engine that creates one link for each parameter. Each attempt of a link calls run.
 func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context, a *link.Attempt, nth int64) error, test func(*engineRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &engineRig{t: t, state: topology.New(), changed: make(chan struct{}, 1), guard: make(chan struct{}, 1)}
-		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), &topology.Members{
+		r.apply(topology.AppendPutMembers(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), &memberlist.Members{
 			Version: 1, Cluster: 1, Founders: []string{"b1"}, Next: 2, Replicas: 1,
-			Brokers: []topology.Member{{Number: 1, Name: "b1", State: topology.Active, RaftIDs: []uint64{1}}},
-			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
+			Brokers: []memberlist.Member{{Number: 1, Name: "b1", State: memberlist.Active, RaftIDs: []uint64{1}}},
+			Groups:  []memberlist.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 		}))
 		plan := func(s *topology.State) (specs []link.Spec) {
 			r.plans.Add(1)
 			if r.streaming.Load() {
 				<-time.After(slowPlan)
 			}
-			for _, p := range s.Parameters() {
+			for _, p := range s.Parameters().All() {
 				specs = append(specs, link.Spec{ID: rigLink, Owner: p.Owner, Settings: p.Value, ReconnectDelay: delay, Run: func(ctx context.Context, a *link.Attempt) error {
 					return run(ctx, a, r.attempts.Add(1))
 				}})
@@ -63,7 +67,7 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 		serves := func() bool {
 			r.polls.Add(1)
 			if r.streaming.Load() {
-				r.apply(topology.AppendPutParameter(nil, topology.Parameter{Name: "p", Value: "1"}))
+				r.apply(topology.AppendPutParameter(nil, parameters.Parameter{Name: "p", Value: "1"}))
 			}
 			return !r.stopped.Load()
 		}
@@ -127,7 +131,7 @@ func (r *engineRig) pass(d time.Duration) {
 
 // put stores the link's parameter, and gives the engine a second to react.
 func (r *engineRig) put(value, owner string) {
-	p := topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: "s", Value: value, Owner: owner}
+	p := parameters.Parameter{Vhost: "/", Component: parameters.ShovelComponent, Name: "s", Value: value, Owner: owner}
 	r.apply(topology.AppendPutOwnedParameter(nil, p))
 	r.pass(time.Second)
 }
@@ -175,7 +179,7 @@ func TestEngineSpendsLittleTimeOnPlansDuringAStreamOfChanges(t *testing.T) {
 
 func TestEngineIsIdleWithoutLinksAndCommitsNothingForARunningOne(t *testing.T) {
 	withEngine(t, time.Second, runUntilStopped, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		commits, plans := r.commits.Load(), r.plans.Load()
 		ops, _ := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 1, Vhost: "/", Name: "q"})
 		r.apply(ops)
@@ -206,7 +210,7 @@ func TestEngineLogsAnErrorOnceUntilItChangesOrTheLinkHasWorked(t *testing.T) {
 		return errors.New("refused")
 	}
 	withEngine(t, 5*time.Second, run, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		r.pass(25 * time.Second)
 		r.expectLogged("reset", 1)
 		r.expectLogged("refused", 1)
@@ -221,7 +225,7 @@ func TestEngineLogsAnErrorOnceUntilItChangesOrTheLinkHasWorked(t *testing.T) {
 
 func TestEngineWithoutReconnectDelayWaitsForARestartEvenAfterAPanic(t *testing.T) {
 	withEngine(t, 0, func(context.Context, *link.Attempt, int64) error { panic("secret") }, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		r.partitioned.Store(true)
 		r.pass(time.Minute)
 		r.partitioned.Store(false)
@@ -238,7 +242,7 @@ func TestEngineWithoutReconnectDelayWaitsForARestartEvenAfterAPanic(t *testing.T
 
 func TestEngineRunsLinksOnlyWithALeaseAndWhileTheBrokerServes(t *testing.T) {
 	withEngine(t, 0, runUntilStopped, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		r.partitioned.Store(true)
 		r.pass(10 * time.Second)
 		r.expect(apitypes.LinkTerminated, 1)
@@ -259,16 +263,16 @@ func TestEngineRunsLinksOnlyWithALeaseAndWhileTheBrokerServes(t *testing.T) {
 func TestEngineStartsALinkWithoutOwnerOnlyForAnAdministrator(t *testing.T) {
 	withEngine(t, time.Second, runUntilStopped, func(r *engineRig) {
 		r.put("1", "")
-		if err := r.Restart(t.Context(), rigLink, topology.Guest, false); !errors.Is(err, ErrNoOwner) {
+		if err := r.Restart(t.Context(), rigLink, users.Guest, false); !errors.Is(err, ErrNoOwner) {
 			t.Errorf("a restart by another user returned %v, want ErrNoOwner", err)
 		}
 		r.pass(time.Minute)
 		r.expect(apitypes.LinkStopped, 0)
-		if err := r.Restart(t.Context(), rigLink, topology.Guest, true); err != nil {
+		if err := r.Restart(t.Context(), rigLink, users.Guest, true); err != nil {
 			t.Fatal(err)
 		}
 		r.pass(time.Second)
-		if l := r.expect(apitypes.LinkRunning, 1); l.Owner != topology.Guest {
+		if l := r.expect(apitypes.LinkRunning, 1); l.Owner != users.Guest {
 			t.Errorf("the owner is %q, want guest", l.Owner)
 		}
 	})
@@ -283,8 +287,8 @@ func TestEngineEndsTheOldAttemptBeforeTheNewOneAndMeasuresTheRate(t *testing.T) 
 		return ctx.Err()
 	}
 	withEngine(t, time.Second, run, func(r *engineRig) {
-		r.put("1", topology.Guest)
-		r.put("2", topology.Guest)
+		r.put("1", users.Guest)
+		r.put("2", users.Guest)
 		r.expect(apitypes.LinkStarting, 1)
 		r.pass(10 * time.Second)
 		if l := r.expect(apitypes.LinkRunning, 2); l.Rate < 99 || l.Rate > 101 {
@@ -296,7 +300,7 @@ func TestEngineEndsTheOldAttemptBeforeTheNewOneAndMeasuresTheRate(t *testing.T) 
 func TestEngineNeverRepeatsAFinishedLink(t *testing.T) {
 	run := func(context.Context, *link.Attempt, int64) error { <-time.After(2 * time.Second); return nil }
 	withEngine(t, time.Second, run, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		r.partitioned.Store(true) // The parameter can't be deleted yet, and the lease expires.
 		r.pass(time.Minute)
 		r.partitioned.Store(false)

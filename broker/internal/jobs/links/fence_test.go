@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 func TestAnAttemptCannotWriteOnceAnotherBrokerHasItsLink(t *testing.T) {
@@ -25,7 +26,7 @@ func TestAnAttemptCannotWriteOnceAnotherBrokerHasItsLink(t *testing.T) {
 		return runUntilStopped(ctx, a, nth)
 	}
 	withEngine(t, time.Second, run, func(r *engineRig) {
-		r.put("1", topology.Guest)
+		r.put("1", users.Guest)
 		a := <-attempts
 		writes := func(vhost string) (written bool, err error) {
 			_, err = a.Config.Metadata.Change(context.Background(), topology.AppendPutVhost(nil, topology.Vhost{Name: vhost}))
@@ -36,7 +37,7 @@ func TestAnAttemptCannotWriteOnceAnotherBrokerHasItsLink(t *testing.T) {
 			r.t.Errorf("the link's own broker: written: %t, error %v; want a write", written, err)
 		}
 		var number uint64
-		r.View(func(s *topology.State) { number = s.Assignments()[rigLink].Number })
+		r.View(func(s *topology.State) { number = s.Links().Assignments()[rigLink].Number })
 		r.apply(topology.AppendAssignLink(nil, rigLink, number, "b2", false))
 		if written, err := writes("late"); written || !errors.Is(err, topology.ErrFenced) {
 			r.t.Errorf("the link's former broker: written: %t, error %v; want no write and %v", written, err, topology.ErrFenced)
@@ -106,7 +107,7 @@ func TestAFencedConnectionEndsBeforeAnotherBrokerHasTheLink(t *testing.T) {
 	uri, heartbeats := serveHandshake(t)
 	r := &engineRig{t: t, state: topology.New(), guard: make(chan struct{}, 1)}
 	r.apply(topology.AppendAssignLink(nil, rigLink, 0, "b1", false))
-	number := r.state.Assignments()[rigLink].Number
+	number := r.state.Links().Assignments()[rigLink].Number
 	lagging := &laggingTopology{rig: r, missed: topology.AppendPutVhost(nil, topology.Vhost{Name: "v"})}
 	config := &link.Config{Metadata: r, Watcher: lagging, Network: network.Real{}}
 	a := link.NewAttempt(&link.Spec{ID: rigLink}, config, topology.LinkFence(rigLink, number, "b1"), apitypes.Link{})

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 const (
@@ -59,11 +59,11 @@ func (l *leader) standings(now time.Time, v *view, unreachable map[string]time.T
 	brokers := make(map[string]standing)
 	for _, m := range v.members.Brokers {
 		switch since, isLost := unreachable[m.Name]; {
-		case m.State == topology.Removed:
+		case m.State == memberlist.Removed:
 			continue
 		case isLost:
 			brokers[m.Name] = lostSince(since)
-		case m.State != topology.Active || slices.Contains(v.withdrawn, m.Name):
+		case m.State != memberlist.Active || slices.Contains(v.withdrawn, m.Name):
 			brokers[m.Name] = leaving
 		default:
 			brokers[m.Name] = available

@@ -12,7 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // A move uses no AMQP connection. Its broker asks the source queue's leader for one batch at a time,
@@ -35,14 +37,14 @@ var finalStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.S
 func planMoves(s *topology.State) (specs []link.Spec) {
 	for _, m := range moveRecords(s) {
 		spec := link.Spec{
-			ID:    topology.LinkID{Vhost: m.stored.Vhost, Kind: topology.MoveLink, Name: m.stored.Name},
+			ID:    linkstate.LinkID{Vhost: m.stored.Vhost, Kind: linkstate.MoveLink, Name: m.stored.Name},
 			Owner: m.stored.Owner, Settings: m.Started.Format(time.RFC3339Nano), ReconnectDelay: moveRetryDelay, Run: runMove,
 			Describe: apitypes.Link{
 				Source: apitypes.LinkEnd{Protocol: "local", Queue: m.Next.Queue}, Destination: apitypes.LinkEnd{Protocol: "local", Queue: m.Next.To},
 			},
 		}
 		if m.HasEnded() { // The link now only waits until the result expires, so it doesn't need the rights of a user.
-			spec.Unlisted, spec.Owner = true, cmp.Or(spec.Owner, topology.Operator)
+			spec.Unlisted, spec.Owner = true, cmp.Or(spec.Owner, users.Operator)
 		}
 		specs = append(specs, spec)
 	}

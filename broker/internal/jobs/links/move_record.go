@@ -13,7 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // These limits apply to each vhost. Brokers that start moves at the same moment can exceed them by a few.
@@ -25,7 +27,7 @@ const (
 )
 
 // moveRecord is a move as the topology holds it. Its JSON is the value of a parameter of
-// topology.RecordComponent, and therefore a stored format: its fields must keep their JSON names.
+// parameters.RecordComponent, and therefore a stored format: its fields must keep their JSON names.
 type moveRecord struct {
 	// Next is the request for the next batch. Only its field After changes.
 	Next apitypes.MoveRequest `json:"next"`
@@ -36,11 +38,11 @@ type moveRecord struct {
 	Begun bool `json:"begun,omitempty"`
 	apitypes.MoveProgress
 
-	stored topology.Parameter // the parameter that the record was read from
+	stored parameters.Parameter // the parameter that the record was read from
 }
 
 // parseMoveRecord returns nil if p holds no move.
-func parseMoveRecord(p topology.Parameter) *moveRecord {
+func parseMoveRecord(p parameters.Parameter) *moveRecord {
 	m := &moveRecord{stored: p}
 	if json.Unmarshal([]byte(p.Value), m) != nil || m.Next.Queue == "" {
 		return nil
@@ -50,7 +52,7 @@ func parseMoveRecord(p topology.Parameter) *moveRecord {
 
 // moveRecords returns all moves, oldest first.
 func moveRecords(s *topology.State) (records []*moveRecord) {
-	for _, p := range s.Records() {
+	for _, p := range s.Parameters().Records() {
 		if m := parseMoveRecord(p); m != nil {
 			records = append(records, m)
 		}
@@ -61,7 +63,7 @@ func moveRecords(s *topology.State) (records []*moveRecord) {
 
 // readMove returns nil if the move does not exist.
 func readMove(metadata link.Metadata, vhost, name string) (m *moveRecord) {
-	metadata.View(func(s *topology.State) { m = parseMoveRecord(s.Record(vhost, name)) })
+	metadata.View(func(s *topology.State) { m = parseMoveRecord(s.Parameters().Record(vhost, name)) })
 	return m
 }
 
@@ -77,7 +79,7 @@ func (m *moveRecord) end() { m.Ended, m.Waiting = time.Now().UTC(), "" }
 
 func (m *moveRecord) view() apitypes.Move {
 	v := apitypes.Move{
-		Vhost: m.stored.Vhost, Name: m.stored.Name, Owner: topology.OwnerLabel(m.stored.Owner), Queue: m.Next.Queue, To: m.Next.To, Match: m.Next.Match,
+		Vhost: m.stored.Vhost, Name: m.stored.Name, Owner: users.OwnerLabel(m.stored.Owner), Queue: m.Next.Queue, To: m.Next.To, Match: m.Next.Match,
 		State: apitypes.MoveRunning, MoveProgress: m.MoveProgress,
 	}
 	switch {
@@ -128,8 +130,8 @@ func StartMove(ctx context.Context, metadata link.Metadata, n NewMove) (apitypes
 	if m.Next.Until == "0" { // There is nothing to move. A batch with Until 0 would select messages that arrive later.
 		m.end()
 	}
-	m.stored = topology.Parameter{Vhost: n.Vhost, Component: topology.RecordComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
-	if problem := topology.CheckParameter(m.stored); problem != "" {
+	m.stored = parameters.Parameter{Vhost: n.Vhost, Component: parameters.RecordComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
+	if problem := parameters.Check(m.stored); problem != "" {
 		return apitypes.Move{}, apitypes.Invalid("the move is not valid: %s", problem)
 	}
 	ops, err := makeRoomForMove(metadata, n.Vhost)
@@ -158,7 +160,7 @@ func makeRoomForMove(metadata link.Metadata, vhost string) (ops []byte, err erro
 	}
 	base.SortStable(ended, func(a, b *moveRecord) int { return a.Ended.Compare(b.Ended) })
 	for _, m := range ended[:max(len(ended)-maxEndedMoves+1, 0)] {
-		ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: vhost, Component: topology.RecordComponent, Name: m.stored.Name})
+		ops = topology.AppendPutParameter(ops, parameters.Parameter{Vhost: vhost, Component: parameters.RecordComponent, Name: m.stored.Name})
 	}
 	return ops, nil
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // moveTopology is a Metadata that applies ops at once.
@@ -55,7 +57,7 @@ func (m *moveTopology) Change(_ context.Context, ops []byte) ([]topology.OpResul
 
 func (m *moveTopology) start(name, until string) {
 	m.t.Helper()
-	move := NewMove{Vhost: "/", Name: name, Owner: topology.Guest, QueueID: movedQueueID, Request: apitypes.MoveRequest{Queue: "q", Until: until}}
+	move := NewMove{Vhost: "/", Name: name, Owner: users.Guest, QueueID: movedQueueID, Request: apitypes.MoveRequest{Queue: "q", Until: until}}
 	if _, err := StartMove(m.t.Context(), m, move); err != nil {
 		m.t.Fatal(err)
 	}
@@ -67,7 +69,7 @@ func (m *moveTopology) run(batch func(apitypes.MoveRequest) (apitypes.Moved, int
 	config.MoveBatch = func(_ context.Context, _, _ string, r apitypes.MoveRequest) (apitypes.Moved, int, error) {
 		return batch(r)
 	}
-	return runMove(m.t.Context(), &link.Attempt{ID: topology.LinkID{Vhost: "/", Kind: topology.MoveLink, Name: "m"}, Owner: topology.Guest, Config: config})
+	return runMove(m.t.Context(), &link.Attempt{ID: linkstate.LinkID{Vhost: "/", Kind: linkstate.MoveLink, Name: "m"}, Owner: users.Guest, Config: config})
 }
 
 func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
@@ -112,7 +114,7 @@ func TestAMoveWaitsIfItsOwnerIsDeletedDuringABatch(t *testing.T) {
 		m := newMoveTopology(t)
 		m.start("m", "30")
 		go m.run(func(apitypes.MoveRequest) (apitypes.Moved, int, error) {
-			_, err := m.Change(t.Context(), topology.AppendPutParameter(nil, m.state.Record("/", "m"))) // This clears the owner.
+			_, err := m.Change(t.Context(), topology.AppendPutParameter(nil, m.state.Parameters().Record("/", "m"))) // This clears the owner.
 			return apitypes.Moved{}, http.StatusUnauthorized, errors.Join(err, errors.New("no such user"))
 		})
 		synctest.Wait()

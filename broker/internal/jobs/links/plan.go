@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -27,13 +28,13 @@ func stopAfterTakeover(s *topology.State, links []link.Spec) []link.Spec {
 
 // Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and
 // for a parameter that defines no link.
-func Check(p topology.Parameter, isAdministrator bool) (problem string) {
+func Check(p parameters.Parameter, isAdministrator bool) (problem string) {
 	switch p.Component {
-	case topology.ShovelComponent:
+	case parameters.ShovelComponent:
 		problem = shovels.Check(p.Value, isAdministrator)
-	case topology.UpstreamComponent:
+	case parameters.UpstreamComponent:
 		problem = federation.CheckUpstream(p, isAdministrator)
-	case topology.UpstreamSetComponent:
+	case parameters.UpstreamSetComponent:
 		problem = federation.CheckUpstreamSet(p)
 	}
 	return problem

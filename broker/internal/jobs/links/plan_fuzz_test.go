@@ -3,6 +3,8 @@ package links
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -18,12 +20,12 @@ func FuzzPlanOfStoredValues(f *testing.F) {
 		f.Add(value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		ops, err := topology.AppendPutPolicy(nil, &topology.Policy{Vhost: "/", Name: "p", ApplyTo: "all", Definition: amqp.Table{"federation-upstream-set": "p"}})
+		ops, err := topology.AppendPutPolicy(nil, &policies.Policy{Vhost: "/", Name: "p", ApplyTo: "all", Definition: amqp.Table{"federation-upstream-set": "p"}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, component := range []string{topology.ShovelComponent, topology.UpstreamComponent, topology.UpstreamSetComponent, topology.RecordComponent} {
-			ops = topology.AppendPutParameter(ops, topology.Parameter{Vhost: "/", Component: component, Name: "p", Value: value})
+		for _, component := range []string{parameters.ShovelComponent, parameters.UpstreamComponent, parameters.UpstreamSetComponent, parameters.RecordComponent} {
+			ops = topology.AppendPutParameter(ops, parameters.Parameter{Vhost: "/", Component: component, Name: "p", Value: value})
 		}
 		s := topology.New()
 		if err := s.Apply(1, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 1, ops), new(topology.Effects)); err != nil {

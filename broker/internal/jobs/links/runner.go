@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -153,7 +154,7 @@ func (r *runner) try(ctx context.Context, a *link.Attempt) (err error) {
 			}
 		}
 	}()
-	if r.ID.Kind != topology.MoveLink { // A move checks before each batch, so that it can store its end.
+	if r.ID.Kind != linkstate.MoveLink { // A move checks before each batch, so that it can store its end.
 		if err := a.CheckOwner(ctx); err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/linkkeys"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 // hidden stands in for a secret in a parameter's value.
@@ -21,13 +21,13 @@ var (
 
 // IsComponent reports whether parameters of a component define shovels or federation links.
 func IsComponent(component string) bool {
-	return component == topology.ShovelComponent || component == topology.UpstreamComponent || component == topology.UpstreamSetComponent
+	return component == parameters.ShovelComponent || component == parameters.UpstreamComponent || component == parameters.UpstreamSetComponent
 }
 
 // HideSecrets returns a parameter's value with *** in place of the credentials of all URIs. Unlike
 // RedactURI, it leaves this *** as a mark. If a tool later writes the value back, CheckNotHidden
 // recognizes the mark.
-func HideSecrets(p topology.Parameter) string {
+func HideSecrets(p parameters.Parameter) string {
 	changed := false
 	value := mapURIs(p, func(uri string) string {
 		shown := credentials.ReplaceAllString(queryPassword.ReplaceAllString(uri, "${1}"+hidden), "${1}"+hidden+"@")
@@ -42,7 +42,7 @@ func HideSecrets(p topology.Parameter) string {
 }
 
 // CheckNotHidden returns a problem if a URI of the parameter came from HideSecrets, and "" otherwise.
-func CheckNotHidden(p topology.Parameter) (problem string) {
+func CheckNotHidden(p parameters.Parameter) (problem string) {
 	mapURIs(p, func(uri string) string {
 		if strings.Contains(uri, "://"+hidden+"@") || strings.Contains(strings.ToLower(uri)+"&", "password="+hidden+"&") {
 			problem = "a URI has " + hidden + " in place of its credentials: give the URI with its real user and password"
@@ -55,7 +55,7 @@ func CheckNotHidden(p topology.Parameter) (problem string) {
 // KeepSecrets returns p's value with the stored value of each key that still reads as HideSecrets shows
 // it. A changed URI gets no secret, or a user could send the secret to any host. Neither does another
 // owner, who could use the stored login to read any queue at the other end.
-func KeepSecrets(p, stored topology.Parameter) string {
+func KeepSecrets(p, stored parameters.Parameter) string {
 	var given, shown, kept map[string]any
 	if p.Owner != stored.Owner || CheckNotHidden(p) == "" ||
 		!linkkeys.DecodeJSON(p.Value, &given) || !linkkeys.DecodeJSON(HideSecrets(stored), &shown) || !linkkeys.DecodeJSON(stored.Value, &kept) {
@@ -72,7 +72,7 @@ func KeepSecrets(p, stored topology.Parameter) string {
 
 // mapURIs decodes the value of a link's parameter, and replaces each text that may be a URI with the
 // result of change. It returns nil for other parameters.
-func mapURIs(p topology.Parameter, change func(uri string) string) (value any) {
+func mapURIs(p parameters.Parameter, change func(uri string) string) (value any) {
 	if !IsComponent(p.Component) || !linkkeys.DecodeJSON(p.Value, &value) {
 		return nil
 	}

@@ -3,7 +3,7 @@ package links
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 func TestHiddenSecretsCannotBePutBack(t *testing.T) {
@@ -15,7 +15,7 @@ func TestHiddenSecretsCannotBePutBack(t *testing.T) {
 		{"federation-upstream", `{"uri":"amqps://h?password=p@q&heartbeat=5"}`, `{"uri":"amqps://h?password=***\u0026heartbeat=5"}`},
 		{"federation-upstream-set", `[{"upstream":"a@b","uri":"amqp://u:p@h"}]`, `[{"upstream":"a@b","uri":"amqp://***@h"}]`},
 	} {
-		p := topology.Parameter{Component: c.component, Value: c.value}
+		p := parameters.Parameter{Component: c.component, Value: c.value}
 		if problem := CheckNotHidden(p); problem != "" {
 			t.Errorf("%s is refused (%s), want it accepted", c.value, problem)
 		}
@@ -29,14 +29,14 @@ func TestHiddenSecretsCannotBePutBack(t *testing.T) {
 }
 
 func TestOnlyTheOwnerKeepsTheSecretOfAnUnchangedURI(t *testing.T) {
-	stored := topology.Parameter{Component: "shovel", Owner: "ann", Value: `{"src-uri":["amqp://a:1@h"],"dest-uri":"amqp://b:2@h"}`}
+	stored := parameters.Parameter{Component: "shovel", Owner: "ann", Value: `{"src-uri":["amqp://a:1@h"],"dest-uri":"amqp://b:2@h"}`}
 	const shown = `{"dest-uri":"amqp://***@h","n":1,"src-uri":["amqp://***@h"]}`
 	for _, c := range []struct{ owner, value, want string }{
 		{"ann", shown, `{"dest-uri":"amqp://b:2@h","n":1,"src-uri":["amqp://a:1@h"]}`},
 		{"ann", `{"dest-uri":"amqp://***@other"}`, `{"dest-uri":"amqp://***@other"}`},
 		{"bob", shown, shown},
 	} {
-		if got := KeepSecrets(topology.Parameter{Component: "shovel", Owner: c.owner, Value: c.value}, stored); got != c.want {
+		if got := KeepSecrets(parameters.Parameter{Component: "shovel", Owner: c.owner, Value: c.value}, stored); got != c.want {
 			t.Errorf("%s puts %s and stores %s, want %s", c.owner, c.value, got, c.want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestSecretsOfMalformedURIsAreHidden(t *testing.T) {
 		`"{\"src-uri\":\"amqp://u:p@h\"}"`:     `"***@h\"}"`,
 		`{"z":"a@b","src-uri":"amqp://h/%2f"}`: `{"z":"a@b","src-uri":"amqp://h/%2f"}`,
 	} {
-		if got := HideSecrets(topology.Parameter{Component: "shovel", Value: value}); got != want {
+		if got := HideSecrets(parameters.Parameter{Component: "shovel", Value: value}); got != want {
 			t.Errorf("%s is shown as %s, want %s", value, got, want)
 		}
 	}

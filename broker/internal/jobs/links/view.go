@@ -10,7 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/shovels"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // noOwner is the problem of a link without an owner.
@@ -21,7 +24,7 @@ const noOwner = "the link has no owner: its user was deleted, or it comes from a
 type planned struct {
 	link.Spec
 	// revision is the revision of the parameter that defines a shovel or a move; see
-	// topology.State.Revision.
+	// parameters.State.Revision.
 	revision uint64
 }
 
@@ -29,7 +32,7 @@ type planned struct {
 func (s *planned) status(broker string) apitypes.Link {
 	l := s.Describe
 	l.Vhost, l.Kind, l.Name, l.Upstream = s.ID.Vhost, s.ID.Kind, s.ID.Name, s.ID.Upstream
-	l.Node, l.Owner, l.State = broker, topology.OwnerLabel(s.Owner), apitypes.LinkStarting
+	l.Node, l.Owner, l.State = broker, users.OwnerLabel(s.Owner), apitypes.LinkStarting
 	if s.Problem != "" {
 		l.Node, l.State, l.Reason = "", apitypes.LinkStopped, s.Problem
 	}
@@ -39,11 +42,11 @@ func (s *planned) status(broker string) apitypes.Link {
 // view holds everything about links from one state of the topology. It is immutable.
 type view struct {
 	links     []*planned // sorted by id
-	byID      map[topology.LinkID]*planned
+	byID      map[linkstate.LinkID]*planned
 	wanted    []wanted // the links without a problem
-	assigned  map[topology.LinkID]topology.Assignment
+	assigned  map[linkstate.LinkID]linkstate.Assignment
 	withdrawn []string
-	members   *topology.Members
+	members   *memberlist.Members
 	// staticUpdates holds the result of Configured.updates.
 	staticUpdates []byte
 }
@@ -74,29 +77,29 @@ func (c *viewCache) current() *view {
 			v.staticUpdates = c.static.Updates(s)
 			c.spent.Add(int64(time.Since(began)))
 		}
-		if first || s.AssignmentsVersion() != c.mu.assignments {
-			v.assigned, v.withdrawn = s.Assignments(), s.Withdrawn()
+		if first || s.Links().Version() != c.mu.assignments {
+			v.assigned, v.withdrawn = s.Links().Assignments(), s.Links().Withdrawn()
 		}
-		v.members, c.mu.definitions, c.mu.assignments = s.Members(), s.LinksVersion(), s.AssignmentsVersion()
+		v.members, c.mu.definitions, c.mu.assignments = s.Members(), s.LinksVersion(), s.Links().Version()
 	})
 	c.mu.last = v
 	return &v
 }
 
 func (v *view) setLinks(s *topology.State, specs []link.Spec) {
-	v.links, v.wanted, v.byID = nil, nil, make(map[topology.LinkID]*planned, len(specs))
+	v.links, v.wanted, v.byID = nil, nil, make(map[linkstate.LinkID]*planned, len(specs))
 	base.SortStable(specs, func(a, b link.Spec) int { return a.ID.Compare(b.ID) })
 	for _, spec := range slices.CompactFunc(specs, func(a, b link.Spec) bool { return a.ID == b.ID }) {
 		p := &planned{Spec: spec}
 		if !p.IsFederation() {
-			p.revision = s.Revision(p.Parameter())
+			p.revision = s.Parameters().Revision(p.Parameter())
 		}
 		switch {
 		case p.Problem != "":
 		case p.Owner == "":
 			p.Problem = noOwner
 		default:
-			v.wanted = append(v.wanted, wanted{p.ID, p.Finite || p.ID.Kind == topology.MoveLink})
+			v.wanted = append(v.wanted, wanted{p.ID, p.Finite || p.ID.Kind == linkstate.MoveLink})
 		}
 		v.links, v.byID[p.ID] = append(v.links, p), p
 	}

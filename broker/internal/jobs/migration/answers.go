@@ -146,7 +146,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 
 func hasTemporaryQueues(s *session) (has bool) {
 	s.attempt.Config.Metadata.View(func(state *topology.State) {
-		has = slices.ContainsFunc(state.UnsortedQueues(), func(q *topology.Queue) bool { return q.Exclusive || q.AutoDelete })
+		has = slices.ContainsFunc(state.Registry().Unsorted(), func(q *topology.Queue) bool { return q.Exclusive || q.AutoDelete })
 	})
 	return has
 }

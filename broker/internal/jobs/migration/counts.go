@@ -56,7 +56,7 @@ func loadCounts(metadata link.Metadata, fence migrationstate.Fence) *counts {
 // readCounts returns the stored counts. O(bridged queues).
 func readCounts(metadata link.Metadata) map[queueKey]apitypes.MigrationCounts {
 	var values map[string]string
-	metadata.View(func(s *topology.State) { values = s.MigrationValues() })
+	metadata.View(func(s *topology.State) { values = s.Migration().Values() })
 	all := make(map[queueKey]apitypes.MigrationCounts)
 	for name, value := range values {
 		var stored storedCounts

@@ -100,7 +100,7 @@ func (d *driver) close(ctx context.Context, r *record) error {
 // swaps fail, and the notes stay: a cancel needs them to unlock the old broker. Only the deletion of the whole
 // migration can depend on the record, so the ops store the other values again.
 func closingOps(s *topology.State, r *record) []byte {
-	kept := s.MigrationValues()
+	kept := s.Migration().Values()
 	maps.DeleteFunc(kept, func(name, _ string) bool { return strings.HasPrefix(name, notePrefix) })
 	ops := topology.AppendSwapMigration(nil, r.fence, r.stored.Value, "", "")
 	ops = topology.AppendSwapMigration(ops, r.fence, "", encode(r), r.stored.Owner)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -17,9 +18,9 @@ func TestTheNotesEndOnlyWithTheMigration(t *testing.T) {
 			index := s.Applied() + 1
 			testsupport.Must(t, s.Apply(index, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, index, ops), new(topology.Effects)))
 		}
-		apply(topology.AppendPutUser(nil, topology.User{Name: "root"}))
+		apply(topology.AppendPutUser(nil, users.User{Name: "root"}))
 		apply(appendValues(topology.AppendSwapMigration(nil, fence, "", before, "root"), fence, values))
-		r := &record{stored: s.Migration(), fence: fence}
+		r := &record{stored: s.Parameters().MigrationRecord(), fence: fence}
 		closing := closingOps(s, r)
 		wantRecord, wantValues := encode(r), map[string]string{"count": "7"}
 		if racing {
@@ -27,8 +28,8 @@ func TestTheNotesEndOnlyWithTheMigration(t *testing.T) {
 			wantRecord, wantValues = cancelled, values
 		}
 		apply(closing)
-		if got := s.Migration(); got.Value != wantRecord || got.Owner != "root" || !maps.Equal(s.MigrationValues(), wantValues) {
-			t.Errorf("with a cancel: %t: got %+v with %v, want the record %s with %v", racing, got, s.MigrationValues(), wantRecord, wantValues)
+		if got := s.Parameters().MigrationRecord(); got.Value != wantRecord || got.Owner != "root" || !maps.Equal(s.Migration().Values(), wantValues) {
+			t.Errorf("with a cancel: %t: got %+v with %v, want the record %s with %v", racing, got, s.Migration().Values(), wantRecord, wantValues)
 		}
 	}
 }

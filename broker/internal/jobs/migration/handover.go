@@ -16,6 +16,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -248,7 +251,7 @@ func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link
 	if len(feeds) == 0 || !l.IsUpstream() {
 		return nil, nil
 	}
-	a := &link.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
+	a := &link.Attempt{ID: linkstate.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
 	end, err := pumps.Dial(ctx, a, l.URIs())
 	if err != nil {
 		return nil, err
@@ -336,8 +339,8 @@ func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
 			return errLateDeletion
 		}
 		for _, l := range h.Links {
-			var here topology.Parameter
-			d.metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters())[l.Key()] })
+			var here parameters.Parameter
+			d.metadata.View(func(s *topology.State) { here = objects.ByKey(s.Parameters().All())[l.Key()] })
 			if here.Owner != "" {
 				if err := d.checkFeeds(ctx, h, l, []string{d.clusterName()}, h.OldNames); err != nil {
 					return err

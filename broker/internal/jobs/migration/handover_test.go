@@ -8,11 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 func TestTheStatusNamesTheShovelThatBlocksTheFinish(t *testing.T) {
-	shovel := topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: "s1", Value: `{"src-exchange":"x"}`}
+	shovel := parameters.Parameter{Vhost: "/", Component: parameters.ShovelComponent, Name: "s1", Value: `{"src-exchange":"x"}`}
 	h := &handover{Handover: copier.Handover{Links: []copier.Link{{Parameter: shovel}}}}
 	v := &survey{began: time.Now(), hasClients: true, links: true, obstacle: h.obstacle()}
 	_, waiting := new(watch).next(position{Step: apitypes.StepBridge}, factsOf(v, nil, true), 0)
@@ -22,7 +22,7 @@ func TestTheStatusNamesTheShovelThatBlocksTheFinish(t *testing.T) {
 }
 
 func TestAnUpstreamHasTheLinksThatShowTheirSource(t *testing.T) {
-	upstream := copier.Link{Parameter: topology.Parameter{Vhost: "/", Name: "up"}}
+	upstream := copier.Link{Parameter: parameters.Parameter{Vhost: "/", Name: "up"}}
 	for shown, want := range map[string]bool{"up": true, "up (x)": true, "up (y)": false, "upper": false} {
 		if got := belongsTo(&apitypes.Link{Vhost: "/", Upstream: shown, Source: apitypes.LinkEnd{Exchange: "x"}}, upstream); got != want {
 			t.Errorf("%q: got %v, want %v", shown, got, want)

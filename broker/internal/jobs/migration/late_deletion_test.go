@@ -11,7 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -28,7 +30,7 @@ func (n notesTopology) Change(_ context.Context, ops []byte) ([]topology.OpResul
 func newNotingSession(t *testing.T) *session {
 	const fence = "f"
 	metadata := notesTopology{topology.New()}
-	_, err := metadata.Change(t.Context(), topology.AppendSwapMigration(topology.AppendPutUser(nil, topology.User{Name: "root"}), fence, "", "{}", "root"))
+	_, err := metadata.Change(t.Context(), topology.AppendSwapMigration(topology.AppendPutUser(nil, users.User{Name: "root"}), fence, "", "{}", "root"))
 	testsupport.Must(t, err)
 	return &session{attempt: &link.Attempt{Config: &link.Config{Metadata: metadata}}, counts: loadCounts(metadata, fence)}
 }
@@ -53,7 +55,7 @@ func TestADeletionStaysNotedUnlessItIsAnswered(t *testing.T) {
 		old.SetFence(func(context.Context) error { return nil }, slog.New(slog.DiscardHandler))
 		s := newNotingSession(t)
 		err = s.whileDeleting(ctx, func(ctx context.Context) error {
-			return old.DeleteParameter(ctx, topology.Parameter{Component: "federation-upstream", Vhost: "/", Name: "source"})
+			return old.DeleteParameter(ctx, parameters.Parameter{Component: "federation-upstream", Vhost: "/", Name: "source"})
 		})
 		if isNoted := s.note(deletingNote) != ""; isNoted != wantsNote {
 			t.Errorf("status %d (%v): noted is %v, want %v", status, err, isNoted, wantsNote)

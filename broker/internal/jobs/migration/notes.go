@@ -40,8 +40,8 @@ func (s *session) saveNote(ctx context.Context, name, text string) error {
 func readNote(metadata link.Metadata, name string) string {
 	var text []byte
 	metadata.View(func(s *topology.State) {
-		for i := 0; s.MigrationValue(pieceName(name, i)) != ""; i++ {
-			text = append(text, s.MigrationValue(pieceName(name, i))...)
+		for i := 0; s.Migration().Value(pieceName(name, i)) != ""; i++ {
+			text = append(text, s.Migration().Value(pieceName(name, i))...)
 		}
 	})
 	return string(text)
@@ -66,7 +66,7 @@ func putValues(ctx context.Context, metadata link.Metadata, fence migrationstate
 		return err
 	}
 	var current migrationstate.Fence
-	metadata.View(func(s *topology.State) { current = s.MigrationFence() })
+	metadata.View(func(s *topology.State) { current = s.Migration().Fence() })
 	if current != fence {
 		return errReplaced
 	}

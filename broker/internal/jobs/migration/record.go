@@ -10,7 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // These limits keep a record below the 64 KiB of a parameter's value. They count encoded bytes.
@@ -49,19 +51,19 @@ type record struct {
 	Remarks []string `json:"remarks,omitempty"`
 
 	fence  migrationstate.Fence
-	stored topology.Parameter // the parameter that the record was read from
+	stored parameters.Parameter // the parameter that the record was read from
 	// hasRights says whether the owner is still an administrator.
 	hasRights bool
 }
 
 // recordOf returns nil if the cluster has no migration.
 func recordOf(s *topology.State) *record {
-	r := &record{stored: s.Migration(), fence: s.MigrationFence()}
+	r := &record{stored: s.Parameters().MigrationRecord(), fence: s.Migration().Fence()}
 	if r.stored.Value == "" || json.Unmarshal([]byte(r.stored.Value), r) != nil {
 		return nil
 	}
-	owner := s.Actor(r.stored.Owner)
-	r.hasRights = owner != nil && owner.HasTag(topology.Administrator)
+	owner := s.Users().Actor(r.stored.Owner)
+	r.hasRights = owner != nil && owner.HasTag(users.Administrator)
 	return r
 }
 

@@ -284,6 +284,6 @@ func (m *Service) Cancel(ctx context.Context, user string) (gone bool, err error
 	if isDone {
 		return true, forget(ctx, m.config.Links.Metadata, r.fence)
 	}
-	isGone := func(s *topology.State) bool { return s.MigrationFence() != r.fence }
+	isGone := func(s *topology.State) bool { return s.Migration().Fence() != r.fence }
 	return m.config.Copier.Metadata.Await(ctx, isGone) == nil, nil
 }

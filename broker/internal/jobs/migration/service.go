@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // linkID identifies the link of the migration.
-var linkID = topology.LinkID{Kind: topology.MigrationLink, Name: "migration"}
+var linkID = linkstate.LinkID{Kind: linkstate.MigrationLink, Name: "migration"}
 
 // Config holds a Service's dependencies on the rest of the broker.
 type Config struct {
@@ -133,7 +134,7 @@ func (m *Service) Status(ctx context.Context) (apitypes.Migration, error) {
 	var node string
 	m.config.Links.Metadata.View(func(s *topology.State) {
 		if r = recordOf(s); r != nil && r.Step != apitypes.StepDone {
-			node = s.Assignments()[linkID].Broker
+			node = s.Links().Assignments()[linkID].Broker
 		}
 	})
 	if r == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -108,7 +109,7 @@ func (s *session) withoutLinks(ctx context.Context, all []oldbroker.Connection) 
 	if takes, _ := s.takesLinks(ctx); !takes { // After an error, the links count as clients.
 		return all, false
 	}
-	shovels, _ := s.old.RunningLinks(ctx, topology.ShovelComponent) // Their internal connections show them too.
+	shovels, _ := s.old.RunningLinks(ctx, parameters.ShovelComponent) // Their internal connections show them too.
 	names := make(map[string]bool)
 	for shovel := range shovels {
 		if shovel.Vhost == "" { // The API can't stop a shovel of the configuration file.
@@ -129,7 +130,7 @@ func (s *session) isLeaked(ctx context.Context, c oldbroker.Connection) bool {
 	if i < 0 || !h.Stopping {
 		return false
 	}
-	for _, component := range []string{topology.ShovelComponent, topology.UpstreamComponent} {
+	for _, component := range []string{parameters.ShovelComponent, parameters.UpstreamComponent} {
 		running, err := s.old.RunningLinks(ctx, component)
 		if err != nil {
 			return false

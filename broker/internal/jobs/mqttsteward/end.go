@@ -63,7 +63,7 @@ func end(ctx context.Context, config *Config, vhost string, session *mqttstate.S
 	migrates := false
 	config.Store.View(func(state *topology.State) {
 		t.plan = planFor(state, vhost, session, time.Now().UnixMilli())
-		migrates = state.HasMigratedDefinitions()
+		migrates = state.Migration().HasCopiedDefinitions()
 	})
 	if migrates {
 		return errMigration

@@ -127,7 +127,7 @@ func (s *steward) servingIfLeader() []string {
 func (s *steward) lookAtSessions(ctx context.Context, now time.Time) {
 	sessions := map[string][]*mqttstate.Session{}
 	s.Store.View(func(t *topology.State) {
-		for vhost, d := range t.AllMQTTStates() {
+		for vhost, d := range t.MQTT().All() {
 			sessions[vhost] = slices.Collect(d.Sessions())
 		}
 	})
@@ -217,7 +217,7 @@ func (s *steward) sweepRetained(ctx context.Context, now time.Time) {
 	s.swept = now
 	retained := map[string]iter.Seq[*mqttstate.Retained]{}
 	s.Store.View(func(t *topology.State) {
-		for vhost, d := range t.AllMQTTStates() {
+		for vhost, d := range t.MQTT().All() {
 			retained[vhost] = d.Retained("#")
 		}
 	})

@@ -67,10 +67,10 @@ func planFor(t *topology.State, vhost string, old *mqttstate.Session, now int64)
 		old:         old,
 		left:        cmp.Or(old.Left, now),
 		expired:     mqttsessions.EndOf(old, now) <= now,
-		keepsQueues: t.HasMigratedDefinitions() && old.Expiry > shortExpiry,
+		keepsQueues: t.Migration().HasCopiedDefinitions() && old.Expiry > shortExpiry,
 	}
-	if names, ok := t.SessionQueues(vhost, old.Client); ok && !p.keepsQueues {
-		p.queues = t.QueuesNamed(vhost, names)
+	if names, ok := t.MQTT().SessionQueues(vhost, old.Client); ok && !p.keepsQueues {
+		p.queues = t.MQTT().QueuesNamed(vhost, names)
 	}
 	return p
 }

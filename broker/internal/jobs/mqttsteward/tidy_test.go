@@ -116,10 +116,10 @@ func (c *cluster) runFor(d time.Duration) {
 	Run(ctx, c.boot())
 }
 
-func (c *cluster) session() *mqttstate.Session { return c.state.MQTTState("/").Session("c") }
+func (c *cluster) session() *mqttstate.Session { return c.state.MQTT().Of("/").Session("c") }
 
 func (c *cluster) queues() []*topology.Queue {
-	return c.state.QueuesNamed("/", mqttstate.SessionQueues("c"))
+	return c.state.MQTT().QueuesNamed("/", mqttstate.SessionQueues("c"))
 }
 
 func leftAMinuteAgo(expiry uint32) mqttstate.Holder {

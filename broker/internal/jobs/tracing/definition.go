@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -38,12 +39,12 @@ type definition struct {
 	Absent   []string `json:"absent,omitempty"`
 	Shortage shortage `json:"shortage,omitzero"`
 
-	stored topology.Parameter
+	stored parameters.Parameter
 }
 
 // definitions returns all traces, newest first.
 func definitions(state *topology.State) (list []definition) {
-	for _, p := range state.Traces() {
+	for _, p := range state.Parameters().Traces() {
 		d := definition{stored: p}
 		if json.Unmarshal([]byte(p.Value), &d) != nil {
 			continue // Older releases let users store any component.
@@ -166,7 +167,7 @@ func (s *Service) define(ctx context.Context, t apitypes.Trace) (definition, err
 	t.Running, t.Started = true, time.Now().UTC()
 	t.Ends = t.Started.Add(seconds(t.ForSeconds))
 	d := definition{Trace: t, Stream: fmt.Sprintf("%s%016x", traces.StreamPrefix, base.RandomID())}
-	p := topology.Parameter{Vhost: t.Vhost, Component: traces.Component, Name: t.Name, Value: d.value()}
+	p := parameters.Parameter{Vhost: t.Vhost, Component: traces.Component, Name: t.Name, Value: d.value()}
 	if err := s.Metadata.Record(ctx, topology.AppendPutParameter(nil, p)); err != nil {
 		return definition{}, fmt.Errorf("no majority of the brokers has stored the trace yet, and it may start later: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // maxAnswers bounds the answers that a search remembers.
@@ -31,7 +32,7 @@ type rights struct {
 }
 
 func (v *rights) mayRead(q login.Question) bool {
-	q.Vhost, q.Action = v.vhost, topology.Read
+	q.Vhost, q.Action = v.vhost, users.Read
 	if may, known := v.answers[q]; known || v.err != nil {
 		return may
 	}

@@ -71,7 +71,9 @@ func (s *Service) Begin() {
 func (s *Service) follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.Metadata.View(func(state *topology.State) { s.mu.traces, s.mu.streams = definitions(state), state.TraceStreams() })
+	s.Metadata.View(func(state *topology.State) {
+		s.mu.traces, s.mu.streams = definitions(state), state.Registry().TraceStreams()
+	})
 	var watches []traces.Watch
 	recorders := map[string]*recorder{}
 	for _, d := range s.mu.traces {

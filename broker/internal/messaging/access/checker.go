@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -16,7 +17,7 @@ const maxPermits = 1024
 
 // permit is a permission that the user was found to have for one resource.
 type permit struct {
-	action topology.Action
+	action users.Action
 	kind   topology.ResourceKind
 	name   string
 }
@@ -94,7 +95,7 @@ func (a *Checker) CheckVhost() (refusal *amqp.Error) {
 }
 
 // checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
-func (a *Checker) checkAccess(s *topology.State, action topology.Action, kind topology.ResourceKind, name string) *amqp.Error {
+func (a *Checker) checkAccess(s *topology.State, action users.Action, kind topology.ResourceKind, name string) *amqp.Error {
 	if a.grants != nil {
 		return a.grants.check(a.identity, a.Vhost, login.Question{Action: action, Kind: kind, Name: name})
 	}
@@ -117,7 +118,7 @@ func (a *Checker) checkAccess(s *topology.State, action topology.Action, kind to
 }
 
 // CheckTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil.
-func (a *Checker) CheckTopics(s *topology.State, action topology.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
+func (a *Checker) CheckTopics(s *topology.State, action users.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
 	if a.grants == nil {
 		return s.CheckClientTopics(a.User, a.ClientID, action, x, key, more...)
 	}
@@ -160,7 +161,7 @@ func (a *Checker) FirstRefusal(checks ...func(*topology.State) *amqp.Error) erro
 }
 
 // Needs returns a check for FirstRefusal, which refuses unless the user has a permission.
-func (a *Checker) Needs(action topology.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
+func (a *Checker) Needs(action users.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
 	return func(s *topology.State) *amqp.Error { return a.checkAccess(s, action, kind, name) }
 }
 
@@ -177,10 +178,10 @@ func (a *Checker) NeedsForDeadLetters(q *topology.Queue) func(*topology.State) *
 		if !ok {
 			return nil
 		}
-		if refusal := a.checkAccess(s, topology.Read, topology.QueueKind, q.Name); refusal != nil {
+		if refusal := a.checkAccess(s, users.Read, topology.QueueKind, q.Name); refusal != nil {
 			return refusal
 		}
-		return a.checkAccess(s, topology.Write, topology.ExchangeKind, exchange)
+		return a.checkAccess(s, users.Write, topology.ExchangeKind, exchange)
 	}
 }
 
@@ -190,7 +191,7 @@ func (a *Checker) IsImpersonator() (yes bool) {
 		return slices.Contains(a.identity.Tags(), "impersonator")
 	}
 	a.Topology.View(func(s *topology.State) {
-		if u := s.Actor(a.User); u != nil {
+		if u := s.Users().Actor(a.User); u != nil {
 			yes = slices.Contains(u.Tags, "impersonator")
 		}
 	})
@@ -220,7 +221,7 @@ func (a *Checker) AgeGrants() {
 }
 
 // May returns nil if the user has the given rights on a queue, which need not exist.
-func (a *Checker) May(queue string, actions ...topology.Action) error {
+func (a *Checker) May(queue string, actions ...users.Action) error {
 	for _, action := range actions {
 		if err := a.FirstRefusal(a.Needs(action, topology.QueueKind, queue)); err != nil {
 			return err
@@ -231,16 +232,16 @@ func (a *Checker) May(queue string, actions ...topology.Action) error {
 
 // MayBind returns nil if the exchange exists, and the user may bind from it with the given key.
 func (a *Checker) MayBind(exchange, key string) error {
-	return a.FirstRefusal(a.Needs(topology.Read, topology.ExchangeKind, exchange), func(s *topology.State) *amqp.Error {
+	return a.FirstRefusal(a.Needs(users.Read, topology.ExchangeKind, exchange), func(s *topology.State) *amqp.Error {
 		x := s.Exchange(a.Vhost, exchange)
 		if x == nil {
 			return topology.NoSuchExchange(a.Vhost, exchange)
 		}
-		return a.CheckTopics(s, topology.Read, x, key)
+		return a.CheckTopics(s, users.Read, x, key)
 	})
 }
 
 // MayConfigureExchange returns nil if the user may declare and delete an exchange.
 func (a *Checker) MayConfigureExchange(name string) error {
-	return a.FirstRefusal(a.Needs(topology.Configure, topology.ExchangeKind, name))
+	return a.FirstRefusal(a.Needs(users.Configure, topology.ExchangeKind, name))
 }

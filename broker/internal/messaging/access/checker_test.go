@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -13,10 +14,10 @@ import (
 func TestACachedPermissionCanBeRevoked(t *testing.T) {
 	state := topology.New()
 	a := Checker{Topology: &fakes.Backend{Topology: state}, User: "guest", Vhost: "/"}
-	testsupport.Must(t, a.May("q", topology.Read))
+	testsupport.Must(t, a.May("q", users.Read))
 	_, err := fakes.Topology{State: state}.Change(t.Context(), topology.AppendDeletePermission(nil, "guest", "/"))
 	testsupport.Must(t, err)
-	if a.May("q", topology.Read) == nil {
+	if a.May("q", users.Read) == nil {
 		t.Error("the user may still read, want a refusal")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -113,12 +114,12 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
 	}
 	err = c.Access.FirstRefusal(
-		c.Access.Needs(topology.Write, kind, b.Destination),
+		c.Access.Needs(users.Write, kind, b.Destination),
 		access.Always(destination),
 		access.Always(topology.CheckNotDefaultExchange(b.Source)),
-		c.Access.Needs(topology.Read, topology.ExchangeKind, b.Source),
+		c.Access.Needs(users.Read, topology.ExchangeKind, b.Source),
 		func(s *topology.State) *amqp.Error {
-			return c.Access.CheckTopics(s, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
+			return c.Access.CheckTopics(s, users.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
 		},
 		func(s *topology.State) *amqp.Error {
 			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {

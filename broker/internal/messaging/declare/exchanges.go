@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -53,7 +54,7 @@ func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		return topology.UnknownExchangeKind(m.Type)
 	}
 	err := c.Access.FirstRefusal(access.Always(topology.CheckNotDefaultExchange(m.Name)),
-		c.Access.Needs(topology.Configure, topology.ExchangeKind, m.Name), find)
+		c.Access.Needs(users.Configure, topology.ExchangeKind, m.Name), find)
 	if err != nil {
 		return err
 	}
@@ -126,8 +127,8 @@ func (d *Declarer) checkNewExchange(wanted *topology.Exchange) error {
 		access.Always(topology.CheckNewExchangeName(wanted.Name)), access.Always(invalid),
 	}
 	if alternate, ok := wanted.Arguments["alternate-exchange"].(string); ok {
-		checks = append(checks, c.Access.Needs(topology.Read, topology.ExchangeKind, wanted.Name),
-			c.Access.Needs(topology.Write, topology.ExchangeKind, alternate))
+		checks = append(checks, c.Access.Needs(users.Read, topology.ExchangeKind, wanted.Name),
+			c.Access.Needs(users.Write, topology.ExchangeKind, alternate))
 	}
 	if q := wanted.HistoryQueue(); q != nil {
 		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q).Refusal(q.Vhost) })
@@ -140,7 +141,7 @@ func (d *Declarer) DeleteExchange(ctx context.Context, name string, ifUnused boo
 	c := d.Client
 	name = topology.StripName(name)
 	err := c.Access.FirstRefusal(access.Always(topology.CheckExchangeDeletion(c.Vhost, name)),
-		c.Access.Needs(topology.Configure, topology.ExchangeKind, name))
+		c.Access.Needs(users.Configure, topology.ExchangeKind, name))
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -36,7 +37,7 @@ func (d *Declarer) queueNamed(name string) (string, error) {
 
 // QueueFor finds the queue that is named in a request. The queue must exist and must not be
 // exclusive to another connection. The user must have the given permission.
-func (d *Declarer) QueueFor(name string, action topology.Action) (*topology.Queue, error) {
+func (d *Declarer) QueueFor(name string, action users.Action) (*topology.Queue, error) {
 	name, err := d.queueNamed(name)
 	if err != nil {
 		return nil, err

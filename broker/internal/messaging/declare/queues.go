@@ -8,7 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -54,7 +56,7 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	wanted := d.wantedQueue(&m)
 	// A conflicting queue may belong to a broker or a connection that is gone.
 	var remote, orphan *topology.Queue
-	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(topology.Configure, topology.QueueKind, m.Name),
+	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(users.Configure, topology.QueueKind, m.Name),
 		func(s *topology.State) *amqp.Error {
 			existing := s.Queue(c.Vhost, m.Name)
 			vhost, _ := s.Vhost(c.Vhost)
@@ -105,9 +107,9 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 // generateQueueName returns a name for a queue that the client has not named: see QueueSpec.OtherPrefix.
 func (c *Client) generateQueueName(m *QueueSpec) string {
 	name := GeneratedName("amq.gen-")
-	needs := []topology.Action{topology.Configure}
+	needs := []users.Action{users.Configure}
 	if m.ForSubscriber {
-		needs = append(needs, topology.Read)
+		needs = append(needs, users.Read)
 	}
 	if m.OtherPrefix != "" && c.Access.May(name, needs...) != nil {
 		return GeneratedName(topology.StripName(m.OtherPrefix))
@@ -129,7 +131,7 @@ func (d *Declarer) wantedQueue(m *QueueSpec) topology.Queue {
 		wanted.Mirroring = topology.Unmirrored
 	}
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
-		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
+		wanted.AckQuorum, _ = fieldvalue.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
 	}
 	return wanted
 }
@@ -252,7 +254,7 @@ func (d *Declarer) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmp
 	}
 	c := d.Client
 	var q *topology.Queue
-	err = c.Access.FirstRefusal(c.Access.Needs(topology.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
+	err = c.Access.FirstRefusal(c.Access.Needs(users.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
 		if q = s.Queue(c.Vhost, name); q == nil || IsReplyQueue(name) {
 			q = nil
 			return nil
@@ -280,7 +282,7 @@ func (d *Declarer) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmp
 
 // PurgeQueue deletes a queue's ready messages, and answers with their number.
 func (d *Declarer) PurgeQueue(ctx context.Context, name string, answer func(messages uint32)) error {
-	q, err := d.QueueFor(name, topology.Read)
+	q, err := d.QueueFor(name, users.Read)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -168,12 +169,12 @@ func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 	var varies bool
 	rt.passed, m.Deduplicated = nil, &rt.passed
 	var routing error
-	err := rt.Access.FirstRefusal(rt.Access.Needs(topology.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
+	err := rt.Access.FirstRefusal(rt.Access.Needs(users.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
 		x := s.Exchange(rt.Vhost, name)
 		if x == nil {
 			return topology.NoSuchExchange(rt.Vhost, name)
 		}
-		refusal := cmp.Or(topology.CheckPublish(x), rt.Access.CheckTopics(s, topology.Write, x, string(m.Key), m.More...))
+		refusal := cmp.Or(topology.CheckPublish(x), rt.Access.CheckTopics(s, users.Write, x, string(m.Key), m.More...))
 		if refusal != nil {
 			return refusal
 		}

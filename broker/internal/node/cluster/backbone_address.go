@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // addressOf returns the backbone address of broker b. An address that the operator gave overrides
@@ -15,7 +15,7 @@ import (
 // The first case does not apply if the local broker has itself returned to a former address. The
 // other brokers may then have returned to their former addresses too. They can't announce their
 // return while the brokers can't reach each other.
-func (r *Roster) addressOf(b *topology.Member) string {
+func (r *Roster) addressOf(b *memberlist.Member) string {
 	atStart := r.settings.Load().Peers[b.Name]
 	if b.Name == r.layout.Self() {
 		return cmp.Or(atStart, b.Backbone)

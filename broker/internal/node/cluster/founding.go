@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // A broker that is listed in --cluster and has an empty log is "founding". It can't know whether its cluster is
@@ -108,7 +108,7 @@ func (f *Founding) Expects(name string, founders []string, identity uint64) bool
 
 // JoinInstead makes this founding broker a member of an existing cluster. It returns ErrDataLost if it
 // succeeds, because the broker must restart.
-func (f *Founding) JoinInstead(members *topology.Members) error {
+func (f *Founding) JoinInstead(members *memberlist.Members) error {
 	return f.rewrite(func() error { return datadir.JoinAs(f.data, f.layout.Self(), members, f.layout.Identity()) })
 }
 
@@ -160,9 +160,9 @@ func hasAnyEntries(log Log, layout *placement.Layout) bool {
 // A founder that starts late opens as many groups as its flags say. The cluster may have been founded with
 // fewer. If the cluster added those groups later, it would choose other voters than this broker has assumed. So
 // the broker stores the cluster's list, and returns ErrDataLost to restart with it.
-func (f *Founding) CheckFirstMembers(m *topology.Members) error {
+func (f *Founding) CheckFirstMembers(m *memberlist.Members) error {
 	own := f.layout.Members()
-	sameVoters := func(a, b topology.Placement) bool { return slices.Equal(a.Founders, b.Founders) }
+	sameVoters := func(a, b memberlist.Placement) bool { return slices.Equal(a.Founders, b.Founders) }
 	if own.Version > 0 || f.lanes.Alone() || slices.EqualFunc(own.Groups, m.Groups[:min(len(own.Groups), len(m.Groups))], sameVoters) {
 		return nil
 	}

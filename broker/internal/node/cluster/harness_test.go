@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -146,11 +147,11 @@ func (b testBackbone) AddPeer(name string, _ uint8, _ string) error {
 func (*testBroker) OnVouched(peermsg.Vouch) {}
 
 // removed returns the members with the named broker marked as removed.
-func removed(m *topology.Members, name string) *topology.Members {
+func removed(m *memberlist.Members, name string) *memberlist.Members {
 	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.Name == name {
-			b.State = topology.Removed
+			b.State = memberlist.Removed
 		}
 	}
 	return next

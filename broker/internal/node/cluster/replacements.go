@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // ErrDataLost stops a broker that learns that it has lost its data.
@@ -101,7 +101,7 @@ func (r *Replacements) Replace(name string, replacement uint64) {
 // and comes to the same result.
 //
 // A cluster gets its id with its first member list. Until then, its id counts as 0.
-func (r *Replacements) refuseOtherCluster(name string, members *topology.Members) bool {
+func (r *Replacements) refuseOtherCluster(name string, members *memberlist.Members) bool {
 	own, other := r.layout.Members().Cluster, uint64(0)
 	if members != nil {
 		other = members.Cluster

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // removedGrace is how long a removed broker stays connected, so that it learns of its removal.
@@ -39,13 +39,13 @@ type Roster struct {
 	// changingPeers is held while the backbone's peers change.
 	changingPeers sync.Mutex
 	// disconnecting holds the brokers that were removed from the cluster, but are still peers.
-	disconnecting map[string]topology.Member
+	disconnecting map[string]memberlist.Member
 }
 
 // start registers the members with which this broker starts.
 func (r *Roster) start(settings backbone.Config) {
 	r.settings.Store(&settings)
-	r.disconnecting = make(map[string]topology.Member)
+	r.disconnecting = make(map[string]memberlist.Member)
 	if _, self := r.member(r.layout.Self()); self != nil {
 		r.atFormerAddress = placement.IsFormerAddress(self, r.given[self.Name])
 	}
@@ -59,7 +59,7 @@ func (r *Roster) start(settings backbone.Config) {
 // removal.
 //
 // It returns the same errors as raftgroup.Ask.
-func (r *Roster) awaitRemoval(b topology.Member) error {
+func (r *Roster) awaitRemoval(b memberlist.Member) error {
 	for {
 		if err := base.Sleep(r.Context, removedGrace); err != nil {
 			return err
@@ -82,18 +82,18 @@ func (r *Roster) Parting() bool {
 
 // SetMembers switches to a new version of the member list. It connects to brokers that joined and
 // starts disconnecting from removed ones. It must not be called concurrently.
-func (r *Roster) SetMembers(m *topology.Members) {
+func (r *Roster) SetMembers(m *memberlist.Members) {
 	r.changingPeers.Lock()
 	defer r.changingPeers.Unlock()
 	before := r.layout.Members()
 	for i := range before.Brokers {
 		b := &before.Brokers[i]
-		if now := m.Member(b.Number); b.State != topology.Removed && now != nil && now.State == topology.Removed {
+		if now := m.Member(b.Number); b.State != memberlist.Removed && now != nil && now.State == memberlist.Removed {
 			r.startDisconnect(*b)
 		}
 	}
 	for i := range m.Brokers {
-		if b := &m.Brokers[i]; b.State != topology.Removed {
+		if b := &m.Brokers[i]; b.State != memberlist.Removed {
 			r.addPeer(b.Name)
 			r.connectPeer(m, b)
 		}
@@ -106,7 +106,7 @@ func (r *Roster) SetMembers(m *topology.Members) {
 // connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a
 // peer, connectPeer does nothing; finishDisconnect calls connectPeer again later.
 // REQUIRES: changingPeers held.
-func (r *Roster) connectPeer(m *topology.Members, b *topology.Member) {
+func (r *Roster) connectPeer(m *memberlist.Members, b *memberlist.Member) {
 	if b.Name == r.layout.Self() || r.isDisconnecting(b.Name) {
 		return
 	}
@@ -114,7 +114,7 @@ func (r *Roster) connectPeer(m *topology.Members, b *topology.Member) {
 	if known := r.layout.Members(); known.Version > m.Version { // At startup, the log replays older member lists.
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
-	if latest.State == topology.Removed {
+	if latest.State == memberlist.Removed {
 		// Nothing would end this connection. The removed broker would then keep running, because it asks
 		// about its removal only when it can't reach a majority.
 		return
@@ -130,7 +130,7 @@ func (r *Roster) isDisconnecting(name string) bool {
 }
 
 // startDisconnect drops a removed broker from the backbone after removedGrace. REQUIRES: changingPeers held.
-func (r *Roster) startDisconnect(removed topology.Member) {
+func (r *Roster) startDisconnect(removed memberlist.Member) {
 	if removed.Name == r.layout.Self() {
 		return
 	}
@@ -151,7 +151,7 @@ func (r *Roster) startDisconnect(removed topology.Member) {
 // finishDisconnect finishes disconnecting a removed broker. If another broker of that name was
 // removed meanwhile, the results are that other broker and false. If a new member with the same name
 // and backbone slot is already connected, the new member keeps its connection.
-func (r *Roster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
+func (r *Roster) finishDisconnect(removed memberlist.Member) (next memberlist.Member, ends bool) {
 	name := removed.Name
 	r.changingPeers.Lock()
 	defer r.changingPeers.Unlock()
@@ -175,7 +175,7 @@ func (r *Roster) finishDisconnect(removed topology.Member) (next topology.Member
 
 // member returns the current member list and the broker with the given name. The broker is nil if no
 // member has that name.
-func (r *Roster) member(name string) (*topology.Members, *topology.Member) {
+func (r *Roster) member(name string) (*memberlist.Members, *memberlist.Member) {
 	m := r.layout.Members()
 	return m, m.Named(name)
 }
@@ -192,7 +192,7 @@ func (r *Roster) backboneConfig() backbone.Config {
 	config.Peers, config.Slots = make(map[string]string), make(map[string]uint8)
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		if b.State == topology.Removed && b.Name != r.layout.Self() && !r.isDisconnecting(b.Name) {
+		if b.State == memberlist.Removed && b.Name != r.layout.Self() && !r.isDisconnecting(b.Name) {
 			continue
 		}
 		config.Peers[b.Name] = r.addressOf(b)

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -59,7 +59,7 @@ func TestOnlyAStandbyWithAFullDiskDropsEntriesAndCheckpoints(t *testing.T) {
 	}
 }
 
-func withStandby(t *testing.T) *topology.Members {
+func withStandby(t *testing.T) *memberlist.Members {
 	m := placement.FoundingMembers(placement.LayoutConfig{Cluster: []string{"b1", "b2", "b3"}}, 1).NextVersion()
 	m.Cluster = 1
 	m, err := placement.JoinStandby(m, "s1", "s1:6222", 7)

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 const (
@@ -139,7 +139,7 @@ func foundingConfig(c placement.LayoutConfig, content string, logged int) placem
 
 // checkConfig returns an error if the requested broker names differ from the stored names. It also logs
 // the flags that are ignored.
-func checkConfig(c placement.LayoutConfig, m *topology.Members, alone bool, logger *slog.Logger) error {
+func checkConfig(c placement.LayoutConfig, m *memberlist.Members, alone bool, logger *slog.Logger) error {
 	names, wanted := slices.Sorted(slices.Values(activeNames(m))), c.Cluster
 	if alone {
 		names = []string{"alone"}
@@ -178,7 +178,7 @@ func othersData(names, wanted []string) error {
 // BecomeReplacement makes this broker use its replacement id from the next start on. It stores the
 // member list received from the other brokers. Before format level 1, those brokers send only the
 // numbers of replicas and groups, and the argument members is nil.
-func BecomeReplacement(data Directory, m *placement.Layout, members *topology.Members, replicas, groups int) error {
+func BecomeReplacement(data Directory, m *placement.Layout, members *memberlist.Members, replicas, groups int) error {
 	var err error
 	if members != nil {
 		err = WriteMembers(data, members)
@@ -194,7 +194,7 @@ func BecomeReplacement(data Directory, m *placement.Layout, members *topology.Me
 }
 
 // fileContent returns the content of membersFile.
-func fileContent(m *topology.Members, alone bool) string {
+func fileContent(m *memberlist.Members, alone bool) string {
 	names := activeNames(m)
 	if alone {
 		names = []string{"alone"}
@@ -205,7 +205,7 @@ func fileContent(m *topology.Members, alone bool) string {
 // JoinAs stores the member list received from a cluster, so that this broker starts as a member. If
 // the member with this name had a different data directory, this broker starts as that member's
 // replacement.
-func JoinAs(data Directory, name string, members *topology.Members, identity uint64) error {
+func JoinAs(data Directory, name string, members *memberlist.Members, identity uint64) error {
 	m := placement.NewLayout(placement.LayoutConfig{Self: name}, members, identity)
 	own := members.Member(m.NumberOf(name))
 	switch {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // stateFile is the file in the data directory that stores the topology's latest member list. It exists
@@ -20,7 +20,7 @@ import (
 const stateFile = "members.json"
 
 // ReadMembers returns the stored member list, or nil if there is none yet.
-func ReadMembers(data Directory) (*topology.Members, error) {
+func ReadMembers(data Directory) (*memberlist.Members, error) {
 	content, err := data.read(stateFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -39,12 +39,12 @@ func ReadMembers(data Directory) (*topology.Members, error) {
 }
 
 // WriteMembers durably replaces the stored member list.
-func WriteMembers(data Directory, m *topology.Members) error {
+func WriteMembers(data Directory, m *memberlist.Members) error {
 	return data.write(stateFile, EncodeMembers(m))
 }
 
 // EncodeMembers returns nil for a member list from before format level 1, which has no version.
-func EncodeMembers(m *topology.Members) []byte {
+func EncodeMembers(m *memberlist.Members) []byte {
 	if m.Version == 0 {
 		return nil
 	}
@@ -53,11 +53,11 @@ func EncodeMembers(m *topology.Members) []byte {
 }
 
 // DecodeMembers returns nil for empty content.
-func DecodeMembers(content []byte) (*topology.Members, error) {
+func DecodeMembers(content []byte) (*memberlist.Members, error) {
 	if len(content) == 0 {
 		return nil, nil
 	}
-	m := new(topology.Members)
+	m := new(memberlist.Members)
 	if err := json.Unmarshal(content, m); err != nil {
 		return nil, err
 	}
@@ -67,9 +67,9 @@ func DecodeMembers(content []byte) (*topology.Members, error) {
 	return m, nil
 }
 
-func activeNames(m *topology.Members) (names []string) {
+func activeNames(m *memberlist.Members) (names []string) {
 	for i := range m.Brokers {
-		if m.Brokers[i].State != topology.Removed {
+		if m.Brokers[i].State != memberlist.Removed {
 			names = append(names, m.Brokers[i].Name)
 		}
 	}
@@ -77,7 +77,7 @@ func activeNames(m *topology.Members) (names []string) {
 }
 
 // isAlone reports whether m describes a standalone broker: one member with no backbone address.
-func isAlone(m *topology.Members) bool {
+func isAlone(m *memberlist.Members) bool {
 	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
 }
 
@@ -104,7 +104,7 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		if given {
 			known[b.Name] = true // Removed brokers count too.
 		}
-		if b.State == topology.Removed {
+		if b.State == memberlist.Removed {
 			continue
 		}
 		if !given {
@@ -153,7 +153,7 @@ func NewMembersKeeper(data Directory, read *placement.Layout) *MembersKeeper {
 
 // Keep persists m unless a newer version is already stored. Any goroutine may call it; it blocks on
 // the disk.
-func (k *MembersKeeper) Keep(m *topology.Members) error {
+func (k *MembersKeeper) Keep(m *memberlist.Members) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if m.Version <= k.kept {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -26,7 +26,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 	first := layout.Align(nil, replicate.Members{}, told)
 	later := *placement.WithGroups(first, 4, func(uint64) bool { return true })
 	later.Version = 3
-	for _, m := range []*topology.Members{first, &later, first} {
+	for _, m := range []*memberlist.Members{first, &later, first} {
 		if err := keeper.Keep(m); err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
@@ -71,7 +71,7 @@ var errRecovering = errors.New("mirrormq recover was interrupted: run it again b
 
 // KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
 // can't start until EndRecovery is called.
-func KeepSurvivor(data Directory, m *topology.Members) error {
+func KeepSurvivor(data Directory, m *memberlist.Members) error {
 	const why = "The data are being changed by mirrormq recover.\n"
 	if err := data.write(recoveryFile, []byte(why)); err != nil {
 		return err
@@ -88,7 +88,7 @@ func EndRecovery(data Directory) error {
 }
 
 // KeepPromoted persists the member list of a promoted standby.
-func KeepPromoted(data Directory, m *topology.Members) error { return WriteMembers(data, m) }
+func KeepPromoted(data Directory, m *memberlist.Members) error { return WriteMembers(data, m) }
 
 // MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.
 func MemberFiles() []string {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -28,7 +28,7 @@ func (e *election) updateVoters(now time.Time) {
 // membershipVersion identifies a version of the layout and a version of raft's membership. Together,
 // the layout and the membership determine the members and their names.
 type membershipVersion struct {
-	layout  *topology.Members
+	layout  *memberlist.Members
 	changes int
 }
 

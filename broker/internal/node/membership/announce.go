@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // Founders start together, and each writes its own facts into the member list. Only one of several simultaneous
@@ -21,7 +21,7 @@ const (
 
 var errContended = errors.New("other brokers keep changing the member list")
 
-type membersChange = func(*topology.Members) (*topology.Members, error)
+type membersChange = func(*memberlist.Members) (*memberlist.Members, error)
 
 // announce changes this broker's own entry in the member list. If that fails, it retries in the background.
 func (m *Member) announce(ctx context.Context, change membersChange) {
@@ -44,7 +44,7 @@ func (m *Member) announce(ctx context.Context, change membersChange) {
 // withFewAttempts makes a change fail after eagerAttempts calls.
 func withFewAttempts(change membersChange) membersChange {
 	attempts := 0
-	return func(known *topology.Members) (*topology.Members, error) {
+	return func(known *memberlist.Members) (*memberlist.Members, error) {
 		attempts++
 		if attempts > eagerAttempts {
 			return nil, errContended

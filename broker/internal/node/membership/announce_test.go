@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 func TestAFounderThatKeepsLosingWaitsForItsTurn(t *testing.T) {
-	change := withFewAttempts(func(known *topology.Members) (*topology.Members, error) { return known, nil })
+	change := withFewAttempts(func(known *memberlist.Members) (*memberlist.Members, error) { return known, nil })
 	for attempt, want := range []error{nil, nil, nil, errContended} {
 		if _, err := change(nil); !errors.Is(err, want) {
 			t.Errorf("attempt %d: got %v, want %v", attempt+1, err, want)

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // MinSecret is the minimum length that a new cluster's secret should have, in bytes.
@@ -101,7 +101,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 		if err := datadir.KeepOpened(m.Endpoint.data, o.Backbone, o.Secret); err != nil {
 			return err
 		}
-		err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+		err := m.Metadata.ChangeMembers(ctx, func(members *memberlist.Members) (*memberlist.Members, error) {
 			return placement.WithBackbone(members, o.Backbone, o.Replicas, o.Groups)
 		})
 		if err == nil {
@@ -127,7 +127,7 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 	if address.IsWildcard(at) {
 		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
-	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
+	m.announce(ctx, func(members *memberlist.Members) (*memberlist.Members, error) {
 		return placement.WithAddress(members, m.Layout.ID(), at)
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -105,7 +106,7 @@ func (s *standing) sighting(config backbone.Config) sighting {
 }
 
 // awaitReturn asks the sighted cluster until it returns its members, among which this broker has other data.
-func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *topology.Members, err error) {
+func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *memberlist.Members, err error) {
 	config, seen := l.Config(), l.sightings.get()
 	f.Waits(seen.whyWait())
 	request, _ := json.Marshal(joinRequest{ // It always encodes.

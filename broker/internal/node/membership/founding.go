@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -130,7 +131,7 @@ func (m *Member) returnInstead(ctx context.Context, f Founding) error {
 
 // awaitJoin asks the cluster at the given addresses until it admits this broker. It goes on if that
 // cluster falls silent, because its data may still exist.
-func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*topology.Members, error) {
+func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*memberlist.Members, error) {
 	config := l.Config()
 	own, err := address.Towards(config.Peers[config.Name], at[0])
 	if err != nil {
@@ -208,7 +209,7 @@ func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error 
 	if groups > 0 {
 		groups = max(groups, m.Layout.Groups())
 	}
-	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+	err := m.Metadata.ChangeMembers(ctx, func(members *memberlist.Members) (*memberlist.Members, error) {
 		return placement.WithBackbone(members, m.Cluster.Roster.Address(m.name), replicas, groups)
 	})
 	if err != nil {

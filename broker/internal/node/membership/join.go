@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -40,7 +41,7 @@ type joinRequest struct {
 	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
 	// was removed. In that case, all other fields except Name and Next are ignored.
 	Member uint64 `json:"member,omitempty"`
-	// Next is the sender's topology.Members.Next, if it also asks whether it has missed a join. Release 0.5.0 ignores it.
+	// Next is the sender's memberlist.Members.Next, if it also asks whether it has missed a join. Release 0.5.0 ignores it.
 	Next uint64 `json:"next,omitempty"`
 	// Founders holds the sender's list of brokers if the request is only a survey. It uses Name and Identity.
 	Founders []string `json:"founders,omitempty"`
@@ -49,17 +50,17 @@ type joinRequest struct {
 }
 
 // hasMissedJoin reports whether the sender is a member, and doesn't know all the others.
-func (r *joinRequest) hasMissedJoin(members *topology.Members) bool {
+func (r *joinRequest) hasMissedJoin(members *memberlist.Members) bool {
 	if r.Next == 0 || r.Next >= members.Next {
 		return false
 	}
 	sender := members.OwnerOf(r.Member)
-	return sender != nil && sender.State != topology.Removed && !sender.Lost
+	return sender != nil && sender.State != memberlist.Removed && !sender.Lost
 }
 
 type joinAnswer struct {
 	// Members are the cluster's members after the join or the removal.
-	Members *topology.Members `json:"members,omitempty"`
+	Members *memberlist.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
 	// Level is the highest format level that the refusing broker reads. Release 0.5.0 omits it.
@@ -94,7 +95,7 @@ var errRefused = errors.New("the cluster refuses this broker")
 type asker func(ctx context.Context, c backbone.Config, addresses []string, request []byte) ([]byte, error)
 
 // askToJoin sends a join request with this broker's own address, and returns the cluster's members.
-func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*topology.Members, error) {
+func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*memberlist.Members, error) {
 	config := l.Config()
 	r := joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at}
 	if l.AsStandby {
@@ -118,7 +119,7 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 }
 
 // parseJoinAnswer returns the members in the answer to a join request.
-func parseJoinAnswer(reply []byte) (*topology.Members, error) {
+func parseJoinAnswer(reply []byte) (*memberlist.Members, error) {
 	var answer joinAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil {
 		return nil, fmt.Errorf("the cluster's answer: %w", err)
@@ -130,7 +131,7 @@ func parseJoinAnswer(reply []byte) (*topology.Members, error) {
 }
 
 // enter stores the members of the cluster that has admitted this broker. The given addresses override theirs.
-func (l *Endpoint) enter(given map[string]string, members *topology.Members, identity uint64) (err error) {
+func (l *Endpoint) enter(given map[string]string, members *memberlist.Members, identity uint64) (err error) {
 	config := l.Config()
 	if err := datadir.JoinAs(l.data, config.Name, members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
@@ -173,7 +174,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
-func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
+func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
 	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Roster.Address(name)) })) {
 		return nil, errNotForThisBroker
 	}
@@ -199,7 +200,7 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 	}
 	var refusal error
-	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (next *topology.Members, _ error) {
+	err := m.Metadata.ChangeMembers(ctx, func(members *memberlist.Members) (next *memberlist.Members, _ error) {
 		next, refusal = join(members, r.Name, r.Backbone, r.Identity)
 		return next, refusal
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // changeTimeout is how long a change of the member list may take before it is tried again.
@@ -34,9 +34,9 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Replicas Replicas
 	// OnTakeover stops this broker, because a standby of its cluster was promoted. It gets the new cluster's members.
-	OnTakeover func(*topology.Members)
+	OnTakeover func(*memberlist.Members)
 	// KeepMembers persists the member list for the next start.
-	KeepMembers func(*topology.Members) error
+	KeepMembers func(*memberlist.Members) error
 	Logger      *slog.Logger
 	// MemoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted.
 	MemoryQueueGrace time.Duration
@@ -57,7 +57,7 @@ func New(c Config) *Member {
 }
 
 // SetMembers is called when the member list in the local topology changes.
-func (m *Member) SetMembers(members *topology.Members) {
+func (m *Member) SetMembers(members *memberlist.Members) {
 	if err := m.Cluster.Founding.CheckFirstMembers(members); err != nil {
 		m.Life.Fail(err)
 		return
@@ -121,7 +121,7 @@ func (m *Member) Follow() {
 // at least n, and records the choice. It retries until the broker stops.
 func (m *Member) ChooseGroups(n int) {
 	for n > 0 {
-		err := m.change(m.Life.Context(), func(members *topology.Members) (*topology.Members, error) {
+		err := m.change(m.Life.Context(), func(members *memberlist.Members) (*memberlist.Members, error) {
 			return placement.WithChosenGroups(members, n, m.Cluster.Peers.Reaches), nil
 		})
 		if err == nil {
@@ -135,7 +135,7 @@ func (m *Member) ChooseGroups(n int) {
 }
 
 // change makes one attempt to change the member list in the topology.
-func (m *Member) change(ctx context.Context, f func(*topology.Members) (*topology.Members, error)) error {
+func (m *Member) change(ctx context.Context, f func(*memberlist.Members) (*memberlist.Members, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	return m.Metadata.ChangeMembers(ctx, f)

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // removalInterval is how often a partitioned broker asks whether it was removed. A broker that was away
@@ -85,7 +85,7 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	if members.OwnerOf(id).Lost {
 		return joinAnswer{Lost: true, Members: members}, nil
 	}
-	if members.OwnerOf(id).State != topology.Removed {
+	if members.OwnerOf(id).State != memberlist.Removed {
 		return answer, errNotForThisBroker
 	}
 	votes, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, id)
@@ -97,7 +97,7 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 
 // end stops this broker with the fatal error placement.ErrRemoved. It persists the new member list, so
 // that the broker knows about the removal at its next start.
-func (m *Member) end(members *topology.Members) {
+func (m *Member) end(members *memberlist.Members) {
 	// If a new broker has reused the name, don't store the list: at its next start, this
 	// broker would mistake itself for the new one.
 	if members != nil && members.Named(m.name) == nil {

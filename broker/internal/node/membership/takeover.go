@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // takeoverInterval is how often a broker asks the standbys that it isn't connected to.
@@ -47,7 +47,7 @@ func (m *Member) absentStandbys() (addresses []string) {
 }
 
 // endLost stops this broker, because another cluster has succeeded its own. Release 0.5.0 doesn't send the members.
-func (m *Member) endLost(successor *topology.Members) {
+func (m *Member) endLost(successor *memberlist.Members) {
 	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {
 		m.OnTakeover(successor)
 	} else {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // MaxZone is the maximum length of a zone's name. Kubernetes has the same limit for a label's value.
@@ -25,7 +25,7 @@ func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 	if stored != "" {
 		m.Logger.Warn("this broker's zone has changed, so replicas may move: check --zone", "before", stored, "now", zone)
 	}
-	m.announce(ctx, func(members *topology.Members) (*topology.Members, error) {
+	m.announce(ctx, func(members *memberlist.Members) (*memberlist.Members, error) {
 		return placement.WithZone(members, m.Layout.ID(), zone)
 	})
 }

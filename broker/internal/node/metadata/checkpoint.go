@@ -14,7 +14,7 @@ import (
 func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
 
 // Weight counts only the queues, at about 100 bytes each.
-func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.QueueCount()) }
+func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.Registry().Len()) }
 
 // Restore reads a state that another broker has sent.
 func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {
@@ -55,7 +55,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.version.Add(1)
 	r.relocated(state.Applied(), differences(old, state))
 	if r.isCurrent() {
-		r.jobs.policies.Apply(state.AllQueues())
+		r.jobs.policies.Apply(state.Registry().All())
 	}
 	r.observer.OnDeleted(nil, nil)
 	r.observer.OnQueuesDeleted(deleted)
@@ -68,7 +68,7 @@ func (r *replica) adopt(state *topology.State) {
 // doesn't tell such a vhost from one that was deleted and created again.
 func emptiedVhosts(old, state *topology.State) (names []string) {
 	kept := make(map[string]bool)
-	for _, q := range old.AllQueues() {
+	for _, q := range old.Registry().All() {
 		kept[q.Vhost] = kept[q.Vhost] || state.QueueByID(q.ID) != nil
 	}
 	for _, vhost := range old.Vhosts() {
@@ -81,7 +81,7 @@ func emptiedVhosts(old, state *topology.State) (names []string) {
 
 // missing returns the queues of the first state that the second lacks.
 func missing(from, in *topology.State) (queues []*topology.Queue) {
-	for _, q := range from.AllQueues() {
+	for _, q := range from.Registry().All() {
 		if in.QueueByID(q.ID) == nil {
 			queues = append(queues, q)
 		}
@@ -91,12 +91,12 @@ func missing(from, in *topology.State) (queues []*topology.Queue) {
 
 // differences returns the queues whose Home or epoch differs between two states.
 func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
-	for _, q := range now.Relocating() {
+	for _, q := range now.Registry().Relocating() {
 		if old := before.QueueByID(q.ID); old != nil && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
-	for _, old := range before.UnsortedQueues() {
+	for _, old := range before.Registry().Unsorted() {
 		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}

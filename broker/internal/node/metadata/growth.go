@@ -49,7 +49,7 @@ func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error 
 	if more.SessionQueues == 0 {
 		return nil
 	}
-	return s.CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
+	return s.MQTT().CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
 }
 
 // awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.

@@ -17,9 +17,9 @@ func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
 // noteLinks checks whether the links or their assignments have changed. If so, it signals LinksChanged, and tells
 // the observer which vhosts have their firehose on. REQUIRES: mu held.
 func (r *replica) noteLinks() {
-	if version := r.mu.state.LinksVersion() + r.mu.state.AssignmentsVersion(); version != r.linksVersion {
+	if version := r.mu.state.LinksVersion() + r.mu.state.Links().Version(); version != r.linksVersion {
 		r.linksVersion = version
-		r.observer.OnTracing(r.mu.state.TracingVhosts())
+		r.observer.OnTracing(r.mu.state.Parameters().TracingVhosts())
 		select {
 		case r.linksChanged <- struct{}{}:
 		default:

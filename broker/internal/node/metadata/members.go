@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -15,7 +16,7 @@ import (
 const rebalancedTimeout = time.Second
 
 // Members returns the cluster's member list, or nil in the first moments of a new cluster.
-func (m *Store) Members() (members *topology.Members) {
+func (m *Store) Members() (members *memberlist.Members) {
 	m.View(func(s *topology.State) { members = s.Members() })
 	return members
 }
@@ -26,7 +27,7 @@ var ErrNoMembers = errors.New("the cluster's members can't be changed before its
 // ChangeMembers replaces the member list with the result of the function change. If the list was
 // updated concurrently, change is called again. If change returns a nil list or an error,
 // ChangeMembers leaves the member list alone and returns that error, if any.
-func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+func (m *Store) ChangeMembers(ctx context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {
 	for {
 		known := m.Members()
 		if known == nil {
@@ -56,7 +57,7 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
 		defer cancel()
-		err := m.ChangeMembers(ctx, func(known *topology.Members) (*topology.Members, error) {
+		err := m.ChangeMembers(ctx, func(known *memberlist.Members) (*memberlist.Members, error) {
 			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
 				return nil, nil
 			}
@@ -73,7 +74,7 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 // AnticipateMembers makes this broker use a committed member list that another broker has sent, before the
 // topology's log delivers that list. This is as safe as starting with the list in the data directory: the voters
 // of each group still change only through that group's log.
-func (m *Store) AnticipateMembers(members *topology.Members) {
+func (m *Store) AnticipateMembers(members *memberlist.Members) {
 	r := &m.replica
 	r.loop.Call(func() {
 		if known := m.Layout.Members(); members.Cluster != known.Cluster || members.Version <= known.Version {

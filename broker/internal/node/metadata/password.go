@@ -3,7 +3,7 @@ package metadata
 import (
 	"crypto/rand"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // saltSize is the size of a password's salt in bytes. It matches RabbitMQ's, so that hashes can be
@@ -14,5 +14,5 @@ const saltSize = 4
 func HashPassword(password string) []byte {
 	salt := make([]byte, saltSize)
 	_, _ = rand.Read(salt) // Never fails (crypto/rand since Go 1.24).
-	return topology.HashPassword(salt, password)
+	return users.HashPassword(salt, password)
 }

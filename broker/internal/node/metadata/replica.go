@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -53,7 +54,7 @@ type replica struct {
 	quorums     smallestQuorums
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
 	// members is the list last passed to OnMembers.
-	members *topology.Members
+	members *memberlist.Members
 	version atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
@@ -216,7 +217,7 @@ func (r *replica) AfterRound() {
 		// Applying an entry of the leader's term proves that this replica has caught up.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
-			queues := r.mu.state.AllQueues()
+			queues := r.mu.state.Registry().All()
 			r.jobs.policies.Apply(queues)
 			r.jobs.policies.WarnOfDrops(queues...)
 			r.jobs.policies.WarnOfFormerRules(r.mu.state)
@@ -225,7 +226,7 @@ func (r *replica) AfterRound() {
 	r.jobs.upkeep.raiseFormatLevel(r.mu.state)
 	if !r.mu.state.IsBelowLowestLevel() {
 		r.jobs.upkeep.alignMembers(r.mu.state, r.node)
-		r.jobs.overdueHolds.Release(r.mu.state.Relocating())
+		r.jobs.overdueHolds.Release(r.mu.state.Registry().Relocating())
 	}
 	r.server.AfterRound()
 	r.release()
@@ -280,7 +281,7 @@ func (r *replica) Follow() { r.server.Follow() }
 // NextDue sets no deadline. The leader's work on the member list and the format level is not urgent,
 // so that work can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
-	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.jobs.upkeep.proposing.Load() && len(r.mu.state.Relocating()) == 0))
+	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.jobs.upkeep.proposing.Load() && len(r.mu.state.Registry().Relocating()) == 0))
 }
 
 func (r *replica) LoopEnded(error) {

@@ -24,7 +24,7 @@ type smallestQuorums struct {
 func (u *smallestQuorums) open(state *topology.State) {
 	u.counts = make(map[entry.GroupID]map[int]int)
 	u.smallest.Store(new(map[entry.GroupID]int))
-	u.change(state.AllQueues(), nil)
+	u.change(state.Registry().All(), nil)
 }
 
 // change accounts for added and deleted queues. Called on the topology's loop. It costs O(1) per

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -76,7 +77,7 @@ type Observer interface {
 	OnRevived(broker string, group entry.GroupID)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
-	OnMembers(*topology.Members)
+	OnMembers(*memberlist.Members)
 }
 
 // Store owns this broker's replica of the topology. Its methods read the replica, change the topology, and wait

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/elect"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // tick calls Tick on every broker of the network, once per beat interval, for the duration d.
@@ -251,7 +251,7 @@ func TestBrokenRouteReportsUseBrokerNumbers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3", "b4")
 	b2 := n["b2"]
 	members := b2.layout.Members().NextVersion()
-	members.Named("b1").State = topology.Removed
+	members.Named("b1").State = memberlist.Removed
 	b2.layout.Update(members)
 	b2.Receive(time.Now(), "b3", elect.Message{Kind: elect.LeaderMissing, Group: placement.VolatileGroup(4), Name: "b3"})
 	b2.Receive(time.Now(), "b3", elect.Message{Kind: elect.LeaderMissing, Group: placement.VolatileGroup(1), Name: "b3"})

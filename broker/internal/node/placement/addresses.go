@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // maxAnnounced is how many announced addresses are stored for each member.
@@ -14,7 +14,7 @@ const maxAnnounced = 8
 
 // WithAddress returns a copy of the member list in which the broker with the given raft id has a
 // new backbone address. It returns nil if nothing changes, and ErrNoMember for an unknown id.
-func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
+func WithAddress(m *memberlist.Members, id uint64, address string) (*memberlist.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)
 	switch {
@@ -29,7 +29,7 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 }
 
 // IsFormerAddress reports whether address is one of b's former addresses.
-func IsFormerAddress(b *topology.Member, address string) bool {
+func IsFormerAddress(b *memberlist.Member, address string) bool {
 	return address != b.Backbone && slices.Contains(b.Announced, address)
 }
 
@@ -39,7 +39,7 @@ var ErrNotAlone = errors.New("this broker is already in a cluster: others join i
 // WithBackbone returns a standalone broker's member list, with the backbone address filled in. The
 // argument replicas is the number of replicas per queue once there are enough brokers, and groups is the
 // number of queue groups. For both, 0 selects the default for a cluster.
-func WithBackbone(m *topology.Members, address string, replicas, groups int) (*topology.Members, error) {
+func WithBackbone(m *memberlist.Members, address string, replicas, groups int) (*memberlist.Members, error) {
 	have := len(m.Groups) - 1
 	switch {
 	case len(m.Brokers) != 1:
@@ -55,7 +55,7 @@ func WithBackbone(m *topology.Members, address string, replicas, groups int) (*t
 	next.Brokers[0].Backbone = address
 	next.Replicas = uint64(cmp.Or(replicas, max(int(m.Replicas), defaultReplicas)))
 	if groups > 0 {
-		next.GroupsBy = topology.ByOperator
+		next.GroupsBy = memberlist.ByOperator
 	}
 	if more := WithGroups(&next, cmp.Or(groups, max(have, leastGroups)), func(uint64) bool { return true }); more != nil {
 		return more, nil

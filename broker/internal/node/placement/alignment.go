@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -23,14 +23,14 @@ type Announced struct {
 // Align returns the topology's members, updated to match the topology's raft configuration and the
 // brokers' announcements. It returns nil if the members already match both. known is the current
 // member list, or nil if the topology has none yet. The topology's leader calls Align.
-func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
+func (m *Layout) Align(known *memberlist.Members, raft replicate.Members, told Announced) *memberlist.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)
 	}
 	next, changed := known.NextVersion(), false
 	for i := range next.Brokers {
 		b := &next.Brokers[i]
-		if b.State == topology.Removed {
+		if b.State == memberlist.Removed {
 			continue
 		}
 		name, amqp := b.Name, told.AMQP[b.Name]
@@ -43,8 +43,8 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 			amqp = b.AMQP
 		}
 		ids := m.raftIDs(known, b, raft)
-		if b.State == topology.Joining && slices.Contains(raft.Voters, b.RaftID()) {
-			b.State, changed = topology.Active, true
+		if b.State == memberlist.Joining && slices.Contains(raft.Voters, b.RaftID()) {
+			b.State, changed = memberlist.Active, true
 		}
 		if b.Name != name || !slices.Equal(b.AMQP, amqp) || len(ids) > len(b.RaftIDs) {
 			b.Name, b.AMQP, b.RaftIDs, changed = name, amqp, ids, true
@@ -58,7 +58,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 
 // raftIDs returns b's raft ids, including those that are in the raft configuration but not yet in
 // the given member list.
-func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
+func (m *Layout) raftIDs(known *memberlist.Members, b *memberlist.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {
 		if known.OwnerOf(id) == nil && m.Name(id) == b.Name {
@@ -69,7 +69,7 @@ func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft repli
 }
 
 // initialMembers returns the first version of the topology's members.
-func (m *Layout) initialMembers(raft replicate.Members, told Announced) *topology.Members {
+func (m *Layout) initialMembers(raft replicate.Members, told Announced) *memberlist.Members {
 	first := withGroups(m.Members(), told.Groups).NextVersion()
 	first.Cluster = base.RandomID()
 	for i := range first.Brokers {

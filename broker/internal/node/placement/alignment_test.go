@@ -4,12 +4,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // applied applies the given member list to the topology and returns the resulting members.
-func applied(t *testing.T, s *topology.State, next *topology.Members) *topology.Members {
+func applied(t *testing.T, s *topology.State, next *memberlist.Members) *memberlist.Members {
 	t.Helper()
 	index := s.Applied() + 1
 	ops := topology.AppendPutMembers(nil, next)
@@ -32,7 +33,7 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 		AMQP:      amqp, Groups: 3,
 	}
 	raft := replicate.Members{Voters: []uint64{ids[0], ids[1], replaced(1)}} // b3 was replaced before.
-	change := func(what string, want uint64) *topology.Members {
+	change := func(what string, want uint64) *memberlist.Members {
 		t.Helper()
 		m := applied(t, state, layout.Align(state.Members(), raft, told))
 		if m == nil || m.Version != want {
@@ -71,7 +72,7 @@ func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	for i := range first.Brokers {
 		first.Brokers[i].RaftIDs = append(first.Brokers[i].RaftIDs, uint64(i+1))
 	}
-	first.Brokers[4].State = topology.Joining
+	first.Brokers[4].State = memberlist.Joining
 	m := WithGroups(first, 5, everybody)
 	for g, p := range m.Groups[2:] {
 		for i, number := range p.Brokers {

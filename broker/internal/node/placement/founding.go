@@ -6,29 +6,29 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // FoundingMembers returns the members of a new cluster. Every broker computes the same result
 // without contacting the others. Align adds the cluster's id and the addresses later.
-func FoundingMembers(c LayoutConfig, identity uint64) *topology.Members {
+func FoundingMembers(c LayoutConfig, identity uint64) *memberlist.Members {
 	names, groups := []string{c.Self}, 1
 	if len(c.Cluster) > 0 {
 		names, groups = c.Cluster, defaultGroups(len(c.Cluster))
 	}
 	replicas := cmp.Or(c.Replicas, min(len(names), defaultReplicas))
-	m := &topology.Members{Founders: names, Next: uint64(len(names)) + 1, Replicas: uint64(replicas)}
-	everywhere := topology.Placement{}
+	m := &memberlist.Members{Founders: names, Next: uint64(len(names)) + 1, Replicas: uint64(replicas)}
+	everywhere := memberlist.Placement{}
 	for i, name := range names {
 		id := identity
 		if len(c.Cluster) > 0 {
 			id = initialID(names, replicas, name)
 		}
-		b := topology.Member{Number: uint64(i) + 1, Name: name, State: topology.Active, RaftIDs: []uint64{id}}
+		b := memberlist.Member{Number: uint64(i) + 1, Name: name, State: memberlist.Active, RaftIDs: []uint64{id}}
 		m.Brokers = append(m.Brokers, b)
 		everywhere.Brokers, everywhere.Founders = append(everywhere.Brokers, b.Number), append(everywhere.Founders, id)
 	}
-	m.Groups = []topology.Placement{everywhere}
+	m.Groups = []memberlist.Placement{everywhere}
 	return withGroups(m, cmp.Or(c.Groups, groups))
 }
 
@@ -48,21 +48,21 @@ func initialID(names []string, replicas int, name string) uint64 {
 
 // withGroups adds queue groups to m until m has at least the given number. It is used for new
 // clusters and clusters created by version 0.1.0. Every broker computes the same placement.
-func withGroups(m *topology.Members, groups int) *topology.Members {
+func withGroups(m *memberlist.Members, groups int) *memberlist.Members {
 	have := len(m.Groups) - 1
 	if groups <= have {
 		return m
 	}
-	var brokers []*topology.Member
+	var brokers []*memberlist.Member
 	for i := range m.Brokers {
-		if m.Brokers[i].State != topology.Removed {
+		if m.Brokers[i].State != memberlist.Removed {
 			brokers = append(brokers, &m.Brokers[i])
 		}
 	}
 	more := *m
 	more.Groups = slices.Clone(m.Groups)
 	for _, chosen := range placeGroups(brokers, min(int(m.Replicas), len(brokers)), groups)[have:] {
-		var p topology.Placement
+		var p memberlist.Placement
 		for _, b := range chosen {
 			p.Brokers = append(p.Brokers, b.Number)
 		}

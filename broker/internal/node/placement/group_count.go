@@ -3,7 +3,7 @@ package placement
 import (
 	"fmt"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // leastGroups is the default number of queue groups of up to three brokers, chosen with bench/compare-groups.
@@ -21,17 +21,17 @@ func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 // Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
 // from an operator. A cluster with that default begins to choose only when a broker joins. An upgrade alone must
 // not add groups, because they can't be removed again.
-func (m *Layout) GroupsChooser(known, next *topology.Members) topology.Chooser {
+func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Chooser {
 	groups, active := len(next.Groups)-1, len(sharesOf(next))
 	switch {
 	case next.GroupsBy != "":
 		return next.GroupsBy
 	case m.hasGroupsFlag:
-		return topology.ByOperator
+		return memberlist.ByOperator
 	case known == nil && groups == defaultGroups(active):
-		return topology.ByCluster
+		return memberlist.ByCluster
 	case known != nil && groups == leastGroups && active > len(sharesOf(known)):
-		return topology.ByCluster
+		return memberlist.ByCluster
 	}
 	return ""
 }
@@ -40,13 +40,13 @@ func (m *Layout) GroupsChooser(known, next *topology.Members) topology.Chooser {
 // number. It returns nil if none is missing. No queue moves to the new groups.
 //
 // Only active, reachable brokers count. So the successor of a dead or drained broker adds no group.
-func withDefaultGroups(m *topology.Members, up func(number uint64) bool) *topology.Members {
-	if m.GroupsBy != topology.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
+func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
+	if m.GroupsBy != memberlist.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
 		return nil
 	}
 	working := 0
 	for i := range m.Brokers {
-		if b := &m.Brokers[i]; b.State == topology.Active && up(b.Number) {
+		if b := &m.Brokers[i]; b.State == memberlist.Active && up(b.Number) {
 			working++
 		}
 	}
@@ -59,22 +59,22 @@ func withDefaultGroups(m *topology.Members, up func(number uint64) bool) *topolo
 
 // WithChosenGroups is like WithGroups, and also records that an operator has chosen the number. It returns
 // nil if nothing changes, or if groups is 0.
-func WithChosenGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
+func WithChosenGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
 	next := WithGroups(m, groups, up)
 	if next == nil {
-		if groups == 0 || m.GroupsBy == topology.ByOperator {
+		if groups == 0 || m.GroupsBy == memberlist.ByOperator {
 			return nil
 		}
 		next = m.NextVersion()
 	}
-	next.GroupsBy = topology.ByOperator
+	next.GroupsBy = memberlist.ByOperator
 	return next
 }
 
 // Resize returns the member list with new numbers of replicas and queue groups, or nil if nothing
 // changes. An argument of 0 keeps the current number. The callback reports whether a broker is
 // reachable; see WithGroups.
-func Resize(m *topology.Members, replicas, groups int, up func(number uint64) bool) (*topology.Members, error) {
+func Resize(m *memberlist.Members, replicas, groups int, up func(number uint64) bool) (*memberlist.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	if replicas != 0 && replicas != int(m.Replicas) && (replicas < 1 || replicas > active) {
 		return nil, fmt.Errorf("%d replicas: must be from 1 to the %d brokers that are active", replicas, active)

@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // foundedByDefault returns a new cluster whose operator has given no number of groups.
-func foundedByDefault(zones string) *topology.Members {
+func foundedByDefault(zones string) *memberlist.Members {
 	m := foundedIn(zones, 0)
 	m.GroupsBy = new(Layout).GroupsChooser(nil, m)
 	return m
@@ -62,7 +62,7 @@ func TestWhenAJoiningBrokerAddsGroups(t *testing.T) {
 	drained, _ := Drain(foundedByDefault("---"), "b3", false)
 	for _, c := range []struct {
 		what       string
-		m          *topology.Members
+		m          *memberlist.Members
 		dead       uint64
 		flag, want int
 	}{
@@ -77,7 +77,7 @@ func TestWhenAJoiningBrokerAddsGroups(t *testing.T) {
 		{what: "a choice under 0.4.0", m: foundedIn("-----", 5), want: 5},
 	} {
 		leader := NewLayout(LayoutConfig{Self: "b1", Groups: c.flag}, c.m, 0)
-		groupsAfter := func(next *topology.Members) int {
+		groupsAfter := func(next *memberlist.Members) int {
 			next.GroupsBy = leader.GroupsChooser(c.m, next)
 			then, _ := PredictBalanced(next, func(number uint64) bool { return number != c.dead })
 			return len(then.Groups) - 1

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // joinedBits are set in the raft id of a broker that joined an existing cluster. Initial and
@@ -24,15 +24,15 @@ var ErrNameTaken = errors.New("the cluster has a broker of that name, with other
 
 // Join adds a joining broker and returns the new member list, or nil if that broker is already a member.
 // identity is the id of the broker's data directory.
-func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
+func Join(m *memberlist.Members, name, address string, identity uint64) (*memberlist.Members, error) {
 	id := JoinedID(identity)
 	taken := make(map[uint64]bool)
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
 		switch {
-		case b.State == topology.Removed && slices.Contains(b.RaftIDs, id):
+		case b.State == memberlist.Removed && slices.Contains(b.RaftIDs, id):
 			return nil, fmt.Errorf("the data directory belongs to %s, which was removed from the cluster: empty the data directory", b.Name)
-		case b.State == topology.Removed:
+		case b.State == memberlist.Removed:
 		case b.Name == name && b.RaftID() == id:
 			return nil, nil
 		case b.Name == name:
@@ -49,7 +49,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 		}
 	}
 	next.Next = number + 1
-	next.Brokers = append(next.Brokers, topology.Member{Number: number, Name: name, State: topology.Joining, RaftIDs: []uint64{id}, Backbone: address})
+	next.Brokers = append(next.Brokers, memberlist.Member{Number: number, Name: name, State: memberlist.Joining, RaftIDs: []uint64{id}, Backbone: address})
 	all := &next.Groups[0]
 	all.Brokers = append(slices.Clone(all.Brokers), number)
 	return next, nil
@@ -57,7 +57,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 
 // BackboneSlot returns a broker's slot, the number that identifies it in the backbone. A broker that
 // has the name of one of the cluster's founders gets that founder's slot.
-func BackboneSlot(m *topology.Members, b *topology.Member) uint8 {
+func BackboneSlot(m *memberlist.Members, b *memberlist.Member) uint8 {
 	if i, founder := slices.BinarySearch(m.Founders, b.Name); founder {
 		return uint8(i)
 	}

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // removed returns the members with the named broker marked as removed.
-func removed(m *topology.Members, name string) *topology.Members {
+func removed(m *memberlist.Members, name string) *memberlist.Members {
 	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.Name == name {
-			b.State = topology.Removed
+			b.State = memberlist.Removed
 		}
 	}
 	return next
@@ -34,7 +34,7 @@ func TestSlotsStayUniqueAcrossJoinsAndRemovals(t *testing.T) {
 		at := make(map[uint8]string)
 		for i := range m.Brokers {
 			b := &m.Brokers[i]
-			if b.State == topology.Removed {
+			if b.State == memberlist.Removed {
 				continue
 			}
 			p := BackboneSlot(m, b)

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 const (
@@ -60,7 +60,7 @@ type Layout struct {
 
 // view is an immutable snapshot of the layout.
 type view struct {
-	members *topology.Members
+	members *memberlist.Members
 	// The slice names is ordered by broker number. The map number gives each name's broker number, and
 	// byNumber maps a broker number to a one-element list with the name.
 	names    []string
@@ -93,7 +93,7 @@ func IsReplacement(id uint64) bool { return id&(0b11<<62) == replacementBits }
 
 // NewLayout returns the layout for the given members, or for a new cluster if they are nil. identity
 // identifies this broker's data directory; a standalone broker also uses that value as its raft id.
-func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layout {
+func NewLayout(c LayoutConfig, members *memberlist.Members, identity uint64) *Layout {
 	if members == nil {
 		members = FoundingMembers(c, identity)
 	}
@@ -107,7 +107,7 @@ func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layo
 }
 
 // Update switches to the given member list if its version is newer. It must not be called concurrently.
-func (m *Layout) Update(members *topology.Members) {
+func (m *Layout) Update(members *memberlist.Members) {
 	if members.Version > m.Members().Version {
 		m.at.Store(newView(m.renamed(members)))
 	}
@@ -115,7 +115,7 @@ func (m *Layout) Update(members *topology.Members) {
 
 // renamed returns the members, with a standalone broker's stored name replaced by its current name.
 // This is safe because no other broker knows the old name.
-func (m *Layout) renamed(members *topology.Members) *topology.Members {
+func (m *Layout) renamed(members *memberlist.Members) *memberlist.Members {
 	if len(members.Brokers) > 1 || members.Brokers[0].Name == m.self {
 		return members
 	}
@@ -125,7 +125,7 @@ func (m *Layout) renamed(members *topology.Members) *topology.Members {
 	return &other
 }
 
-func newView(members *topology.Members) *view {
+func newView(members *memberlist.Members) *view {
 	v := &view{members: members, number: make(map[string]uint64), byNumber: make(map[uint64][]string), owners: make(map[uint64]string)}
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
@@ -133,13 +133,13 @@ func newView(members *topology.Members) *view {
 		for _, id := range b.RaftIDs {
 			v.owners[id] = b.Name
 		}
-		if b.State != topology.Removed {
+		if b.State != memberlist.Removed {
 			v.number[b.Name] = b.Number
 		}
 		if b.Serves() {
 			v.names = append(v.names, b.Name)
 		}
-		if b.State == topology.Standby {
+		if b.State == memberlist.Standby {
 			v.standbys = append(v.standbys, b.Name)
 		}
 	}
@@ -196,7 +196,7 @@ func (m *Layout) JoinedIncarnation(name string) uint64 {
 
 // Members returns the cluster's members. Before format level 1 every broker computes the same
 // members locally, without addresses.
-func (m *Layout) Members() *topology.Members { return m.at.Load().members }
+func (m *Layout) Members() *memberlist.Members { return m.at.Load().members }
 
 // Self is this broker's name.
 func (m *Layout) Self() string { return m.self }
@@ -212,7 +212,7 @@ func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 func (m *Layout) PresentReplicas() int {
 	members, there := m.Members(), 0
 	for i := range members.Brokers {
-		if b := &members.Brokers[i]; b.Serves() && b.State != topology.Joining {
+		if b := &members.Brokers[i]; b.Serves() && b.State != memberlist.Joining {
 			there++
 		}
 	}
@@ -274,7 +274,7 @@ func (m *Layout) CountedReplicas(g entry.GroupID) (replicas int) {
 	}
 	p := &members.Groups[g]
 	for _, number := range p.Brokers {
-		if members.Member(number).State != topology.Joining {
+		if members.Member(number).State != memberlist.Joining {
 			replicas++
 		}
 	}
@@ -285,19 +285,19 @@ func (m *Layout) CountedReplicas(g entry.GroupID) (replicas int) {
 }
 
 // IsJoining reports whether a broker is still joining.
-func (m *Layout) IsJoining(name string) bool { return m.stateOf(name) == topology.Joining }
+func (m *Layout) IsJoining(name string) bool { return m.stateOf(name) == memberlist.Joining }
 
-func (m *Layout) stateOf(name string) topology.MemberState {
+func (m *Layout) stateOf(name string) memberlist.MemberState {
 	if b := m.Members().Named(name); b != nil {
 		return b.State
 	}
-	return topology.Removed
+	return memberlist.Removed
 }
 
 // WasRemoved reports whether a raft id belongs to a removed broker.
 func (m *Layout) WasRemoved(id uint64) bool {
 	b := m.Members().OwnerOf(id)
-	return b != nil && b.State == topology.Removed
+	return b != nil && b.State == memberlist.Removed
 }
 
 // IsLater reports whether both raft ids belong to the same broker, and id is the newer one.
@@ -307,7 +307,7 @@ func (m *Layout) IsLater(id, before uint64) bool {
 }
 
 // Placement returns a group's placement and reports whether the group is being rebalanced.
-func (m *Layout) Placement(g entry.GroupID) (p topology.Placement, rebalancing bool) {
+func (m *Layout) Placement(g entry.GroupID) (p memberlist.Placement, rebalancing bool) {
 	if groups := m.Members().Groups; int(g) < len(groups) {
 		p = groups[g]
 	}
@@ -378,7 +378,7 @@ func (m *Layout) BrokersOf(g entry.GroupID) []string {
 // IsDraining reports whether a broker is being drained, or has been.
 func (m *Layout) IsDraining(name string) bool {
 	b := m.Members().Named(name)
-	return b != nil && b.State == topology.Draining
+	return b != nil && b.State == memberlist.Draining
 }
 
 // HasReplica reports whether a broker has a replica of a group.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -18,55 +18,55 @@ var ErrRemoved = errors.New("this broker was removed from its cluster: to join a
 
 // HasRemovedMember reports whether the topology's raft group still contains a removed broker. As
 // long as that is true, no other broker is removed, because every vote may be needed.
-func HasRemovedMember(m *topology.Members, raft replicate.Members) bool {
+func HasRemovedMember(m *memberlist.Members, raft replicate.Members) bool {
 	return slices.ContainsFunc(slices.Concat(raft.Voters, raft.Learners), func(id uint64) bool {
 		b := m.OwnerOf(id)
-		return b != nil && b.State == topology.Removed
+		return b != nil && b.State == memberlist.Removed
 	})
 }
 
 // WasRemoved reports whether the most recent broker with this name was removed.
-func WasRemoved(m *topology.Members, name string) bool {
-	return m.Named(name) == nil && slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Name == name })
+func WasRemoved(m *memberlist.Members, name string) bool {
+	return m.Named(name) == nil && slices.ContainsFunc(m.Brokers, func(b memberlist.Member) bool { return b.Name == name })
 }
 
 // Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
 // If leaves is set, the broker is removed once it is drained.
-func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
-	return withMember(m, name, func(b *topology.Member) error {
-		if b.State == topology.Standby && !leaves {
+func Drain(m *memberlist.Members, name string, leaves bool) (*memberlist.Members, error) {
+	return withMember(m, name, func(b *memberlist.Member) error {
+		if b.State == memberlist.Standby && !leaves {
 			return fmt.Errorf("%s is a standby, which may be stopped at any time", name)
 		}
-		if b.State == topology.Standby {
-			b.State = topology.Removed
+		if b.State == memberlist.Standby {
+			b.State = memberlist.Removed
 			return nil
 		}
-		if !slices.ContainsFunc(m.Brokers, func(o topology.Member) bool { return o.State == topology.Active && o.Name != name }) {
+		if !slices.ContainsFunc(m.Brokers, func(o memberlist.Member) bool { return o.State == memberlist.Active && o.Name != name }) {
 			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
 		}
-		if b.State == topology.Joining && !leaves {
+		if b.State == memberlist.Joining && !leaves {
 			return fmt.Errorf("%s has not joined yet: there is nothing to drain", name)
 		}
-		b.State, b.Leaves = topology.Draining, b.Leaves || leaves
+		b.State, b.Leaves = memberlist.Draining, b.Leaves || leaves
 		return nil
 	})
 }
 
 // Undrain returns the member list with the named broker active again, or nil if that broker is not
 // draining.
-func Undrain(m *topology.Members, name string) (*topology.Members, error) {
-	return withMember(m, name, func(b *topology.Member) error {
-		if b.State == topology.Standby {
+func Undrain(m *memberlist.Members, name string) (*memberlist.Members, error) {
+	return withMember(m, name, func(b *memberlist.Member) error {
+		if b.State == memberlist.Standby {
 			return fmt.Errorf("%s is a standby, and gets a share only by mirrormq standby switch", name)
 		}
-		if b.State == topology.Draining {
-			b.State, b.Leaves = topology.Active, false
+		if b.State == memberlist.Draining {
+			b.State, b.Leaves = memberlist.Active, false
 		}
 		return nil
 	})
 }
 
-func withMember(m *topology.Members, name string, change func(*topology.Member) error) (*topology.Members, error) {
+func withMember(m *memberlist.Members, name string, change func(*memberlist.Member) error) (*memberlist.Members, error) {
 	next := m.NextVersion()
 	b := next.Named(name)
 	if b == nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // ErrNoGroup is returned for a queue group that does not exist.
@@ -17,7 +17,7 @@ var ErrNoGroup = errors.New("the cluster has no queue group of that number")
 // shares. It still moves if one of its brokers drains or the number of replicas changes. An empty list
 // of names unpins the group. If the group is being rebalanced, the named brokers become its new
 // destination. The callback reports whether a broker is reachable.
-func Pin(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {
+func Pin(m *memberlist.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*memberlist.Members, error) {
 	if g == entry.Topology || int(g) >= len(m.Groups) {
 		return nil, ErrNoGroup
 	}
@@ -45,7 +45,7 @@ func Pin(m *topology.Members, g entry.GroupID, names []string, up func(number ui
 }
 
 // placeable returns the named brokers' numbers, or an error if they can't hold a queue group.
-func placeable(m *topology.Members, names []string, up func(uint64) bool) (numbers []uint64, err error) {
+func placeable(m *memberlist.Members, names []string, up func(uint64) bool) (numbers []uint64, err error) {
 	if replicas := min(int(m.Replicas), len(sharesOf(m))); len(names) != replicas {
 		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), replicas)
 	}
@@ -54,7 +54,7 @@ func placeable(m *topology.Members, names []string, up func(uint64) bool) (numbe
 		switch {
 		case b == nil:
 			return nil, fmt.Errorf("there is no broker %q", name)
-		case b.State != topology.Active:
+		case b.State != memberlist.Active:
 			return nil, fmt.Errorf("%s is %s", name, b.State)
 		case !up(b.Number):
 			return nil, fmt.Errorf("%s can't be reached", name)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 func TestPinnedGroupIsNotRebalanced(t *testing.T) {
@@ -56,7 +56,7 @@ func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 
 func TestPinRejectsInvalidPlacements(t *testing.T) {
 	m := FoundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}}, 0).NextVersion()
-	m.Brokers[4].State = topology.Draining
+	m.Brokers[4].State = memberlist.Draining
 	away := func(number uint64) bool { return number != 4 }
 	for _, c := range []struct {
 		group entry.GroupID
@@ -82,7 +82,7 @@ func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	m := FoundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Replicas: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}
 	m.Groups[1].Before, m.Groups[1].Brokers = before, []uint64{1, 2, 3, 4}
-	accepted := func(next *topology.Members, err error) *topology.Members {
+	accepted := func(next *memberlist.Members, err error) *memberlist.Members {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,7 @@ func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	}
 	for _, c := range []struct {
 		command string
-		after   *topology.Members
+		after   *memberlist.Members
 		want    []uint64
 	}{
 		{"drain b2", accepted(Drain(m, "b2", false)), []uint64{1, 2, 3, 4}},

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
 // returns the new member list, or nil if no such change helps. No replica is moved.
-func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
+func withLeadersSpread(m *memberlist.Members, active []*share) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
 		leads := func(number uint64) int {
@@ -30,14 +30,14 @@ func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 }
 
 // prefer makes one of a group's brokers its preferred leader.
-func prefer(p *topology.Placement, number uint64) {
+func prefer(p *memberlist.Placement, number uint64) {
 	p.Brokers = slices.Insert(withoutBroker(p.Brokers, number), 0, number)
 }
 
 // withLeadersPassedOn evens out the leadership of two brokers that share no suitable group. The busier one
 // passes a group to a third broker, which passes on one of its own, and so on. Without that, one broker could
 // lead two groups while another leads none. It returns the new member list, or nil if no such chain exists.
-func withLeadersPassedOn(m *topology.Members, active []*share) *topology.Members {
+func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Members {
 	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
 	for _, from := range active {
 		if from.leads <= fewest+1 {
@@ -60,7 +60,7 @@ func withLeadersPassedOn(m *topology.Members, active []*share) *topology.Members
 
 // leaderChain searches breadth first for a broker that leads at least two groups fewer than the given one. It
 // returns that broker's number, or 0, and the group that each broker on the way would take over.
-func leaderChain(m *topology.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
+func leaderChain(m *memberlist.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
 	takes = make(map[uint64]int)
 	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] {
 		giver := reached[0]

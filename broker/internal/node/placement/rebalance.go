@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // WithGroups adds queue groups to the member list until it has the given number. It returns the new
@@ -15,7 +15,7 @@ import (
 //
 // The group's log begins with the current raft ids of the group's brokers. The callback reports whether a
 // broker is reachable. Unreachable brokers get a replica only as a last resort, and drained ones after them.
-func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
+func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
 	if groups < len(m.Groups) {
 		return nil
 	}
@@ -27,7 +27,7 @@ func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *t
 	return next
 }
 
-func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Placement) {
+func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.Placement) {
 	all := sharesOf(m)
 	away := func(s *share) int {
 		if up(s.number) {
@@ -49,7 +49,7 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	// With too few replicas, the group might not survive the loss of one disk.
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.State == topology.Draining && !b.Leaves && len(p.Brokers) < int(m.Replicas) {
+		if b.State == memberlist.Draining && !b.Leaves && len(p.Brokers) < int(m.Replicas) {
 			p.Brokers = append(p.Brokers, b.Number)
 		}
 	}
@@ -77,10 +77,10 @@ func withoutBroker(brokers []uint64, number uint64) []uint64 {
 }
 
 // sharesOf returns the shares of the active brokers, ordered by broker number.
-func sharesOf(m *topology.Members) (all []*share) {
+func sharesOf(m *memberlist.Members) (all []*share) {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.State != topology.Active {
+		if b.State != memberlist.Active {
 			continue
 		}
 		s := &share{number: b.Number}
@@ -112,7 +112,7 @@ func sharesOf(m *topology.Members) (all []*share) {
 //
 // Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
 // Missing groups are added first, even during a step, because each empty replica on a new broker saves a move.
-func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
+func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *memberlist.Members {
 	if next := withDefaultGroups(m, up); next != nil {
 		return next
 	}
@@ -161,7 +161,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 // withReplicasSpread moves one replica from the broker with the most replicas to the reachable broker with the
 // fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
 // the new member list, or nil if no move helps.
-func withReplicasSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
+func withReplicasSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	sources := slices.Clone(active)
 	base.SortStable(sources, func(a, b *share) int { return byReplicas(b, a) })
 	destinations := slices.DeleteFunc(slices.Clone(active), func(s *share) bool { return !up(s.number) })
@@ -185,19 +185,19 @@ func withReplicasSpread(m *topology.Members, active []*share, up func(uint64) bo
 // shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
 // destination broker is lost or draining, or if an operator has lowered the number of replicas. An
 // operator can thus cancel a step that is stuck.
-func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
+func shouldReverse(m *memberlist.Members, p memberlist.Placement, lost func(number uint64) bool) bool {
 	return len(p.Brokers) > max(len(p.Before), int(m.Replicas)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
-		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
+		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == memberlist.Draining)
 	})
 }
 
 // PredictBalanced returns the member list as it will be after rebalancing. It treats joining brokers
 // as active. It also returns the number of steps that remain, including any step in progress.
-func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
+func PredictBalanced(m *memberlist.Members, up func(number uint64) bool) (then *memberlist.Members, steps int) {
 	next := m.NextVersion()
 	for i := range next.Brokers {
-		if b := &next.Brokers[i]; b.State == topology.Joining {
-			b.State = topology.Active
+		if b := &next.Brokers[i]; b.State == memberlist.Joining {
+			b.State = memberlist.Active
 		}
 	}
 	for ; next != nil; next = Rebalance(then, up, func(uint64) bool { return false }) {
@@ -214,7 +214,7 @@ func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *to
 
 // wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the
 // current placement stays.
-func wantedReplicas(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
+func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
@@ -259,7 +259,7 @@ func wantedReplicas(m *topology.Members, active []*share, brokers []uint64, up f
 
 // worstPlaced returns the active broker that should be the first to give up its replica of a group, or nil if none
 // of the group's brokers is active. In the group's fullest zone, it is the last broker with the most replicas.
-func worstPlaced(m *topology.Members, active []*share, brokers []uint64) (worst *share) {
+func worstPlaced(m *memberlist.Members, active []*share, brokers []uint64) (worst *share) {
 	compare := byZoneThenReplicas(m, brokers)
 	for _, number := range brokers {
 		i := slices.IndexFunc(active, func(s *share) bool { return s.number == number })
@@ -283,19 +283,19 @@ func IsMajority[T any](brokers []T, up func(T) bool) bool {
 
 // removeDrained marks one leaving broker as removed, once that broker holds no queue group. It
 // returns the new member list, or nil if no broker can be removed.
-func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
+func removeDrained(m *memberlist.Members, up func(uint64) bool) *memberlist.Members {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		hasReplica := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
-		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasReplica) {
+		hasReplica := func(p memberlist.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
+		if b.State != memberlist.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasReplica) {
 			continue
 		}
 		next := m.NextVersion()
-		next.Brokers[i].State = topology.Removed
+		next.Brokers[i].State = memberlist.Removed
 		all := &next.Groups[0]
 		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
 		// A joining broker has no vote yet.
-		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == topology.Joining })
+		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == memberlist.Joining })
 		if IsMajority(voters, up) {
 			return next
 		}
@@ -315,7 +315,7 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 // groupToRebalance returns a group that has a replica on the source broker and none on the destination
 // broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
 // It skips groups that the move would spread worse over the zones.
-func groupToRebalance(m *topology.Members, from, to *share) (found int) {
+func groupToRebalance(m *memberlist.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
 		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
@@ -334,13 +334,13 @@ func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	return found
 }
 
-func withReplicaReassigned(m *topology.Members, g int, from, to *share) *topology.Members {
+func withReplicaReassigned(m *memberlist.Members, g int, from, to *share) *memberlist.Members {
 	brokers := slices.Clone(m.Groups[g].Brokers)
 	brokers[slices.Index(brokers, from.number)] = to.number
 	return withPlacement(m, g, brokers)
 }
 
-func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
+func withPlacement(m *memberlist.Members, g int, to []uint64) *memberlist.Members {
 	next := m.NextVersion()
 	p := &next.Groups[g]
 	p.Before, p.Brokers = p.Brokers, to

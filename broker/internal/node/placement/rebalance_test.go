@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // everybody reports every broker as reachable.
@@ -16,7 +16,7 @@ func everybody(uint64) bool { return true }
 func nobody(uint64) bool { return false }
 
 // settle rebalances until no group needs to change. It marks each step as complete at once.
-func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topology.Members, int) {
+func settle(t interface{ Fatalf(string, ...any) }, m *memberlist.Members) (*memberlist.Members, int) {
 	for moves := 0; ; moves++ {
 		next := Rebalance(m, everybody, nobody)
 		if next == nil {
@@ -55,7 +55,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 			active := sharesOf(m)
 			switch rapid.IntRange(0, 2).Draw(t, "change") {
 			case 0:
-				next.Brokers = append(next.Brokers, topology.Member{Number: next.Next, Name: string(rune('a' + next.Next)), State: topology.Active, RaftIDs: []uint64{next.Next}})
+				next.Brokers = append(next.Brokers, memberlist.Member{Number: next.Next, Name: string(rune('a' + next.Next)), State: memberlist.Active, RaftIDs: []uint64{next.Next}})
 				next.Groups[0].Brokers = append(slices.Clone(next.Groups[0].Brokers), next.Next)
 				next.Next++
 			case 1:
@@ -63,7 +63,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 					continue
 				}
 				b := next.Member(rapid.SampledFrom(active).Draw(t, "drains").number)
-				b.State, b.Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
+				b.State, b.Leaves = memberlist.Draining, rapid.Bool().Draw(t, "leaves")
 			case 2:
 				next.Replicas = rapid.Uint64Range(1, 5).Draw(t, "copies")
 			}
@@ -72,7 +72,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 			for g, p := range m.Groups[1:] {
 				has := 0
 				for _, number := range p.Brokers {
-					if b := m.Member(number); b.State == topology.Active {
+					if b := m.Member(number); b.State == memberlist.Active {
 						has++
 					} else if b.Leaves {
 						t.Fatalf("group %d stays on %s, although that broker is leaving", g+1, b.Name)
@@ -83,7 +83,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 				}
 			}
 			for _, b := range m.Brokers {
-				if b.Leaves && (b.State != topology.Removed || slices.Contains(m.Groups[0].Brokers, b.Number)) {
+				if b.Leaves && (b.State != memberlist.Removed || slices.Contains(m.Groups[0].Brokers, b.Number)) {
 					t.Fatalf("%s is still a member, want it removed", b.Name)
 				}
 			}
@@ -107,7 +107,7 @@ func spread(all []*share, of func(*share) int) int {
 // An unreachable broker gets no new replicas and keeps its existing replicas.
 func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	m := FoundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
-	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
+	m.Brokers = append(m.Brokers, memberlist.Member{Number: 4, Name: "b4", State: memberlist.Active, RaftIDs: []uint64{4}})
 	m.Next = 5
 	if next := Rebalance(m, func(n uint64) bool { return n != 4 }, nobody); next != nil {
 		t.Errorf("with b4 unreachable, the groups moved to %+v, want no change", next.Groups)
@@ -207,7 +207,7 @@ func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
 		m := FoundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Replicas: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()
 		m.Cluster, m.Replicas = 1, rapid.Uint64Range(1, 5).Draw(t, "replicas wanted")
-		m.Brokers[0].State, m.Brokers[0].Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
+		m.Brokers[0].State, m.Brokers[0].Leaves = memberlist.Draining, rapid.Bool().Draw(t, "leaves")
 		away := rapid.Uint64Range(0, 5).Draw(t, "away")
 		up := func(number uint64) bool { return number != away }
 		if next := Rebalance(m, up, nobody); next != nil && rapid.Bool().Draw(t, "under way") {

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -37,7 +37,7 @@ func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
 	isSwitching := members.IsSwitching()
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		keepsAll := b.State == topology.Standby || (isSwitching && b.Serves() && !b.Leaves)
+		keepsAll := b.State == memberlist.Standby || (isSwitching && b.Serves() && !b.Leaves)
 		if keepsAll && int(g) < len(members.Groups) && !slices.Contains(members.Groups[g].Brokers, b.Number) {
 			ids = append(ids, b.RaftID())
 		}
@@ -52,15 +52,15 @@ func (m *Layout) DistantIDs(raft replicate.Members) []uint64 {
 
 // JoinStandby is like Join, for a standby. If a standby of that name has lost its data, the new one replaces it
 // at once. That is safe, because no vote and no confirm relies on a standby's data.
-func JoinStandby(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
+func JoinStandby(m *memberlist.Members, name, address string, identity uint64) (*memberlist.Members, error) {
 	before := *m
 	before.Brokers = slices.Clone(m.Brokers)
-	if b := before.Named(name); b != nil && b.State == topology.Standby && b.RaftID() != JoinedID(identity) {
-		b.State = topology.Removed
+	if b := before.Named(name); b != nil && b.State == memberlist.Standby && b.RaftID() != JoinedID(identity) {
+		b.State = memberlist.Removed
 	}
 	next, err := Join(&before, name, address, identity)
 	if next != nil {
-		next.Named(name).State = topology.Standby
+		next.Named(name).State = memberlist.Standby
 		next.Groups[0] = m.Groups[0] // It gets no vote in the topology.
 	}
 	return next, err

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // ErrLost stops a broker if its cluster lost the majority and was then recovered from the data of
@@ -14,7 +14,7 @@ var ErrLost = errors.New("this broker's cluster has lost most of its brokers, an
 
 // Survivor returns the member list of a new cluster that is founded on this broker's data. All other
 // brokers are marked as lost. address is this broker's backbone address; "" keeps the previous one.
-func (m *Layout) Survivor(address string) (*topology.Members, error) {
+func (m *Layout) Survivor(address string) (*memberlist.Members, error) {
 	known := m.Members()
 	next := known.NextVersion()
 	next.Cluster, next.Founders = base.RandomID(), []string{m.self}
@@ -23,11 +23,11 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 		b := &next.Brokers[i]
 		b.Switches = false
 		switch {
-		case b.State == topology.Removed:
+		case b.State == memberlist.Removed:
 		case b.Name != m.self:
-			b.State, b.Leaves, b.Lost = topology.Removed, false, true
+			b.State, b.Leaves, b.Lost = memberlist.Removed, false, true
 		default:
-			own, b.State, b.Leaves = b.Number, topology.Active, false
+			own, b.State, b.Leaves = b.Number, memberlist.Active, false
 			if address != "" {
 				b.Backbone = address
 			}
@@ -40,7 +40,7 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 		}
 	}
 	for g := range next.Groups {
-		next.Groups[g] = topology.Placement{Brokers: []uint64{own}, Founders: []uint64{m.id}}
+		next.Groups[g] = memberlist.Placement{Brokers: []uint64{own}, Founders: []uint64{m.id}}
 	}
 	return next, nil
 }

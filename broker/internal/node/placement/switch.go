@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // A planned switch of sites is a series of ordinary changes of raft's members, so it loses nothing:
@@ -18,21 +18,21 @@ import (
 //  4. The marked brokers become standbys, lose their vote in the topology, and start again.
 
 // BeginSwitch returns the member list with which a switch begins, or nil if one is under way.
-func BeginSwitch(m *topology.Members) (*topology.Members, error) {
+func BeginSwitch(m *memberlist.Members) (*memberlist.Members, error) {
 	if m.IsSwitching() {
 		return nil, nil
 	}
-	if slices.ContainsFunc(m.Groups, func(p topology.Placement) bool { return len(p.Before) > 0 }) {
+	if slices.ContainsFunc(m.Groups, func(p memberlist.Placement) bool { return len(p.Before) > 0 }) {
 		return nil, errors.New("replicas are moving between brokers: try again when they have arrived")
 	}
 	next, hasStandby := m.NextVersion(), false
 	for i := range next.Brokers {
 		b := &next.Brokers[i]
-		if b.State == topology.Joining || b.State == topology.Draining {
+		if b.State == memberlist.Joining || b.State == memberlist.Draining {
 			return nil, fmt.Errorf("%s is %s: let that end first, or undo it", b.Name, b.State)
 		}
-		b.Switches = b.State != topology.Removed
-		hasStandby = hasStandby || b.State == topology.Standby
+		b.Switches = b.State != memberlist.Removed
+		hasStandby = hasStandby || b.State == memberlist.Standby
 	}
 	if !hasStandby {
 		return nil, errors.New("the cluster has no standby: start one with mirrormq serve --standby --join")
@@ -42,13 +42,13 @@ func BeginSwitch(m *topology.Members) (*topology.Members, error) {
 
 // WithStandbyJoining returns the member list in which a marked standby joins the active brokers, or nil if the named
 // broker is no marked standby.
-func WithStandbyJoining(m *topology.Members, name string) *topology.Members {
+func WithStandbyJoining(m *memberlist.Members, name string) *memberlist.Members {
 	next := m.NextVersion()
 	b := next.Named(name)
-	if b == nil || b.State != topology.Standby || !b.Switches {
+	if b == nil || b.State != memberlist.Standby || !b.Switches {
 		return nil
 	}
-	b.State, b.Switches = topology.Joining, false
+	b.State, b.Switches = memberlist.Joining, false
 	all := &next.Groups[0]
 	all.Brokers = append(slices.Clone(all.Brokers), b.Number)
 	return next
@@ -56,35 +56,35 @@ func WithStandbyJoining(m *topology.Members, name string) *topology.Members {
 
 // nextOfSwitch returns the member list after step 3 or 4, or nil while the new site is not ready.
 // REQUIRES: no group is being rebalanced.
-func nextOfSwitch(m *topology.Members, up func(number uint64) bool) *topology.Members {
+func nextOfSwitch(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
 	next := m.NextVersion()
-	var former []*topology.Member
+	var former []*memberlist.Member
 	for i := range next.Brokers {
 		switch b := &next.Brokers[i]; {
-		case b.State == topology.Joining, b.State == topology.Standby && b.Switches:
+		case b.State == memberlist.Joining, b.State == memberlist.Standby && b.Switches:
 			return nil
 		case b.Serves() && b.Switches:
-			b.State = topology.Draining
+			b.State = memberlist.Draining
 			former = append(former, b)
-		case b.State == topology.Active && !up(b.Number):
+		case b.State == memberlist.Active && !up(b.Number):
 			return nil
 		}
 	}
 	if len(sharesOf(next)) == 0 { // An operator has removed the new site.
-		endSwitch(former, topology.Active)
+		endSwitch(former, memberlist.Active)
 		return next
 	}
 	if placeAtNewSite(next, up) {
 		return next
 	}
-	endSwitch(former, topology.Standby)
+	endSwitch(former, memberlist.Standby)
 	all := &next.Groups[0]
 	all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return !next.Member(number).Serves() })
 	return next
 }
 
 // placeAtNewSite moves the groups that have a marked broker, and reports whether there are any.
-func placeAtNewSite(m *topology.Members, up func(number uint64) bool) (moves bool) {
+func placeAtNewSite(m *memberlist.Members, up func(number uint64) bool) (moves bool) {
 	isMarked := func(number uint64) bool { return m.Member(number).Switches }
 	for g := 1; g < len(m.Groups); g++ {
 		if p := &m.Groups[g]; slices.ContainsFunc(p.Brokers, isMarked) {
@@ -97,7 +97,7 @@ func placeAtNewSite(m *topology.Members, up func(number uint64) bool) (moves boo
 	return moves
 }
 
-func endSwitch(former []*topology.Member, state topology.MemberState) {
+func endSwitch(former []*memberlist.Member, state memberlist.MemberState) {
 	for _, b := range former {
 		b.Switches = false
 		if !b.Leaves {

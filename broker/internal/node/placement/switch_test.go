@@ -4,11 +4,11 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-func withStandby(t *testing.T) *topology.Members {
+func withStandby(t *testing.T) *memberlist.Members {
 	m := FoundingMembers(LayoutConfig{Cluster: []string{"b1", "b2", "b3"}}, 1).NextVersion()
 	m.Cluster = 1
 	m, err := JoinStandby(m, "s1", "s1:6222", 7)
@@ -23,7 +23,7 @@ func TestAStandbyWithoutItsDataReplacesItself(t *testing.T) {
 	}
 	next, err := JoinStandby(m, "s1", "s1:6222", 8)
 	testsupport.Must(t, err)
-	if !next.Valid() || next.Member(4).State != topology.Removed || next.Named("s1").State != topology.Standby {
+	if !next.Valid() || next.Member(4).State != memberlist.Removed || next.Named("s1").State != memberlist.Standby {
 		t.Errorf("the members are %+v, want a new standby in place of the old one", next.Brokers)
 	}
 	if _, err := JoinStandby(m, "b1", "s2:6222", 9); !errors.Is(err, ErrNameTaken) {

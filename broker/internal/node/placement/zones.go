@@ -6,7 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // A zone is a set of brokers that may fail together. Each broker writes its own zone into the member list,
@@ -15,7 +15,7 @@ import (
 
 // WithZone returns the member list in which the broker with the given raft id has the given zone, or
 // nil if nothing changes. It returns ErrNoMember for an unknown id.
-func WithZone(m *topology.Members, id uint64, zone string) (*topology.Members, error) {
+func WithZone(m *memberlist.Members, id uint64, zone string) (*memberlist.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)
 	switch {
@@ -29,8 +29,8 @@ func WithZone(m *topology.Members, id uint64, zone string) (*topology.Members, e
 }
 
 // hasZones reports whether any current broker has a zone.
-func hasZones(m *topology.Members) bool {
-	return slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Zone != "" && b.Serves() })
+func hasZones(m *memberlist.Members) bool {
+	return slices.ContainsFunc(m.Brokers, func(b memberlist.Member) bool { return b.Zone != "" && b.Serves() })
 }
 
 const (
@@ -43,7 +43,7 @@ const (
 
 // zoneCost rates a broker as the place for a replica of a group whose other replicas are on the given brokers.
 // Lower is better. All brokers cost the same in a cluster without zones.
-func zoneCost(m *topology.Members, brokers []uint64, number uint64) (cost int) {
+func zoneCost(m *memberlist.Members, brokers []uint64, number uint64) (cost int) {
 	zone := m.Member(number).Zone
 	if zone == "" {
 		return unknownZoneCost
@@ -58,12 +58,12 @@ func zoneCost(m *topology.Members, brokers []uint64, number uint64) (cost int) {
 
 // zoneGain returns how much a group's cost falls if one of its replicas moves. Steps that spread a group over
 // zones have a gain, and steps that even out the shares have no loss. So they never undo each other.
-func zoneGain(m *topology.Members, brokers []uint64, from, to uint64) int {
+func zoneGain(m *memberlist.Members, brokers []uint64, from, to uint64) int {
 	return zoneCost(m, brokers, from) - zoneCost(m, withoutBroker(brokers, from), to)
 }
 
 // byZoneThenReplicas orders brokers as places for a replica beside those on the given brokers, the best first.
-func byZoneThenReplicas(m *topology.Members, brokers []uint64) func(a, b *share) int {
+func byZoneThenReplicas(m *memberlist.Members, brokers []uint64) func(a, b *share) int {
 	return func(a, b *share) int {
 		return cmp.Or(cmp.Compare(zoneCost(m, brokers, a.number), zoneCost(m, brokers, b.number)), byReplicas(a, b))
 	}
@@ -72,7 +72,7 @@ func byZoneThenReplicas(m *topology.Members, brokers []uint64) func(a, b *share)
 // withZonesSpread moves one replica to a zone that has at least two replicas fewer of its group. It returns the
 // new member list, or nil if there is no such step. It skips pinned groups, and groups with an unreachable
 // broker: a step that can't finish would hold up all others.
-func withZonesSpread(m *topology.Members, active []*share, up func(uint64) bool) *topology.Members {
+func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
 		from := worstPlaced(m, active, brokers)
@@ -93,7 +93,7 @@ func withZonesSpread(m *topology.Members, active []*share, up func(uint64) bool)
 // ZoneRisks returns the zones whose loss would leave a group without a majority, ordered by name. It goes by
 // the placement, not by which brokers run. A group that is being rebalanced must be safe in both its old and
 // its new placement. A single broker has nothing to spread, and gets no warning.
-func ZoneRisks(m *topology.Members) (risks []apitypes.ZoneRisk) {
+func ZoneRisks(m *memberlist.Members) (risks []apitypes.ZoneRisk) {
 	if m == nil || !hasZones(m) || len(m.Groups[0].Brokers) == 1 {
 		return nil
 	}
@@ -112,10 +112,10 @@ func ZoneRisks(m *topology.Members) (risks []apitypes.ZoneRisk) {
 }
 
 // vitalZones returns the zones that have at least half of the given brokers' votes, in any order.
-func vitalZones(m *topology.Members, brokers []uint64) (zones []string) {
+func vitalZones(m *memberlist.Members, brokers []uint64) (zones []string) {
 	votes, total := make(map[string]int), 0
 	for _, number := range brokers {
-		if b := m.Member(number); b.State != topology.Joining {
+		if b := m.Member(number); b.State != memberlist.Joining {
 			votes[b.Zone]++
 			total++
 		}

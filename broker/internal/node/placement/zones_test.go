@@ -8,11 +8,11 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // foundedIn returns a new cluster with one broker for each letter. The letter is its zone, and "-" is none.
-func foundedIn(zones string, groups int) *topology.Members {
+func foundedIn(zones string, groups int) *memberlist.Members {
 	var names []string
 	for i := range zones {
 		names = append(names, fmt.Sprint("b", i+1))
@@ -25,16 +25,16 @@ func foundedIn(zones string, groups int) *topology.Members {
 	return m
 }
 
-func withBrokerIn(m *topology.Members, zone string) *topology.Members {
+func withBrokerIn(m *memberlist.Members, zone string) *memberlist.Members {
 	next, n := m.NextVersion(), m.Next
-	next.Brokers = append(next.Brokers, topology.Member{Number: n, Name: fmt.Sprint("b", n), State: topology.Active, RaftIDs: []uint64{n}, Zone: zone})
+	next.Brokers = append(next.Brokers, memberlist.Member{Number: n, Name: fmt.Sprint("b", n), State: memberlist.Active, RaftIDs: []uint64{n}, Zone: zone})
 	next.Groups[0].Brokers = append(slices.Clone(next.Groups[0].Brokers), n)
 	next.Next++
 	return next
 }
 
 // expectZonesSpread checks that no group could be spread better, and that a zone's brokers have even shares.
-func expectZonesSpread(t *rapid.T, m *topology.Members) {
+func expectZonesSpread(t *rapid.T, m *memberlist.Members) {
 	active := sharesOf(m)
 	for g, p := range m.Groups[1:] {
 		replicas, most := make(map[string]int), 0
@@ -93,7 +93,7 @@ func TestCopiesAreSpreadOverZonesAfterEveryChange(t *testing.T) {
 func TestNoStepMakesAGroupDependOnOneZone(t *testing.T) {
 	safe, _ := settle(t, foundedIn("aaabbbcc", 12))
 	draining, _ := Drain(safe, "b7", false)
-	for name, m := range map[string]*topology.Members{
+	for name, m := range map[string]*memberlist.Members{
 		"a join":                 withBrokerIn(safe, "a"),
 		"a join before its zone": withBrokerIn(safe, ""),
 		"a drain":                draining,

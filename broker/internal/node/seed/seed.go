@@ -8,7 +8,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Topology is this broker's replica of the topology. metadata.Store documents the methods.
@@ -25,8 +27,8 @@ type Seeder struct {
 
 // Config describes the user and the vhost that replace guest and "/".
 type Config struct {
-	User       *topology.User // nil for none
-	Permission topology.Permission
+	User       *users.User // nil for none
+	Permission users.Permission
 	// KeepGuest keeps the user guest, and KeepRoot keeps the vhost "/".
 	KeepGuest, KeepRoot bool
 }
@@ -43,8 +45,8 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 	var untouched, hasVhost bool
 	vhost := s.Permission.Vhost
 	sd.Topology.View(func(t *topology.State) {
-		users := t.Users()
-		untouched = len(users) == 1 && users[0].SameHash(topology.New().User(topology.Guest))
+		all := t.Users().All()
+		untouched = len(all) == 1 && all[0].SameHash(topology.New().Users().Named(users.Guest))
 		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
 			untouched = false // The definitions have given guest the same password again.
 		}
@@ -54,15 +56,15 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 	if !untouched {
 		return false, nil
 	}
-	ops := topology.AppendDeletePermission(raftgroup.TakeOps(), topology.Guest, "/")
+	ops := topology.AppendDeletePermission(raftgroup.TakeOps(), users.Guest, "/")
 	if !hasVhost {
 		ops = topology.AppendPutVhost(ops, topology.Vhost{Name: vhost, Description: "Default virtual host"})
 	}
 	if s.User != nil {
 		ops = topology.AppendPutPermission(topology.AppendPutUser(ops, *s.User), s.Permission)
 	}
-	if !s.KeepGuest && (s.User == nil || s.User.Name != topology.Guest) {
-		ops = topology.AppendDeleteUser(topology.AppendPutUser(ops, topology.LockedGuest()), topology.Guest)
+	if !s.KeepGuest && (s.User == nil || s.User.Name != users.Guest) {
+		ops = topology.AppendDeleteUser(topology.AppendPutUser(ops, users.LockedGuest()), users.Guest)
 	}
 	if !s.KeepRoot {
 		ops = topology.AppendDeleteVhost(ops, "/")
@@ -79,7 +81,7 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 // rootIsUsed reports whether the vhost "/" has queues, exchanges or policies that a user created.
 func rootIsUsed(t *topology.State) bool {
 	return len(t.Queues("/")) > 0 || len(t.Exchanges("/")) > len(topology.New().Exchanges("/")) ||
-		slices.ContainsFunc(t.Policies(), func(p topology.Policy) bool { return p.Vhost == "/" })
+		slices.ContainsFunc(t.Policies(), func(p policies.Policy) bool { return p.Vhost == "/" })
 }
 
 // DropLockedGuest deletes the user guest if Seed locked it but could not delete it, and there is
@@ -87,11 +89,11 @@ func rootIsUsed(t *topology.State) bool {
 // It logs a warning if the locked guest is the only user.
 func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
 	var locked, alone bool
-	sd.Topology.View(func(t *topology.State) { locked, alone = t.GuestIsLocked(), len(t.Users()) == 1 })
+	sd.Topology.View(func(t *topology.State) { locked, alone = t.Users().GuestIsLocked(), len(t.Users().All()) == 1 })
 	if locked && alone {
 		sd.Logger.Warn("no user can log in: add users to the definitions, or run mirrormq rabbitmqctl add_user on this machine")
 	} else if locked {
-		_, err = sd.Topology.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest))
+		_, err = sd.Topology.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), users.Guest))
 	}
 	return err
 }
@@ -101,21 +103,21 @@ func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
 // Several brokers of a cluster may call it at the same time.
 // REQUIRES: the local topology is up to date.
 func (sd *Seeder) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
-	users := 0
+	count := 0
 	if name == "" {
 		return false, nil
 	}
 	sd.Topology.View(func(s *topology.State) {
-		users = len(s.Users())
-		if s.User(topology.Guest) != nil {
-			users--
+		count = s.Users().Len()
+		if s.Users().Named(users.Guest) != nil {
+			count--
 		}
 	})
-	if users > 0 {
+	if count > 0 {
 		return false, nil
 	}
-	results, err := sd.Topology.Change(ctx, topology.AppendPutFirstUser(raftgroup.TakeOps(), topology.User{
-		Name: name, PasswordHash: metadata.HashPassword(password), Tags: []string{topology.Administrator},
+	results, err := sd.Topology.Change(ctx, topology.AppendPutFirstUser(raftgroup.TakeOps(), users.User{
+		Name: name, PasswordHash: metadata.HashPassword(password), Tags: []string{users.Administrator},
 	}))
 	if err != nil {
 		return false, fmt.Errorf("can't create the first administrator: %w", err)

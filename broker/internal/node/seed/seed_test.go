@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/storetest"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -14,8 +15,8 @@ func TestOnlyTheFirstSeedIsApplied(t *testing.T) {
 		seeder := Seeder{Topology: s, Logger: s.Logger}
 		for _, name := range []string{"first", "second"} {
 			made, err := seeder.Seed(t.Context(), Config{
-				User:       &topology.User{Name: name, PasswordHash: metadata.HashPassword("secret"), Tags: []string{topology.Administrator}},
-				Permission: topology.Permission{User: name, Vhost: "shop"},
+				User:       &users.User{Name: name, PasswordHash: metadata.HashPassword("secret"), Tags: []string{users.Administrator}},
+				Permission: users.Permission{User: name, Vhost: "shop"},
 			})
 			testsupport.Must(t, err)
 			if want := name == "first"; made != want {
@@ -23,7 +24,7 @@ func TestOnlyTheFirstSeedIsApplied(t *testing.T) {
 			}
 		}
 		s.View(func(state *topology.State) {
-			if users := state.Users(); len(users) != 1 || users[0].Name != "first" {
+			if users := state.Users().All(); len(users) != 1 || users[0].Name != "first" {
 				t.Errorf("the users are %v, want only the first seed's", users)
 			}
 			if vhosts := state.Vhosts(); len(vhosts) != 1 || vhosts[0].Name != "shop" {

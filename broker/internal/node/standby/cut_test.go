@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -44,7 +44,7 @@ func TestACutNeedsTwoEqualReadingsOfAllGroups(t *testing.T) {
 		},
 		"a group is added": func(b *testBroker, r reading, _ *answer) {
 			if r.Suspend > 0 {
-				b.changeMembers(func(m *topology.Members) { m.Groups = append(m.Groups, m.Groups[1]) })
+				b.changeMembers(func(m *memberlist.Members) { m.Groups = append(m.Groups, m.Groups[1]) })
 			}
 		},
 		"a leader refuses both readings": func(_ *testBroker, r reading, a *answer) { refuseIf(r.Suspend > 0 || r.Proves, a) },

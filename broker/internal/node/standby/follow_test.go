@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 func TestAStandbyAppliesOnlyUpToACutThatItsDiskHas(t *testing.T) {
@@ -83,7 +83,7 @@ func TestAStandbyStopsIfItCanNotWriteItsRecord(t *testing.T) {
 func TestASwitchRemovesTheCutBeforeTheStandbyJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startCompleteStandby(t)
-		b.changeMembers(func(m *topology.Members) { m.Named("s1").Switches = true })
+		b.changeMembers(func(m *memberlist.Members) { m.Named("s1").Switches = true })
 		synctest.Wait()
 		b.receive(4, 4)
 		if cut, applied := b.stored().Cut, b.replicas.Get(1).status().Applied.Index; cut != nil || applied != 4 || b.Layout.StandsBy() {

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
@@ -27,13 +28,13 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 // twoSites returns an active site of b1 and b2, and the standbys s1 and s2. It has one group beside the topology.
-func twoSites() *topology.Members {
-	m := &topology.Members{Version: 1, Cluster: 77, Next: 5, Replicas: 2, Groups: slices.Repeat([]topology.Placement{{Brokers: []uint64{1, 2}}}, 2)}
+func twoSites() *memberlist.Members {
+	m := &memberlist.Members{Version: 1, Cluster: 77, Next: 5, Replicas: 2, Groups: slices.Repeat([]memberlist.Placement{{Brokers: []uint64{1, 2}}}, 2)}
 	for i, name := range []string{"b1", "b2", "s1", "s2"} {
 		number := uint64(i + 1)
-		b := topology.Member{Number: number, Name: name, State: topology.Active, RaftIDs: []uint64{number}, Backbone: name + ".example:1"}
+		b := memberlist.Member{Number: number, Name: name, State: memberlist.Active, RaftIDs: []uint64{number}, Backbone: name + ".example:1"}
 		if name[0] == 's' {
-			b.State = topology.Standby
+			b.State = memberlist.Standby
 		}
 		m.Brokers = append(m.Brokers, b)
 	}
@@ -143,7 +144,7 @@ func (b *testBroker) expectCut(when string, indexes ...uint64) {
 	}
 }
 
-func (b *testBroker) changeMembers(change func(*topology.Members)) {
+func (b *testBroker) changeMembers(change func(*memberlist.Members)) {
 	next := b.Layout.Members().NextVersion()
 	change(next)
 	b.Layout.Update(next)
@@ -181,12 +182,12 @@ func (b *testBroker) Replica(g entry.GroupID) (*raftgroup.Loop, *raftgroup.Check
 	return nil, nil
 }
 
-func (b *testBroker) Loop() *raftgroup.Loop                 { return b.replicas.Get(entry.Topology).loop }
-func (b *testBroker) Node() *replicate.Node                 { return b.replicas.Get(entry.Topology).node }
-func (*testBroker) FormatLevel() uint64                     { return topology.FormatLevel }
-func (b *testBroker) AnticipateMembers(m *topology.Members) { b.Layout.Update(m) }
+func (b *testBroker) Loop() *raftgroup.Loop                   { return b.replicas.Get(entry.Topology).loop }
+func (b *testBroker) Node() *replicate.Node                   { return b.replicas.Get(entry.Topology).node }
+func (*testBroker) FormatLevel() uint64                       { return topology.FormatLevel }
+func (b *testBroker) AnticipateMembers(m *memberlist.Members) { b.Layout.Update(m) }
 
-func (b *testBroker) ChangeMembers(_ context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+func (b *testBroker) ChangeMembers(_ context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {
 	next, err := change(b.Layout.Members())
 	if next != nil {
 		b.Layout.Update(next)

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // NewRole is the error with which a broker ends to start again in another role.
@@ -125,7 +125,7 @@ func (s *Site) conclude(change func(Record) Record) error {
 }
 
 // OnTakeover implements membership.Config.OnTakeover.
-func (s *Site) OnTakeover(successor *topology.Members) {
+func (s *Site) OnTakeover(successor *memberlist.Members) {
 	takeover := successor.Takeover.Of(s.Layout.Members().Cluster)
 	if !s.Layout.StandsBy() || takeover != successor.Takeover { // After a later promotion, another site is the active one.
 		s.Life.Fail(Superseded{takeover})

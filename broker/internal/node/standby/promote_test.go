@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -25,7 +25,7 @@ func newOrphan(t *testing.T) *testBroker {
 
 func TestAPromotionIsRefusedWhileItMayLoseMore(t *testing.T) {
 	loseOther := func(b *testBroker) { b.unreachable = append(b.unreachable, "s2") }
-	activate := func(m *topology.Members) { m.Named("s1").State = topology.Active }
+	activate := func(m *memberlist.Members) { m.Named("s1").State = memberlist.Active }
 	for _, c := range []struct {
 		change func(*testBroker)
 		force  bool
@@ -81,7 +81,7 @@ func TestAfterATakeoverOnlyTheStandbysOfThatClusterRejoin(t *testing.T) {
 	}{{"s1", ours, true}, {"b1", ours, false}, {"s1", &entry.Takeover{From: 78, Earlier: ours}, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBroker(t, c.name, Record{})
-			b.OnTakeover(&topology.Members{Takeover: c.takeover})
+			b.OnTakeover(&memberlist.Members{Takeover: c.takeover})
 			r := b.stored()
 			if r.Takeover == nil || (r.Rejoin != nil) != c.rejoins || errors.As(b.Life.Failure(), new(Superseded)) == c.rejoins {
 				t.Errorf("%s records %+v and ends with %v, want it to rejoin: %v", c.name, r, b.Life.Failure(), c.rejoins)

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -26,7 +26,7 @@ type Record struct {
 	Cut   *entry.Cut      `json:"cut,omitempty"`
 	Saved []entry.GroupID `json:"saved,omitempty"`
 	// Promoted holds the members of the cluster that this standby begins at its next start.
-	Promoted *topology.Members `json:"promoted,omitempty"`
+	Promoted *memberlist.Members `json:"promoted,omitempty"`
 	// Takeover is set if another broker was promoted.
 	Takeover *entry.Takeover `json:"takeover,omitempty"`
 	// Rejoin is set too if this broker was a standby then.

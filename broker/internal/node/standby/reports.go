@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -48,10 +49,10 @@ func (s *Site) Describe() apitypes.Sites {
 	}
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		if b.State == topology.Standby {
+		if b.State == memberlist.Standby {
 			v.Standbys = append(v.Standbys, s.describe(b.Name))
 		}
-		if b.Switches && b.State != topology.Removed {
+		if b.Switches && b.State != memberlist.Removed {
 			v.Switching = append(v.Switching, b.Name)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -61,8 +61,8 @@ type topologyStore interface {
 	Loop() *raftgroup.Loop
 	Node() *replicate.Node
 	FormatLevel() uint64
-	AnticipateMembers(*topology.Members)
-	ChangeMembers(context.Context, func(*topology.Members) (*topology.Members, error)) error
+	AnticipateMembers(*memberlist.Members)
+	ChangeMembers(context.Context, func(*memberlist.Members) (*memberlist.Members, error)) error
 }
 
 // Site is one broker's part in keeping a standby site, at either of the two. It is safe for concurrent use.
@@ -144,7 +144,7 @@ type question struct {
 type answer struct {
 	Refusal string                           `json:"refusal,omitempty"`
 	Cut     *entry.Cut                       `json:"cut,omitempty"`
-	Members *topology.Members                `json:"members,omitempty"`
+	Members *memberlist.Members              `json:"members,omitempty"`
 	Ends    map[entry.GroupID]entry.Position `json:"ends,omitempty"`
 }
 

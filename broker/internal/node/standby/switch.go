@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
 // maxSwitchLag bounds a standby's lag at the beginning of a planned switch, because confirms then wait for it.
@@ -44,7 +44,7 @@ func (s *Site) joinActiveSite(ctx context.Context) error {
 	s.Logger.Info("the sites are switching: this standby becomes an active broker")
 	for s.Layout.StandsBy() {
 		brief, cancel := context.WithTimeout(ctx, answerTime)
-		_ = s.metadata.ChangeMembers(brief, func(m *topology.Members) (*topology.Members, error) { // The loop retries.
+		_ = s.metadata.ChangeMembers(brief, func(m *memberlist.Members) (*memberlist.Members, error) { // The loop retries.
 			return placement.WithStandbyJoining(m, s.Layout.Self()), nil
 		})
 		cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
@@ -65,10 +65,10 @@ func (s *stoppedStandby) await(write func(done func(error))) {
 
 // promote promotes the cut with that index of group 1, and cuts the power. It returns the group's checkpoint.
 func (s *stoppedStandby) promote(index uint64) (*queue.Machine, entry.Position) {
-	members := &topology.Members{
+	members := &memberlist.Members{
 		Version: 2, Cluster: 5, Founders: []string{"s1"}, Next: 2, Replicas: 1,
-		Brokers: []topology.Member{{Number: 1, Name: "s1", State: topology.Active, RaftIDs: []uint64{1}}},
-		Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
+		Brokers: []memberlist.Member{{Number: 1, Name: "s1", State: memberlist.Active, RaftIDs: []uint64{1}}},
+		Groups:  []memberlist.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 	}
 	cut := &entry.Cut{Positions: []entry.Position{{}, {Term: 1, Index: index}}}
 	testsupport.Must(s.t, Promote(s.data, s.log, standby.Record{Cut: cut, Saved: s.saved, Promoted: members}))

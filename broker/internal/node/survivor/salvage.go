@@ -164,7 +164,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 			}
 		}
 	}
-	return slices.DeleteFunc(known.AllQueues(), func(q *topology.Queue) bool { return !has[q.ID] })
+	return slices.DeleteFunc(known.Registry().All(), func(q *topology.Queue) bool { return !has[q.ID] })
 }
 
 func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error) {

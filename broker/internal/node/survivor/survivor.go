@@ -105,7 +105,7 @@ func (s *Survivor) readGroups() error {
 		}
 		s.Groups = append(s.Groups, g)
 	}
-	for _, q := range state.AllQueues() {
+	for _, q := range state.Registry().All() {
 		if int(q.Group) < len(s.Groups) {
 			g := &s.Groups[q.Group]
 			g.Queues = append(g.Queues, q.Name+" in "+q.Vhost)
@@ -177,7 +177,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	}
 	if last.Index == 0 {
 		var ops []byte
-		for _, q := range s.topology.AllQueues() {
+		for _, q := range s.topology.Registry().All() {
 			if q.Group == id {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q))
 			}

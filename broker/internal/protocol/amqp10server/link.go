@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -202,7 +202,7 @@ func (l *link) checkRights() (err error) {
 	switch {
 	case l.detached:
 	case l.source != "":
-		err = l.conn.Access().May(l.source, topology.Read)
+		err = l.conn.Access().May(l.source, users.Read)
 	case l.target != nil && !l.target.bySubject:
 		_, err = l.Publisher.IsRouted(l.target.exchange, l.target.key)
 	}

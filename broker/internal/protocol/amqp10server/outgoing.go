@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
@@ -123,7 +124,7 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) ([]byte, error) {
 	var applied []byte
 	mode := "move"
-	switch _, notStream := l.FindStream(spec.Queue, topology.Read); {
+	switch _, notStream := l.FindStream(spec.Queue, users.Read); {
 	case notStream == nil:
 		mode = "copy"
 		applied = l.applyFilters(source[sourceFilter], spec)

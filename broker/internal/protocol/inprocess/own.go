@@ -9,7 +9,7 @@ import (
 	"net"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -42,7 +42,7 @@ func Open(ctx context.Context, service *messaging.Service, w Work) (*Client, err
 	unique := &net.UnixAddr{Name: w.Purpose + " " + rand.Text()[:8]}
 	c, err := connect(ctx, service, out, messaging.Client{
 		Name: messaging.ConnectionName(inProcess, unique), Log: slog.New(slog.DiscardHandler),
-		User: topology.Operator, Vhost: w.Vhost, InProcess: true, Essential: true, HearsCancels: true, PromisesAll: true,
+		User: users.Operator, Vhost: w.Vhost, InProcess: true, Essential: true, HearsCancels: true, PromisesAll: true,
 		ClientID:   w.Purpose, // The broker chooses the producers' names, as for an MQTT client.
 		Properties: amqp.Table{"connection_name": w.Purpose}, CountsAs: w.CountsAs,
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -47,7 +48,7 @@ func (c *Client) checkNewSuperStream(name string, bindings []topology.Binding) e
 		if check(nil, b.Destination) != nil || b.Destination != topology.StripName(b.Destination) {
 			return amqp.PreconditionFailed("the name of partition %.40q is too long, or has a line break", b.Destination)
 		}
-		if err := c.conn.Access().May(b.Destination, topology.Configure, topology.Write); err != nil {
+		if err := c.conn.Access().May(b.Destination, users.Configure, users.Write); err != nil {
 			return err
 		}
 		if isNew && c.conn.Catalog().HasQueue(b.Destination) {
@@ -67,7 +68,7 @@ func (c *Client) DeleteSuperStream(name string) error {
 	}
 	err := c.do(nil, func() error {
 		for _, b := range bindings {
-			if err := c.conn.Access().May(b.Destination, topology.Configure); err != nil {
+			if err := c.conn.Access().May(b.Destination, users.Configure); err != nil {
 				return err
 			}
 		}

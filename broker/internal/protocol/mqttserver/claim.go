@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
@@ -84,12 +85,12 @@ func (p *predecessor) timeToLeave(alarm messaging.BlockState) time.Duration {
 }
 
 func findPredecessor(t *topology.State, vhost, client string) (predecessor, error) {
-	names, ok := t.SessionQueues(vhost, client)
+	names, ok := t.MQTT().SessionQueues(vhost, client)
 	if !ok {
 		return predecessor{}, errBorrowedQueues
 	}
-	old := predecessor{names: names, newNames: mqttstate.SessionQueues(client), own: t.QueuesNamed(vhost, names)}
-	if found := t.MQTTState(vhost).Session(client); found != nil {
+	old := predecessor{names: names, newNames: mqttstate.SessionQueues(client), own: t.MQTT().QueuesNamed(vhost, names)}
+	if found := t.MQTT().Of(vhost).Session(client); found != nil {
 		old.Session = *found
 	}
 	for _, name := range old.SharedQueues() {
@@ -104,7 +105,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 // because it sets the session's expiry.
 func (c *connection) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
-		if err := c.Access().May(q.Name, topology.Configure, topology.Read); err != nil {
+		if err := c.Access().May(q.Name, users.Configure, users.Read); err != nil {
 			return err
 		}
 	}

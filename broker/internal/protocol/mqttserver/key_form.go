@@ -22,7 +22,7 @@ const drainTime = 24 * time.Hour
 var errFormChanged = mqtt.Errorf(mqtt.Unavailable, "mqtt.dots_separate_levels or mqtt.sparkplug has changed: connect again")
 
 func (s *Server) topicKeys() (k topology.TopicKeys) {
-	s.Store.View(func(t *topology.State) { k = t.TopicKeys() })
+	s.Store.View(func(t *topology.State) { k = t.MQTT().TopicKeys() })
 	return k
 }
 

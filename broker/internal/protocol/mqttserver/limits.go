@@ -33,11 +33,11 @@ func (s *Server) checkLimit(check func(*topology.State, mqttstate.Limits) topolo
 // growthBy returns by how many bytes a message grows the retained ones. It fails unless that fits beside more bytes.
 func (s *Server) growthBy(vhost string, r *mqttstate.Retained, more int64) (growth int64, err error) {
 	err = s.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
-		growth = t.MQTTState(vhost).RetainedGrowth(r)
+		growth = t.MQTT().Of(vhost).RetainedGrowth(r)
 		if growth <= 0 {
 			return topology.OpResult{}
 		}
-		return t.CheckRetainedLimit(more+growth, l)
+		return t.MQTT().CheckRetainedLimit(more+growth, l)
 	})
 	return growth, err
 }
@@ -45,7 +45,7 @@ func (s *Server) growthBy(vhost string, r *mqttstate.Retained, more int64) (grow
 // checkRoom returns an error unless sessions of this connection's kind may grow by the given bytes.
 func (c *connection) checkRoom(growth int64) error {
 	return c.server.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
-		return t.CheckSessionLimit(c.expiry > 0, growth, l)
+		return t.MQTT().CheckSessionLimit(c.expiry > 0, growth, l)
 	})
 }
 
@@ -69,9 +69,9 @@ func (c *connection) checkQueueRoom(s *subscription) error {
 		case t.HasBinding(&binding):
 			return topology.OpResult{}
 		case s.isShared && c.expiry == 0:
-			return t.CheckSessionQueuesLimit(maxSubscriptionSize, mqttstate.WithReserve(l.Queues))
+			return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, mqttstate.WithReserve(l.Queues))
 		}
-		return t.CheckSessionQueuesLimit(maxSubscriptionSize, l.Queues)
+		return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, l.Queues)
 	})
 }
 

@@ -154,7 +154,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 func (s *Server) isWholeName(name, prefix string) (is bool) {
 	s.Store.View(func(t *topology.State) {
 		_, isVhost := t.Vhost(prefix)
-		is = !isVhost && t.User(name) != nil
+		is = !isVhost && t.Users().Named(name) != nil
 	})
 	return is || s.IgnoresColons
 }
@@ -162,7 +162,7 @@ func (s *Server) isWholeName(name, prefix string) (is bool) {
 // mapped looks a key up in a global parameter that maps keys to vhosts.
 func (s *Server) mapped(parameter, key, missing string) string {
 	var value string
-	s.Store.View(func(t *topology.State) { value = t.GlobalParameter(parameter) })
+	s.Store.View(func(t *topology.State) { value = t.Parameters().Global(parameter) })
 	var vhosts map[string]string
 	if value == "" || json.Unmarshal([]byte(value), &vhosts) != nil || vhosts[key] == "" {
 		return missing

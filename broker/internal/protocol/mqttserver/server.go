@@ -96,7 +96,7 @@ func (s *Server) Figures() (f figures.MQTT) {
 		Sessions: u.Sessions, SessionBytes: u.SessionBytes, Retained: u.Retained, RetainedBytes: u.RetainedBytes,
 		MaxBytes: limits.Sessions, MaxRetainedBytes: limits.Retained, MaxQueueBytes: limits.Queues,
 	}
-	s.Store.View(func(t *topology.State) { f.QueueBytes = t.SessionQueuesSize() })
+	s.Store.View(func(t *topology.State) { f.QueueBytes = t.MQTT().SessionQueuesSize() })
 	for reason := range f.Dropped {
 		f.Dropped[reason] = s.dropped[reason].Load()
 	}

@@ -71,7 +71,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 //   - A subscription's queue was deleted. The session counts as absent, so that the client subscribes again.
 func (c *connection) resume(ctx context.Context, session *mqttstate.Session, present bool) (bool, error) {
 	var queues []*topology.Queue
-	c.server.Store.View(func(t *topology.State) { queues = t.QueuesNamed(c.vhost, c.queues) })
+	c.server.Store.View(func(t *topology.State) { queues = t.MQTT().QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
 	c.persistent = c.expiry > 0 || present || len(queues) > 0
 	if !present && len(queues) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -114,7 +115,7 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 
 // replace starts a subscription, and ends the former one with its filter, which may be nil.
 func (c *connection) replace(ctx context.Context, old, s *subscription) error {
-	if err := c.Access().May(s.queue(), topology.Configure, topology.Write, topology.Read); err != nil {
+	if err := c.Access().May(s.queue(), users.Configure, users.Write, users.Read); err != nil {
 		return err
 	}
 	if err := c.Access().MayBind(c.server.Exchange, s.key); err != nil {

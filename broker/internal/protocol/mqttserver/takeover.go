@@ -179,8 +179,8 @@ func (t *takeover) deleteOldQueues(ctx context.Context) error {
 	c := t.conn
 	var own []*topology.Queue
 	c.server.Store.View(func(state *topology.State) {
-		if now := state.MQTTState(c.vhost).Session(c.client); now != nil && now.Holder.ID == c.holder {
-			own = state.QueuesNamed(c.vhost, t.old.names)
+		if now := state.MQTT().Of(c.vhost).Session(c.client); now != nil && now.Holder.ID == c.holder {
+			own = state.MQTT().QueuesNamed(c.vhost, t.old.names)
 		}
 	})
 	return c.server.Sessions.DeleteQueues(ctx, c.vhost, own, t.old.SharedQueues())

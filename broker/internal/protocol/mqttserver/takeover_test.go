@@ -99,7 +99,7 @@ func TestAReplacedConnectionRetainsNothing(t *testing.T) {
 	former, holder := u.begin(false).conn.holder, u.begin(false).conn.holder
 	for _, by := range []uint64{former, holder} {
 		u.apply(retainAs(nil, "/", "c", by, &mqttstate.Retained{Key: "k", Message: []byte("m")}))
-		if retained := u.store.state.MQTTState("/").RetainedAt("k") != nil; retained != (by == holder) {
+		if retained := u.store.state.MQTT().Of("/").RetainedAt("k") != nil; retained != (by == holder) {
 			t.Fatalf("connection %d has retained a message: %t, want that only of the holder %d", by, retained, holder)
 		}
 	}

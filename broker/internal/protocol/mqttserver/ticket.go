@@ -41,7 +41,7 @@ func (t *ticket) appendFence(dst []byte) []byte {
 }
 
 func (t *ticket) ask(question func(*mqttstate.Tickets, uint64, uint64) bool) (yes bool) {
-	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTTState(t.vhost).Tickets(), t.holder, t.number) })
+	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTT().Of(t.vhost).Tickets(), t.holder, t.number) })
 	return yes
 }
 
@@ -100,7 +100,7 @@ func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused 
 // if this broker has since caught up from a checkpoint, because checkpoints hold no tickets.
 func (t *ticket) replaced(key string) (former *mqttstate.Retained) {
 	t.server.Store.View(func(state *topology.State) {
-		if m, known := state.MQTTState(t.vhost).Tickets().Replaced(t.holder, t.number, key); known {
+		if m, known := state.MQTT().Of(t.vhost).Tickets().Replaced(t.holder, t.number, key); known {
 			former = cmp.Or(m, &mqttstate.Retained{Key: key})
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -139,8 +140,8 @@ func (s *Server) checkWill(w *will, client string) (err error) {
 	}
 	s.Store.View(func(t *topology.State) {
 		refusal := cmp.Or(
-			t.CheckAccess(w.user, w.vhost, topology.Write, topology.ExchangeKind, w.exchange),
-			t.CheckClientTopics(w.user, client, topology.Write, t.Exchange(w.vhost, w.exchange), string(w.key)),
+			t.CheckAccess(w.user, w.vhost, users.Write, topology.ExchangeKind, w.exchange),
+			t.CheckClientTopics(w.user, client, users.Write, t.Exchange(w.vhost, w.exchange), string(w.key)),
 		)
 		if refusal != nil {
 			err = refusal

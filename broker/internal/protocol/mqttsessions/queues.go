@@ -20,12 +20,12 @@ func (r *Registry) DeleteQueues(ctx context.Context, vhost string, own []*topolo
 	var marks []byte // They let a migration delete the queues' twins.
 	r.config.Store.View(func(t *topology.State) {
 		for _, name := range shared {
-			if q := t.Queue(vhost, name); q != nil && !t.HasSession(q) {
+			if q := t.Queue(vhost, name); q != nil && !t.MQTT().HasSession(q) {
 				unshared = append(unshared, q)
 			}
 		}
 		for _, q := range slices.Concat(own, unshared) {
-			marks = t.AppendMarkEnded(marks, q)
+			marks = t.Migration().AppendMarkEnded(marks, q)
 		}
 	})
 	if len(own)+len(unshared) == 0 {

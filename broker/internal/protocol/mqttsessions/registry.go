@@ -55,7 +55,7 @@ func New(config Config) *Registry {
 
 // Session returns a client's session as far as this broker knows it, or nil.
 func (r *Registry) Session(vhost, client string) (found *mqttstate.Session) {
-	r.config.Store.View(func(t *topology.State) { found = t.MQTTState(vhost).Session(client) })
+	r.config.Store.View(func(t *topology.State) { found = t.MQTT().Of(vhost).Session(client) })
 	return found
 }
 
@@ -67,7 +67,7 @@ func (r *Registry) Holds(vhost, client string, holder uint64) bool {
 
 // Usage counts the sessions and the retained messages of all vhosts.
 func (r *Registry) Usage() (u mqttstate.Usage) {
-	r.config.Store.View(func(t *topology.State) { u = t.MQTTUsage() })
+	r.config.Store.View(func(t *topology.State) { u = t.MQTT().Usage() })
 	return u
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -62,7 +63,7 @@ func (ch *channel) lost() {
 	})
 }
 
-func (ch *channel) endIfRefused(action topology.Action) {
+func (ch *channel) endIfRefused(action users.Action) {
 	if codeOf(ch.conn.Access().May(ch.stream.Name, action)) == proto.AccessRefused {
 		ch.lost()
 	}

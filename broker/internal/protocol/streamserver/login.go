@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -155,9 +155,9 @@ func (c *connection) renew(ctx context.Context) {
 		return
 	}
 	for _, p := range base.InKeyOrder(c.publishers) {
-		p.endIfRefused(topology.Write)
+		p.endIfRefused(users.Write)
 	}
 	for _, s := range base.InKeyOrder(c.subscriptions) {
-		s.endIfRefused(topology.Read)
+		s.endIfRefused(users.Read)
 	}
 }

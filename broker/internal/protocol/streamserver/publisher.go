@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -45,7 +46,7 @@ const (
 const maxKeptEntries = 1024
 
 func (c *connection) declarePublisher(ctx context.Context, r *proto.Request) error {
-	q, err := c.find(ctx, r.Stream, topology.Write)
+	q, err := c.find(ctx, r.Stream, users.Write)
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (p *publisher) check(size int) error {
 	if limit := p.conn.server.MaxMessage; size > limit+aroundBody {
 		return amqp.PreconditionFailed("message size %d is larger than configured max size %d", size, limit)
 	}
-	_, err := p.FindStream(p.stream.Name, topology.Write)
+	_, err := p.FindStream(p.stream.Name, users.Write)
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -45,9 +46,9 @@ func (c *connection) ask(ctx context.Context, q *topology.Queue, name string) (i
 
 // findToTrack returns a stream that the user may read or write.
 func (c *connection) findToTrack(ctx context.Context, name string) (*topology.Queue, error) {
-	q, err := c.find(ctx, name, topology.Read)
-	if codeOf(err) == proto.AccessRefused && c.Access().May(name, topology.Write) == nil {
-		return c.find(ctx, name, topology.Write)
+	q, err := c.find(ctx, name, users.Read)
+	if codeOf(err) == proto.AccessRefused && c.Access().May(name, users.Write) == nil {
+		return c.find(ctx, name, users.Write)
 	}
 	return q, err
 }
@@ -81,7 +82,7 @@ func (c *connection) querySequence(ctx context.Context, r *proto.Request) error 
 
 func (c *connection) queryOffset(ctx context.Context, r *proto.Request) error {
 	var info messaging.StreamInfo
-	q, err := c.find(ctx, r.Stream, topology.Read)
+	q, err := c.find(ctx, r.Stream, users.Read)
 	if err == nil {
 		info, err = c.ask(ctx, q, r.Text)
 	}
@@ -101,7 +102,7 @@ func (c *connection) queryOffset(ctx context.Context, r *proto.Request) error {
 }
 
 func (c *connection) stats(ctx context.Context, r *proto.Request) error {
-	q, err := c.find(ctx, r.Stream, topology.Read)
+	q, err := c.find(ctx, r.Stream, users.Read)
 	if err != nil {
 		return err
 	}

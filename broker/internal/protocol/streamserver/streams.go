@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -63,7 +64,7 @@ func (c *connection) create(ctx context.Context, name string, given map[string]s
 }
 
 func (c *connection) delete(ctx context.Context, name string) error {
-	if _, err := c.find(ctx, name, topology.Configure); err != nil {
+	if _, err := c.find(ctx, name, users.Configure); err != nil {
 		return err
 	}
 	return c.control.finish(c.control.Declarer.DeleteQueue(ctx, name, false, false, func(uint32) {}))
@@ -131,7 +132,7 @@ func (s *Server) standIn(listed []string) string {
 }
 
 // find returns a stream on which the user has a permission.
-func (c *connection) find(ctx context.Context, name string, action topology.Action) (*topology.Queue, error) {
+func (c *connection) find(ctx context.Context, name string, action users.Action) (*topology.Queue, error) {
 	if name == "" || len(name) > maxName { // For a channel, "" would name the queue that it has declared last.
 		return nil, proto.NoStream
 	}
@@ -145,7 +146,7 @@ func (c *connection) find(ctx context.Context, name string, action topology.Acti
 	return c.findHere(name, action)
 }
 
-func (c *connection) findHere(name string, action topology.Action) (*topology.Queue, error) {
+func (c *connection) findHere(name string, action users.Action) (*topology.Queue, error) {
 	q, err := c.control.FindStream(name, action)
 	if e, is := errors.AsType[*amqp.Error](err); is && e.Code == amqp.CodeResourceLocked { // An exclusive queue is no stream.
 		return nil, proto.NoStream

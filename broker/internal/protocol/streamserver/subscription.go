@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -45,7 +45,7 @@ type subscription struct {
 }
 
 func (c *connection) subscribe(ctx context.Context, r *proto.Request) error {
-	q, err := c.find(ctx, r.Stream, topology.Read)
+	q, err := c.find(ctx, r.Stream, users.Read)
 	if err != nil {
 		return err
 	}

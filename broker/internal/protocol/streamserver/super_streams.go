@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
@@ -96,7 +97,7 @@ func (c *connection) deleteSuperStream(ctx context.Context, name string) error {
 		return proto.NoStream
 	}
 	for _, stream := range streams {
-		if err := c.Access().May(stream, topology.Configure); err != nil {
+		if err := c.Access().May(stream, users.Configure); err != nil {
 			return err
 		}
 	}

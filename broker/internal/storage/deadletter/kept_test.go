@@ -8,13 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // keepDeadLetters sets a policy: the queue "source" dead-letters to the queue "dead", at least once.
 func (u *workerTest) keepDeadLetters() {
 	u.change(topology.AppendRaiseFormatLevel(nil, topology.LowestLevel), nil)
-	u.change(topology.AppendPutPolicy(nil, &topology.Policy{
+	u.change(topology.AppendPutPolicy(nil, &policies.Policy{
 		Vhost: "/", Name: "p", Pattern: "^source$", ApplyTo: "queues",
 		Definition: map[string]any{
 			"dead-letter-exchange": "", "dead-letter-routing-key": "dead",

@@ -60,7 +60,7 @@ func (k AckQuorums) ofReplicas(n int) replicate.Quorum {
 func (k AckQuorums) Replicas() int { return k.replicas }
 
 // parse returns the quorum that s means, or the default for "". REQUIRES: s was returned by
-// topology.AckQuorum, which validates it.
+// fieldvalue.AckQuorum, which validates it.
 func (k AckQuorums) parse(s string) replicate.Quorum {
 	switch s {
 	case "":

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -13,7 +14,7 @@ func TestATimeoutInTextHidesNoOtherTimeout(t *testing.T) {
 	if got := ConsumerTimeout(q, "5", time.Hour); got != time.Hour {
 		t.Errorf("got %v, want the broker's hour", got)
 	}
-	attach, err := topology.Preview([]topology.Policy{
+	attach, err := topology.Preview([]policies.Policy{
 		{Name: "p", Pattern: "q", ApplyTo: "queues", Definition: amqp.Table{"consumer-timeout": int64(1000)}},
 	})
 	if err != nil {

@@ -1,7 +1,7 @@
 package queueargs
 
 import (
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -34,7 +34,7 @@ func MoreKeys(headers amqp.Table, name string) (keys []string, err error) {
 	}
 	list, ok := value.([]any)
 	if !ok {
-		return nil, amqp.PreconditionFailed("invalid message: {unacceptable_type_in_header,%q,%s}", name, topology.FieldType(value))
+		return nil, amqp.PreconditionFailed("invalid message: {unacceptable_type_in_header,%q,%s}", name, fieldvalue.Type(value))
 	}
 	for _, v := range list {
 		if key, ok := v.(string); ok {

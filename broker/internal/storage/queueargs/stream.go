@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -28,7 +29,7 @@ func streamSettings(q *topology.Queue) queue.StreamSettings {
 		s.FilterBytes = uint8(min(max(n, defaultFilterBytes), math.MaxUint8))
 	}
 	text, _ := q.Argument("x-max-age").(string)
-	if age, ok := topology.ParseAge(text); ok {
+	if age, ok := fieldvalue.ParseAge(text); ok {
 		s.MaxAge = lifetime(age.Milliseconds())
 	}
 	return s
@@ -94,7 +95,7 @@ func streamStart(v any, now time.Time) (StreamStart, bool) {
 	case time.Time:
 		return StreamStart{Kind: StartTime, Time: min(v.Unix(), math.MaxInt64/2000)*1000 + int64(v.Nanosecond()/1e6)}, true
 	case string:
-		age, ok := topology.ParseAge(v)
+		age, ok := fieldvalue.ParseAge(v)
 		return StreamStart{Kind: StartTime, Time: now.Add(-age).UnixMilli()}, ok
 	}
 	n, ok := amqp.Integer(v)

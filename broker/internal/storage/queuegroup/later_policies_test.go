@@ -3,6 +3,7 @@ package queuegroup
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -17,7 +18,7 @@ func TestAPolicyThatIsDeletedBeforeItsCommitEnds(t *testing.T) {
 		testsupport.Must(t, s.Apply(s.Applied()+1, batch, new(topology.Effects)))
 		u.Policies.proposeSettings([]*topology.Queue{u.Replica.Record(linkQueue)})
 	}
-	limit, err := topology.AppendPutPolicy(nil, &topology.Policy{
+	limit, err := topology.AppendPutPolicy(nil, &policies.Policy{
 		Vhost: "/", Name: "short", Pattern: "^q$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(10)},
 	})
 	testsupport.Must(t, err)

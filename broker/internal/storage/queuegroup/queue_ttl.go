@@ -100,7 +100,7 @@ func (e *queueExpiry) deleteUnused() {
 func (e *queueExpiry) isKeptBySession(id entry.QueueID, unused time.Duration) (kept bool) {
 	e.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
-		kept = q != nil && s.HasSession(q) && !queueargs.ExpiresByPolicy(q, unused)
+		kept = q != nil && s.MQTT().HasSession(q) && !queueargs.ExpiresByPolicy(q, unused)
 	})
 	return kept
 }

@@ -85,7 +85,7 @@ func (w *Worker) Wake() {
 // Run is the worker's goroutine. It ends with ctx.
 func (w *Worker) Run(ctx context.Context) {
 	defer w.running.Wait()
-	isRelocating := func(s *topology.State) bool { return len(s.Relocating()) > 0 }
+	isRelocating := func(s *topology.State) bool { return len(s.Registry().Relocating()) > 0 }
 	for ctx.Err() == nil {
 		if !w.scan(ctx) {
 			if w.config.Await(ctx, isRelocating) != nil {
@@ -106,7 +106,7 @@ func (w *Worker) Run(ctx context.Context) {
 // queue is being relocated.
 func (w *Worker) scan(ctx context.Context) (busy bool) {
 	var relocating []*topology.Queue
-	w.config.View(func(s *topology.State) { relocating = s.Relocating() })
+	w.config.View(func(s *topology.State) { relocating = s.Registry().Relocating() })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.carriers {

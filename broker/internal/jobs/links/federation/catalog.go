@@ -7,6 +7,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/linkkeys"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 )
@@ -15,21 +17,21 @@ import (
 type catalog struct {
 	state           *topology.State
 	vhost           string
-	upstreams, sets []topology.Parameter
-	chosen          map[*topology.Applied][]upstream // caches chosenBy
+	upstreams, sets []parameters.Parameter
+	chosen          map[*policies.Applied][]upstream // caches chosenBy
 }
 
 // catalogsOf returns a catalog for each vhost that has upstreams.
 func catalogsOf(s *topology.State) (list []*catalog) {
-	for _, p := range s.Parameters() { // They are sorted by vhost.
-		if p.Component != topology.UpstreamComponent && p.Component != topology.UpstreamSetComponent {
+	for _, p := range s.Parameters().All() { // They are sorted by vhost.
+		if p.Component != parameters.UpstreamComponent && p.Component != parameters.UpstreamSetComponent {
 			continue
 		}
 		if len(list) == 0 || list[len(list)-1].vhost != p.Vhost {
-			list = append(list, &catalog{state: s, vhost: p.Vhost, chosen: make(map[*topology.Applied][]upstream)})
+			list = append(list, &catalog{state: s, vhost: p.Vhost, chosen: make(map[*policies.Applied][]upstream)})
 		}
 		c := list[len(list)-1]
-		if p.Component == topology.UpstreamComponent {
+		if p.Component == parameters.UpstreamComponent {
 			c.upstreams = append(c.upstreams, p)
 		} else {
 			c.sets = append(c.sets, p)
@@ -39,16 +41,16 @@ func catalogsOf(s *topology.State) (list []*catalog) {
 }
 
 // chosenBy returns the upstreams that an object's policy chooses. policy may be nil.
-func (c *catalog) chosenBy(policy *topology.Applied) []upstream {
+func (c *catalog) chosenBy(policy *policies.Applied) []upstream {
 	list, known := c.chosen[policy]
 	if known || policy == nil {
 		return list
 	}
-	if name, ok := policy.Definition[topology.UpstreamSetting].(string); ok {
+	if name, ok := policy.Definition[policies.UpstreamSetting].(string); ok {
 		list = c.matching(func(upstream string) bool { return upstream == name })
-	} else if name, ok := policy.Definition[topology.UpstreamSetSetting].(string); ok {
+	} else if name, ok := policy.Definition[policies.UpstreamSetSetting].(string); ok {
 		list = c.set(name)
-	} else if text, ok := policy.Definition[topology.UpstreamPatternSetting].(string); ok {
+	} else if text, ok := policy.Definition[policies.UpstreamPatternSetting].(string); ok {
 		if m, err := pattern.NewMatcher(text, math.MaxInt32); err == nil { // Only older releases stored invalid patterns.
 			list = c.matching(m.Match)
 		}
@@ -71,7 +73,7 @@ func (c *catalog) set(name string) (list []upstream) {
 	if name == "all" {
 		return c.matching(func(string) bool { return true })
 	}
-	at := slices.IndexFunc(c.sets, func(p topology.Parameter) bool { return p.Name == name })
+	at := slices.IndexFunc(c.sets, func(p parameters.Parameter) bool { return p.Name == name })
 	if at < 0 {
 		return nil
 	}
@@ -97,7 +99,7 @@ func (c *catalog) set(name string) (list []upstream) {
 // chooseOwner sets the owner of an upstream when an upstream set overrides some of its keys. The
 // upstream's owner and the set's owner then both decide what the link reads, and neither may gain the
 // other's rights. An administrator cannot gain any rights in this way.
-func (c *catalog) chooseOwner(u *upstream, set topology.Parameter) {
+func (c *catalog) chooseOwner(u *upstream, set parameters.Parameter) {
 	switch {
 	case set.Owner == "" || set.Owner == u.owner || link.HasAdministratorTag(c.state, u.owner):
 		u.set, u.owner = set.Name, set.Owner

@@ -13,7 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/text/shell"
 )
 
@@ -27,7 +29,7 @@ const renameAdvice = "Choose a name such as east, and run this on a broker of th
 // federationLink brings messages from one upstream to one exchange or queue of this cluster.
 type federationLink struct {
 	upstream
-	id topology.LinkID
+	id linkstate.LinkID
 	// source is the name of the exchange or the queue at the upstream.
 	source string
 	here   topology.Site
@@ -50,12 +52,12 @@ func federationLinks(s *topology.State) (list []*federationLink) {
 		exchanges, queues := s.Federated(c.vhost)
 		for _, x := range exchanges {
 			if x.Name != "" && !x.Internal && x.Arguments[purposeArgument] == nil {
-				list = append(list, linksOf(topology.ExchangeLink, x.Name, here, c.chosenBy(s.ExchangePolicies(c.vhost, x.Name)))...)
+				list = append(list, linksOf(linkstate.ExchangeLink, x.Name, here, c.chosenBy(s.ExchangePolicies(c.vhost, x.Name)))...)
 			}
 		}
 		for _, q := range queues {
 			if !q.Exclusive && q.Arguments[purposeArgument] == nil {
-				list = append(list, linksOf(topology.QueueLink, q.Name, here, c.chosenBy(q.Policies()))...)
+				list = append(list, linksOf(linkstate.QueueLink, q.Name, here, c.chosenBy(q.Policies()))...)
 			}
 		}
 	}
@@ -67,10 +69,10 @@ func federationLinks(s *topology.State) (list []*federationLink) {
 func linksOf(kind, name string, here topology.Site, upstreams []upstream) (list []*federationLink) {
 	for _, u := range upstreams {
 		l := &federationLink{upstream: u, here: here, source: cmp.Or(u.exchange, name)}
-		if kind == topology.QueueLink {
+		if kind == linkstate.QueueLink {
 			l.source = cmp.Or(u.queue, name)
 		}
-		l.id = topology.LinkID{Vhost: here.Vhost, Kind: kind, Name: name, Upstream: u.name}
+		l.id = linkstate.LinkID{Vhost: here.Vhost, Kind: kind, Name: name, Upstream: u.name}
 		if slices.ContainsFunc(list, func(other *federationLink) bool { return other.name == u.name && other.source == l.source }) {
 			continue
 		}
@@ -101,7 +103,7 @@ func (l *federationLink) spec() link.Spec {
 	if len(l.uris) > 0 {
 		from.URI = pumps.RedactURI(l.uris[0])
 	}
-	if l.id.Kind == topology.QueueLink {
+	if l.id.Kind == linkstate.QueueLink {
 		from.Queue, from.ConsumerTag, to.Queue, spec.Run = l.source, l.consumerTag, l.id.Name, l.runQueue
 	} else {
 		from.Exchange, to.Exchange, spec.Run = l.source, l.id.Name, l.runExchange
@@ -140,7 +142,7 @@ func siteOf(e *pumps.End) topology.Site {
 
 // checkUpstreamSite refuses an upstream with which the link would lose or double messages.
 func (l *federationLink) checkUpstreamSite(there topology.Site) error {
-	if l.id.Kind == topology.ExchangeLink && there.Cluster == l.here.Cluster && there.ClusterID != l.here.ClusterID {
+	if l.id.Kind == linkstate.ExchangeLink && there.Cluster == l.here.Cluster && there.ClusterID != l.here.ClusterID {
 		return fmt.Errorf("this cluster and its upstream are both named %q, but each cluster needs a name of its own. %s", there.Cluster, renameAdvice)
 	}
 	if there.ClusterID == l.here.ClusterID && there.Vhost == l.here.Vhost && l.source == l.id.Name {
@@ -153,9 +155,9 @@ func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 // check the link could not keep the user ids.
 func (l *federationLink) checkTrust(a *link.Attempt) (err error) {
 	a.Config.Metadata.View(func(s *topology.State) {
-		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
+		if u := s.Users().Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
 			err = errors.New("trust-user-id needs an owner with the tag impersonator")
-			if topology.IsOutsideOwner(a.Owner) {
+			if users.IsOutsideOwner(a.Owner) {
 				return
 			}
 			err = fmt.Errorf("%w. Run: mirrormq rabbitmqctl set_user_tags %s", err,

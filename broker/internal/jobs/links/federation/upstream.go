@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/linkkeys"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 // maxMilliseconds is ten years, the longest time that a queue's arguments may name.
@@ -44,7 +44,7 @@ type upstream struct {
 }
 
 // CheckUpstreamSet returns why the value of a set of upstreams is invalid, or "".
-func CheckUpstreamSet(p topology.Parameter) (problem string) {
+func CheckUpstreamSet(p parameters.Parameter) (problem string) {
 	var members []map[string]any
 	if !linkkeys.DecodeJSON(p.Value, &members) || members == nil {
 		return `the value of an upstream set should be a list such as [{"upstream":"NAME"}]`
@@ -63,7 +63,7 @@ func CheckUpstreamSet(p topology.Parameter) (problem string) {
 }
 
 // parseUpstream parses an upstream. The overrides come from a set, and can't replace the URIs.
-func parseUpstream(p topology.Parameter, overrides map[string]any, isAdministrator bool) upstream {
+func parseUpstream(p parameters.Parameter, overrides map[string]any, isAdministrator bool) upstream {
 	u, k := upstream{name: p.Name, owner: p.Owner}, &linkkeys.Reader{}
 	if !linkkeys.DecodeJSON(p.Value, &k.Object) || k.Object == nil {
 		u.problem = "the value of an upstream should be an object"
@@ -110,6 +110,6 @@ func (u *upstream) parseShared(k *linkkeys.Reader) {
 }
 
 // CheckUpstream returns why an upstream is invalid, or "".
-func CheckUpstream(p topology.Parameter, isAdministrator bool) (problem string) {
+func CheckUpstream(p parameters.Parameter, isAdministrator bool) (problem string) {
 	return parseUpstream(p, nil, isAdministrator).problem
 }

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // Attempt is one try to run a link. Its methods are safe from any goroutine.
 type Attempt struct {
-	ID     topology.LinkID
+	ID     linkstate.LinkID
 	Owner  string
 	Config *Config
 	// fence also guards the writes of Config.Metadata. It is zero for an attempt without an assignment.
@@ -46,7 +48,7 @@ func NewAttempt(spec *Spec, config *Config, fence topology.Fence, status apitype
 // CheckOwner returns an error if a backend no longer knows the link's owner. The topology stops the links
 // of its own deleted users.
 func (a *Attempt) CheckOwner(ctx context.Context) error {
-	if !topology.IsOutsideOwner(a.Owner) {
+	if !users.IsOutsideOwner(a.Owner) {
 		return nil
 	}
 	owner, err := a.Config.Owner(a.Owner)
@@ -172,8 +174,8 @@ func (a *Attempt) ConnectionName() string {
 
 // HasAdministratorTag reports whether a link's owner is an administrator.
 func HasAdministratorTag(s *topology.State, owner string) bool {
-	u := s.Actor(owner)
-	return u != nil && u.HasTag(topology.Administrator)
+	u := s.Users().Actor(owner)
+	return u != nil && u.HasTag(users.Administrator)
 }
 
 // AwaitDemand waits until the queue that the attempt's ID names has demand, or, if wanted is false, until it has none.

@@ -9,7 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -22,7 +24,7 @@ const (
 
 // Spec describes a link that should run.
 type Spec struct {
-	ID topology.LinkID
+	ID linkstate.LinkID
 	// Owner is the user whose rights the link has. The engine does not run a link without an owner,
 	// and says so in the link's status.
 	Owner string
@@ -111,24 +113,24 @@ type Watcher interface {
 }
 
 // Parameter returns the key of the parameter from which the link gets its owner.
-func (s *Spec) Parameter() topology.Parameter {
-	p := topology.Parameter{Vhost: s.ID.Vhost, Component: topology.ShovelComponent, Name: s.ID.Name}
+func (s *Spec) Parameter() parameters.Parameter {
+	p := parameters.Parameter{Vhost: s.ID.Vhost, Component: parameters.ShovelComponent, Name: s.ID.Name}
 	switch {
 	case s.OwningSet != "":
-		p.Component, p.Name = topology.UpstreamSetComponent, s.OwningSet
+		p.Component, p.Name = parameters.UpstreamSetComponent, s.OwningSet
 	case s.IsFederation():
-		p.Component, p.Name = topology.UpstreamComponent, s.Upstream
-	case s.ID.Kind == topology.MoveLink:
-		p.Component = topology.RecordComponent
-	case s.ID.Kind == topology.MigrationLink:
-		p.Component, p.Name = topology.MigrationComponent, migrationstate.RecordName
+		p.Component, p.Name = parameters.UpstreamComponent, s.Upstream
+	case s.ID.Kind == linkstate.MoveLink:
+		p.Component = parameters.RecordComponent
+	case s.ID.Kind == linkstate.MigrationLink:
+		p.Component, p.Name = parameters.MigrationComponent, migrationstate.RecordName
 	}
 	return p
 }
 
 // IsFederation reports whether the link comes from a policy, and so has no parameter of its own.
 func (s *Spec) IsFederation() bool {
-	return s.ID.Kind == topology.ExchangeLink || s.ID.Kind == topology.QueueLink
+	return s.ID.Kind == linkstate.ExchangeLink || s.ID.Kind == linkstate.QueueLink
 }
 
 // OrEmpty returns "" for nil.

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // LastAckTimeout is how long a finished pump waits for the source to process its last ack.
@@ -168,7 +169,7 @@ func (e *End) CheckRead(kind topology.ResourceKind, name string) error {
 	if !e.Local {
 		return nil
 	}
-	questions := []login.Question{{Vhost: e.Vhost}, {Vhost: e.Vhost, Action: topology.Read, Kind: kind, Name: name}}
+	questions := []login.Question{{Vhost: e.Vhost}, {Vhost: e.Vhost, Action: users.Read, Kind: kind, Name: name}}
 	if !e.owner.HasOwnRights() { // In the topology, a right on a resource includes its vhost.
 		questions = questions[1:]
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 )
 
 // maxPEMFile bounds the size of a certificate file or key file.
@@ -69,7 +69,7 @@ func CheckTLSDefaults(text string) error {
 
 // tlsOptions completes a URI's options with Config.TLSDefaults. A migration uses only its own.
 func tlsOptionsOf(a *link.Attempt, e *endpoint) (tlsOptions, error) {
-	if a.RemoteName != "" || a.ID.Kind == topology.MigrationLink {
+	if a.RemoteName != "" || a.ID.Kind == linkstate.MigrationLink {
 		return e.tls, nil
 	}
 	query, _ := url.ParseQuery(a.Config.TLSDefaults) // CheckTLSDefaults has reported the error.

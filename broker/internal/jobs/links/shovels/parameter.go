@@ -43,7 +43,7 @@ type shovel struct {
 	lifetime       time.Duration // after which the shovel deletes itself; 0 for never
 	consumerName   string
 	consumerArgs   amqp091.Table
-	revision       uint64 // of the parameter; see topology.State.Revision
+	revision       uint64 // of the parameter; see parameters.State.Revision
 	static         bool   // see static.go
 
 	addForwardHeaders, addTimestamp bool

@@ -16,6 +16,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -50,24 +53,24 @@ type position struct {
 	Local bool `json:"local,omitempty"`
 }
 
-func positionParameter(id topology.LinkID) topology.Parameter {
+func positionParameter(id linkstate.LinkID) parameters.Parameter {
 	name := fmt.Sprintf("%s%x", PositionPrefix, sha256.Sum256([]byte(id.Name)))
-	return topology.Parameter{Vhost: id.Vhost, Component: topology.RecordComponent, Name: name}
+	return parameters.Parameter{Vhost: id.Vhost, Component: parameters.RecordComponent, Name: name}
 }
 
 // storedPosition returns the JSON of a shovel's position, or "".
-func storedPosition(s *topology.State, id topology.LinkID) string {
-	return s.Record(id.Vhost, positionParameter(id).Name).Value
+func storedPosition(s *topology.State, id linkstate.LinkID) string {
+	return s.Parameters().Record(id.Vhost, positionParameter(id).Name).Value
 }
 
 // ShovelsOf returns the offsets at which shovels go on in a stream of this cluster. O(parameters).
-func ShovelsOf(s *topology.State, vhost, stream string) map[topology.LinkID]uint64 {
-	offsets := map[topology.LinkID]uint64{}
-	for _, parameter := range s.Parameters() {
-		if parameter.Component != topology.ShovelComponent {
+func ShovelsOf(s *topology.State, vhost, stream string) map[linkstate.LinkID]uint64 {
+	offsets := map[linkstate.LinkID]uint64{}
+	for _, parameter := range s.Parameters().All() {
+		if parameter.Component != parameters.ShovelComponent {
 			continue
 		}
-		id := topology.LinkID{Vhost: parameter.Vhost, Name: parameter.Name}
+		id := linkstate.LinkID{Vhost: parameter.Vhost, Name: parameter.Name}
 		var p position
 		_ = json.Unmarshal([]byte(storedPosition(s, id)), &p) // The text is empty before the first store.
 		if p.Local && strings.HasPrefix(p.Stream, streamPrefix(vhost, stream)) {
@@ -81,13 +84,13 @@ func streamPrefix(vhost, stream string) string { return fmt.Sprintf("%q %q ", vh
 
 // AppendDelete appends the ops that delete a parameter. A shovel's position goes with it, or a new shovel of
 // that name could skip messages. Only the first op's result counts.
-func AppendDelete(dst []byte, p topology.Parameter) []byte {
+func AppendDelete(dst []byte, p parameters.Parameter) []byte {
 	p.Value = ""
 	dst = topology.AppendPutParameter(dst, p)
-	if p.Component != topology.ShovelComponent {
+	if p.Component != parameters.ShovelComponent {
 		return dst
 	}
-	return topology.AppendPutParameter(dst, positionParameter(topology.LinkID{Vhost: p.Vhost, Name: p.Name}))
+	return topology.AppendPutParameter(dst, positionParameter(linkstate.LinkID{Vhost: p.Vhost, Name: p.Name}))
 }
 
 // forgetPosition is a shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
@@ -96,8 +99,8 @@ func forgetPosition(ctx context.Context, a *link.Attempt) error {
 	var isLeftOver bool
 	a.Config.Metadata.View(func(s *topology.State) {
 		old.Value = storedPosition(s, a.ID)
-		isLeftOver = old.Value != "" && !slices.ContainsFunc(s.Parameters(), func(p topology.Parameter) bool {
-			return p.Vhost == a.ID.Vhost && p.Component == topology.ShovelComponent && p.Name == a.ID.Name
+		isLeftOver = old.Value != "" && !slices.ContainsFunc(s.Parameters().All(), func(p parameters.Parameter) bool {
+			return p.Vhost == a.ID.Vhost && p.Component == parameters.ShovelComponent && p.Name == a.ID.Name
 		})
 	})
 	if !isLeftOver {
@@ -306,7 +309,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 func (b *bookmark) markStart() {
 	since := time.Now().Add(-clockMargin)
 	start, _ := b.run.consumerArgs[pumps.StreamOffset].(string)
-	if age, isAge := topology.ParseAge(start); isAge {
+	if age, isAge := fieldvalue.ParseAge(start); isAge {
 		since = since.Add(-age)
 	}
 	b.mu.Lock()
@@ -370,15 +373,15 @@ func (b *bookmark) store() {
 
 // opsToStore returns nil if there is nothing to store. A deleted shovel must not bring its position back. So
 // an update names the old value, and only the current revision stores a first position.
-func (b *bookmark) opsToStore(s *topology.State, parameter topology.Parameter) []byte {
+func (b *bookmark) opsToStore(s *topology.State, parameter parameters.Parameter) []byte {
 	id := b.attempt.ID
-	old := s.Record(id.Vhost, parameter.Name)
+	old := s.Parameters().Record(id.Vhost, parameter.Name)
 	switch {
 	case old.Value == parameter.Value:
 		return nil
 	case old.Value != "":
 		return topology.AppendSwapRecord(nil, old, parameter.Value)
-	case s.Revision(topology.Parameter{Vhost: id.Vhost, Component: topology.ShovelComponent, Name: id.Name}) != b.run.revision:
+	case s.Parameters().Revision(parameters.Parameter{Vhost: id.Vhost, Component: parameters.ShovelComponent, Name: id.Name}) != b.run.revision:
 		return nil
 	}
 	return topology.AppendPutParameter(nil, parameter)

@@ -12,27 +12,29 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Plan returns a link for each parameter whose component is "shovel".
 func Plan(s *topology.State) (specs []link.Spec) {
-	for _, p := range s.Parameters() {
-		if p.Component != topology.ShovelComponent {
+	for _, p := range s.Parameters().All() {
+		if p.Component != parameters.ShovelComponent {
 			continue
 		}
 		// Parse as for an administrator. Dial checks later whether the owner may use URIs that name
 		// files, since the owner's tags may change.
 		parsed, problem := parseShovel(p.Value, true)
-		parsed.revision = s.Revision(p)
+		parsed.revision = s.Parameters().Revision(p)
 		specs = append(specs, parsed.spec(p, problem))
 	}
 	return specs
 }
 
-func (s *shovel) spec(p topology.Parameter, problem string) link.Spec {
+func (s *shovel) spec(p parameters.Parameter, problem string) link.Spec {
 	return link.Spec{
-		ID:    topology.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
+		ID:    linkstate.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
 		Owner: p.Owner, Settings: p.Value, ReconnectDelay: s.reconnectDelay, Problem: problem,
 		Describe: apitypes.Link{Static: s.static, Source: s.from.describe(), Destination: s.to.describe()},
 		Finite:   s.deleteAfter != deleteNever || s.lifetime > 0,

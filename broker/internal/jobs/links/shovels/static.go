@@ -13,7 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/linkstate"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // A static shovel comes from a broker's configuration, and belongs to no vhost. Each broker keeps a record
@@ -38,18 +42,20 @@ type staticRecord struct {
 	Value string `json:"value"`
 }
 
-func (r staticRecord) parameter() topology.Parameter {
+func (r staticRecord) parameter() parameters.Parameter {
 	name := fmt.Sprintf("%s%x", staticPrefix, sha256.Sum256([]byte(r.Broker+"\x00"+r.Name)))
 	text, _ := json.Marshal(r) // Strings can't fail.
-	return topology.Parameter{Component: topology.RecordComponent, Name: name, Value: string(text), Owner: topology.Operator}
+	return parameters.Parameter{Component: parameters.RecordComponent, Name: name, Value: string(text), Owner: users.Operator}
 }
 
 // staticRecords returns the records of all brokers, newest first.
 func staticRecords(s *topology.State) (records []staticRecord) {
-	stored := slices.DeleteFunc(s.Parameters(), func(p topology.Parameter) bool {
-		return p.Vhost != "" || p.Component != topology.RecordComponent || !strings.HasPrefix(p.Name, staticPrefix)
+	stored := slices.DeleteFunc(s.Parameters().All(), func(p parameters.Parameter) bool {
+		return p.Vhost != "" || p.Component != parameters.RecordComponent || !strings.HasPrefix(p.Name, staticPrefix)
 	})
-	base.SortStable(stored, func(a, b topology.Parameter) int { return cmp.Compare(s.Revision(b), s.Revision(a)) })
+	base.SortStable(stored, func(a, b parameters.Parameter) int {
+		return cmp.Compare(s.Parameters().Revision(b), s.Parameters().Revision(a))
+	})
 	for _, p := range stored {
 		var r staticRecord
 		if json.Unmarshal([]byte(p.Value), &r) == nil {
@@ -65,7 +71,7 @@ func CheckStatic(name, value string) (problem string) { return staticSpec(name, 
 func staticSpec(name, value string) link.Spec {
 	parsed := &shovel{static: true}
 	problem := parsed.parse(value, true)
-	spec := parsed.spec(topology.Parameter{Name: name, Value: value, Owner: topology.Operator}, problem)
+	spec := parsed.spec(parameters.Parameter{Name: name, Value: value, Owner: users.Operator}, problem)
 	spec.CleanUp = forgetStaticPosition
 	switch {
 	case problem != "":
@@ -123,12 +129,12 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 		ops = AppendDelete(ops, r.parameter())
 		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
 		if !isConfigured && !isShared { // The shovel may not run anywhere, and then gets no clean-up.
-			ops = topology.AppendSwapRecord(ops, s.Record("", positionParameter(topology.LinkID{Name: r.Name}).Name), "")
+			ops = topology.AppendSwapRecord(ops, s.Parameters().Record("", positionParameter(linkstate.LinkID{Name: r.Name}).Name), "")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Values)) {
 		p := staticRecord{Broker: c.Broker, Name: name, Value: c.Values[name]}.parameter()
-		if s.Record("", p.Name).Value != p.Value {
+		if s.Parameters().Record("", p.Name).Value != p.Value {
 			ops = topology.AppendPutOwnedParameter(ops, p)
 		}
 	}
@@ -137,7 +143,7 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 
 func isMember(s *topology.State, broker string) bool {
 	members := s.Members()
-	return members != nil && slices.ContainsFunc(members.Brokers, func(m topology.Member) bool {
-		return m.Name == broker && m.State != topology.Removed
+	return members != nil && slices.ContainsFunc(members.Brokers, func(m memberlist.Member) bool {
+		return m.Name == broker && m.State != memberlist.Removed
 	})
 }

@@ -63,7 +63,7 @@ func (s *session) visit(connected context.Context, q *queue) {
 // twinHasEnded reports whether the old broker's queue belongs to an MQTT session that has ended. A new
 // session must not get its messages.
 func (s *session) twinHasEnded(q *queue) (ended bool) {
-	s.config.Attempt.Config.Metadata.View(func(t *topology.State) { ended = t.HasEnded(s.config.Vhost, q.name) })
+	s.config.Attempt.Config.Metadata.View(func(t *topology.State) { ended = t.Migration().HasEnded(s.config.Vhost, q.name) })
 	return ended
 }
 

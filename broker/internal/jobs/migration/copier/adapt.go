@@ -9,6 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -20,10 +22,10 @@ var identities = []string{"cluster_name", "cluster_tags", "internal_cluster_id",
 
 // adapted holds the old broker's definitions in the form that this cluster needs.
 type adapted struct {
-	file     *definitions.File  // the objects to make now
-	links    *definitions.File  // the objects to make at the finish
-	heldBack []apitypes.LeftOut // describes the objects in links, except for shovels and upstreams
-	name     topology.Parameter // the old cluster's name, if its operator has set one
+	file     *definitions.File    // the objects to make now
+	links    *definitions.File    // the objects to make at the finish
+	heldBack []apitypes.LeftOut   // describes the objects in links, except for shovels and upstreams
+	name     parameters.Parameter // the old cluster's name, if its operator has set one
 	warnings []string
 
 	live, limitsDeliveries bool // see Export
@@ -33,7 +35,7 @@ type adapted struct {
 func adapt(d *definitions.File) *adapted {
 	old := &adapted{file: d, links: &definitions.File{}}
 	for _, p := range d.Parameters {
-		if p.Is.Vhost == "" && p.Is.Name == topology.ClusterNameParameter && topology.CheckParameter(p.Is) == "" {
+		if p.Is.Vhost == "" && p.Is.Name == parameters.ClusterName && parameters.Check(p.Is) == "" {
 			old.name = p.Is
 		}
 	}
@@ -94,7 +96,7 @@ func dropUncopied(d *definitions.File) {
 		return b.Source == "" || pumps.IsHelper(b.Source) || pumps.IsHelper(b.Destination) ||
 			(!b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)])
 	})
-	drop(&d.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
+	drop(&d.Parameters, func(p *parameters.Parameter, _ definitions.Position) bool {
 		return p.Vhost == "" && slices.Contains(identities, p.Name)
 	})
 }
@@ -109,7 +111,7 @@ func leaveOutAmazon(d *definitions.File) {
 		return managed
 	}
 	all := &definitions.File{Policies: slices.Clone(d.Policies), Queues: d.Queues}
-	drop(&d.Policies, func(p *topology.Policy, at definitions.Position) bool {
+	drop(&d.Policies, func(p *policies.Policy, at definitions.Position) bool {
 		managed := strings.HasSuffix(p.Name, "_AWS_managed") || strings.HasPrefix(p.Name, "AWS-DEFAULT-POLICY-")
 		return leaveOut(managed && !all.OverridesAnother(p), at, policyKind)
 	})
@@ -183,8 +185,8 @@ func (old *adapted) restoreVoids() {
 	}
 }
 
-func federationSettings(p *topology.Policy) []string {
-	return slices.DeleteFunc([]string{topology.UpstreamSetting, topology.UpstreamSetSetting, topology.UpstreamPatternSetting},
+func federationSettings(p *policies.Policy) []string {
+	return slices.DeleteFunc([]string{policies.UpstreamSetting, policies.UpstreamSetSetting, policies.UpstreamPatternSetting},
 		func(name string) bool { return p.Definition[name] == nil })
 }
 
@@ -193,12 +195,12 @@ func federationSettings(p *topology.Policy) []string {
 func (old *adapted) holdBackLinks() {
 	const reason = "it starts at the finish, because the old broker runs it until then"
 	d := old.file
-	drop(&d.Parameters, func(p *topology.Parameter, at definitions.Position) bool {
+	drop(&d.Parameters, func(p *parameters.Parameter, at definitions.Position) bool {
 		if !links.IsComponent(p.Component) {
 			return false
 		}
-		old.links.Parameters = append(old.links.Parameters, definitions.Defined[topology.Parameter]{Is: *p, At: at})
-		if p.Component == topology.UpstreamSetComponent {
+		old.links.Parameters = append(old.links.Parameters, definitions.Defined[parameters.Parameter]{Is: *p, At: at})
+		if p.Component == parameters.UpstreamSetComponent {
 			old.heldBack = append(old.heldBack, apitypes.LeftOut{Kind: p.Component, Vhost: p.Vhost, Name: p.Name, Reason: reason})
 		}
 		return true

@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -16,7 +18,7 @@ import (
 // "a" is the exchange with auto-delete, and "d" the queue.
 func side(objects string) inventory {
 	all := map[rune]any{
-		'v': &definitions.Vhost{Vhost: topology.Vhost{Name: "/"}}, 'u': &definitions.User{User: topology.User{Name: "u"}},
+		'v': &definitions.Vhost{Vhost: topology.Vhost{Name: "/"}}, 'u': &definitions.User{User: users.User{Name: "u"}},
 		'x': &topology.Exchange{Vhost: "/", Name: "x"}, 'q': &topology.Queue{Vhost: "/", Name: "q"},
 		'a': &topology.Exchange{Vhost: "/", Name: "x", AutoDelete: true},
 		'd': &topology.Queue{Vhost: "/", Name: "q", Durable: true, AutoDelete: true},
@@ -100,7 +102,7 @@ func TestDeliveryLimitsOfManyQueuesFitIntoValidPolicies(t *testing.T) {
 	limitDeliveries(d, d, newQuorumQueues(d, topology.New()))
 	limited := map[string]bool{}
 	for _, p := range d.Policies {
-		if problem := topology.CheckPolicy(&p.Is); problem != "" {
+		if problem := policies.Check(&p.Is); problem != "" {
 			t.Fatalf("the policy %s is invalid: %s", p.Is.Name, problem)
 		}
 		maps.Copy(limited, d.QueuesOf(&p.Is))

@@ -19,6 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -79,7 +81,7 @@ type Result struct {
 	// HeldBack lists the objects and settings that wait for MakeLinks.
 	HeldBack []apitypes.LeftOut
 	// Policies holds this cluster's policies after the finish, by vhost. Only Preview sets it.
-	Policies map[string][]topology.Policy
+	Policies map[string][]policies.Policy
 }
 
 // Copier copies the definitions of one migration. One goroutine at a time may use it.
@@ -117,15 +119,15 @@ func (c *Copier) Preview(ctx context.Context) (Result, error) {
 		old.heldBack = slices.Insert(old.heldBack, 0, fate)
 	}
 	result, err := c.importAll(ctx, old, true)
-	var all map[topology.Key]topology.Policy
-	c.config.Metadata.View(func(s *topology.State) { all = topology.ByKey(s.Policies()) })
+	var all map[objects.Key]policies.Policy
+	c.config.Metadata.View(func(s *topology.State) { all = objects.ByKey(s.Policies()) })
 	for _, p := range slices.Concat(old.file.Policies, old.links.Policies) {
-		if topology.CheckPolicy(&p.Is) == "" && !all[p.Is.Key()].SameAs(p.Is) { // An import treats a policy likewise.
+		if policies.Check(&p.Is) == "" && !all[p.Is.Key()].SameAs(p.Is) { // An import treats a policy likewise.
 			p.Is.Revise()
 			all[p.Is.Key()] = p.Is
 		}
 	}
-	result.Policies = make(map[string][]topology.Policy)
+	result.Policies = make(map[string][]policies.Policy)
 	for _, p := range all {
 		result.Policies[p.Vhost] = append(result.Policies[p.Vhost], p)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -42,7 +43,7 @@ func limitDeliveries(part, all *definitions.File, queues map[object]bool) (warni
 	if len(queues) == 0 {
 		return nil
 	}
-	operator := make(map[object]*topology.Policy) // the operator policy that applies to a queue
+	operator := make(map[object]*policies.Policy) // the operator policy that applies to a queue
 	for i := range all.Policies {
 		p := &all.Policies[i].Is
 		for name := range all.QueuesOf(p) {
@@ -56,7 +57,7 @@ func limitDeliveries(part, all *definitions.File, queues map[object]bool) (warni
 	}
 	type group struct {
 		vhost    string
-		replaced *topology.Policy
+		replaced *policies.Policy
 	}
 	groups := make(map[group][]string)
 	for q := range queues {
@@ -67,7 +68,7 @@ func limitDeliveries(part, all *definitions.File, queues map[object]bool) (warni
 	for g, names := range groups {
 		for _, some := range splitNames(names) {
 			p := limitPolicy(g.vhost, some, g.replaced)
-			part.Policies = append(part.Policies, definitions.Defined[topology.Policy]{Is: p, At: definitions.Position{Section: "policies", Name: p.Name, Vhost: p.Vhost}})
+			part.Policies = append(part.Policies, definitions.Defined[policies.Policy]{Is: p, At: definitions.Position{Section: "policies", Name: p.Name, Vhost: p.Vhost}})
 			warnings = append(warnings, fmt.Sprintf("the operator policy '%s' in '%s' keeps RabbitMQ's default delivery limit of %d; quorum queues in it: %d", p.Name, p.Vhost, defaultDeliveryLimit, len(some)))
 		}
 	}
@@ -89,8 +90,8 @@ func splitNames(names []string) (lists [][]string) {
 
 // limitPolicy returns the operator policy for some queues. Only one operator policy applies to a queue, so
 // the new policy repeats the settings of the one that it replaces. replaced may be nil.
-func limitPolicy(vhost string, names []string, replaced *topology.Policy) topology.Policy {
-	p := topology.Policy{
+func limitPolicy(vhost string, names []string, replaced *policies.Policy) policies.Policy {
+	p := policies.Policy{
 		Vhost: vhost, Operator: true, ApplyTo: "quorum_queues", Pattern: "^(?:" + strings.Join(names, "|") + ")$",
 		Definition: amqp.Table{deliveryLimit: int64(defaultDeliveryLimit)},
 	}

@@ -7,7 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // differences lists the changes and deletions that Sync does not copy, and that affect logins or messages.
@@ -67,11 +69,11 @@ func differenceOf(there, here any) string {
 		if u := there.(*definitions.User); u.Password == nil && !sameLogin(&u.User, &here.User) {
 			return "its password hash or its tags differ between the two sides"
 		}
-	case *topology.Policy:
-		if !here.SameAs(*there.(*topology.Policy)) {
+	case *policies.Policy:
+		if !here.SameAs(*there.(*policies.Policy)) {
 			return "it differs between the two sides"
 		}
-	case *topology.Permission, *topology.TopicPermission:
+	case *users.Permission, *users.TopicPermission:
 		if !reflect.DeepEqual(there, here) {
 			return "it differs between the two sides"
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -22,9 +24,9 @@ type Handover struct {
 // Taken returns the links that the finish takes over.
 func (h Handover) Taken() []Link { return slices.DeleteFunc(slices.Clone(h.Links), Link.Stays) }
 
-func nameParameter(name string) topology.Parameter {
+func nameParameter(name string) parameters.Parameter {
 	value, _ := json.Marshal(name) // Every string can be encoded.
-	return topology.Parameter{Name: topology.ClusterNameParameter, Value: string(value)}
+	return parameters.Parameter{Name: parameters.ClusterName, Value: string(value)}
 }
 
 // PlanHandover changes nothing. oldNames holds the names of the old cluster.
@@ -48,8 +50,8 @@ func (c *Copier) PlanHandover(ctx context.Context, federatesExchanges bool, oldN
 	return h, err
 }
 
-func (c *Copier) parameters() (here map[topology.Key]topology.Parameter) {
-	c.config.Metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters()) })
+func (c *Copier) parameters() (here map[objects.Key]parameters.Parameter) {
+	c.config.Metadata.View(func(s *topology.State) { here = objects.ByKey(s.Parameters().All()) })
 	return here
 }
 
@@ -61,13 +63,13 @@ func (c *Copier) StartOverlap(ctx context.Context) error {
 	}
 	h := c.config.Handover
 	if h.Interim != "" {
-		if err := c.putWithoutOwner(ctx, []topology.Parameter{nameParameter(h.Interim)}); err != nil {
+		if err := c.putWithoutOwner(ctx, []parameters.Parameter{nameParameter(h.Interim)}); err != nil {
 			return err
 		}
 	}
-	drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
+	drop(&old.links.Parameters, func(p *parameters.Parameter, _ definitions.Position) bool {
 		starts := slices.ContainsFunc(h.Links, func(l Link) bool { return l.Key() == p.Key() && l.IsUpstream() && !l.Stays() })
-		return !starts && p.Component != topology.UpstreamSetComponent
+		return !starts && p.Component != parameters.UpstreamSetComponent
 	})
 	_, err = c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, Fence: c.config.Fence, SkipInvalid: true})
 	return err
@@ -76,17 +78,17 @@ func (c *Copier) StartOverlap(ctx context.Context) error {
 // UndoHandover removes the links of Config.Handover from this cluster, if the old broker has them back.
 // Otherwise it stores the missing links without an owner, because no other copy of them may exist.
 func (c *Copier) UndoHandover(ctx context.Context, areBack bool) error {
-	var changes []topology.Parameter
+	var changes []parameters.Parameter
 	h, here := c.config.Handover, c.parameters()
 	for _, l := range h.Links {
 		if areBack && !l.WasHere {
-			changes = append(changes, topology.Parameter{Vhost: l.Vhost, Component: l.Component, Name: l.Name})
+			changes = append(changes, parameters.Parameter{Vhost: l.Vhost, Component: l.Component, Name: l.Name})
 		} else if !areBack && here[l.Key()].Value == "" {
 			changes = append(changes, l.Parameter)
 		}
 	}
 	if areBack && h.Interim != "" {
-		changes = append(changes, topology.Parameter{Name: topology.ClusterNameParameter, Value: h.FormerName})
+		changes = append(changes, parameters.Parameter{Name: parameters.ClusterName, Value: h.FormerName})
 	}
 	return c.putWithoutOwner(ctx, changes)
 }
@@ -94,8 +96,8 @@ func (c *Copier) UndoHandover(ctx context.Context, areBack bool) error {
 // addStopped puts the links back into the old broker's definitions that the handover has deleted there.
 func (old *adapted) addStopped(h Handover) {
 	for _, l := range h.Taken() {
-		drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
+		drop(&old.links.Parameters, func(p *parameters.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
 		at := definitions.Position{Section: "parameters", Index: len(old.links.Parameters), Vhost: l.Vhost, Name: l.Name}
-		old.links.Parameters = append(old.links.Parameters, definitions.Defined[topology.Parameter]{Is: l.Parameter, At: at})
+		old.links.Parameters = append(old.links.Parameters, definitions.Defined[parameters.Parameter]{Is: l.Parameter, At: at})
 	}
 }

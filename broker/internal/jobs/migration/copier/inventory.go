@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -44,11 +46,11 @@ func objectOf(v any) object {
 		return object{kind: vhostKind, name: v.Name}
 	case *definitions.User:
 		return object{kind: userKind, name: v.Name}
-	case *topology.Permission:
+	case *users.Permission:
 		return object{kind: permissionKind, vhost: v.Vhost, name: v.User}
-	case *topology.TopicPermission:
+	case *users.TopicPermission:
 		return object{topicKind, v.Vhost, v.User, v.Exchange}
-	case *topology.Policy:
+	case *policies.Policy:
 		return object{policyKind, v.Vhost, v.Name, fmt.Sprint(v.Operator)}
 	case *topology.Exchange:
 		return exchangeNamed(v.Vhost, v.Name)
@@ -139,11 +141,11 @@ func define[T any](section *[]definitions.Defined[T], objects ...T) {
 func (c *Copier) here() inventory {
 	d := &definitions.File{}
 	c.config.Metadata.View(func(s *topology.State) {
-		for _, u := range s.Users() {
+		for _, u := range s.Users().All() {
 			define(&d.Users, definitions.User{User: *u})
 		}
-		define(&d.Permissions, s.Permissions()...)
-		define(&d.TopicPermissions, s.TopicPermissions()...)
+		define(&d.Permissions, s.Users().Permissions()...)
+		define(&d.TopicPermissions, s.Users().TopicPermissions()...)
 		define(&d.Policies, s.Policies()...)
 		for _, v := range s.Vhosts() {
 			if len(c.config.Vhosts) > 0 && !slices.Contains(c.config.Vhosts, v.Name) {

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/shell"
 )
@@ -25,7 +26,7 @@ import (
 // An export does not say who has stored a link, and here the link would get the rights of the migration's
 // administrator. So it starts only if it has shown at the old broker that it may do its work.
 type Link struct {
-	topology.Parameter
+	parameters.Parameter
 	Stopped string // why the link arrives stopped, or ""
 	Idle    bool   // the link is known not to run at the old broker
 	WasHere bool   // this cluster had a link of that name before the handover
@@ -41,7 +42,7 @@ func (l Link) String() string {
 
 // IsUpstream reports whether the link is a federation upstream. Such a link must start here before it stops
 // at the old broker, because it may read an exchange, and an exchange keeps no messages.
-func (l Link) IsUpstream() bool { return l.Component == topology.UpstreamComponent }
+func (l Link) IsUpstream() bool { return l.Component == parameters.UpstreamComponent }
 
 // isCounted reports whether the link is a shovel that ends after a number of messages.
 func (l Link) isCounted() bool {
@@ -50,7 +51,7 @@ func (l Link) isCounted() bool {
 
 // NamesConnection reports whether the link gives that name to its connections.
 func (l Link) NamesConnection(name string) bool {
-	if l.Component == topology.ShovelComponent {
+	if l.Component == parameters.ShovelComponent {
 		return name == "Shovel "+l.Name
 	}
 	return strings.HasPrefix(name, "Federation link (upstream: "+l.Name+",")
@@ -72,7 +73,7 @@ func (l Link) Stays() bool { return l.Obstacle() != "" }
 // URIs returns the URIs of an upstream, or of both ends of a shovel.
 func (l Link) URIs() (uris []string) {
 	keys := []string{"uri"}
-	if l.Component == topology.ShovelComponent {
+	if l.Component == parameters.ShovelComponent {
 		keys = []string{"src-uri", "dest-uri"}
 	}
 	for _, key := range keys {
@@ -102,7 +103,7 @@ func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err
 	starting := make(map[int][]string) // holds URIs by the index in list
 	for _, one := range old.links.Parameters {
 		l := Link{Parameter: one.Is}
-		if l.Component != topology.ShovelComponent && !l.IsUpstream() {
+		if l.Component != parameters.ShovelComponent && !l.IsUpstream() {
 			continue // A set runs only those upstreams that have an owner.
 		}
 		if _, asked := running[l.Component]; !asked {
@@ -141,7 +142,7 @@ func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err
 
 // endsOf describes the ends of a link. It also reports whether the link uses another vhost of its own
 // broker without a login.
-func endsOf(p topology.Parameter) (text string, leaves bool) {
+func endsOf(p parameters.Parameter) (text string, leaves bool) {
 	value := gjson.Parse(p.Value)
 	describe := func(prefix, defaultVhost string) string {
 		var places []string
@@ -160,7 +161,7 @@ func endsOf(p topology.Parameter) (text string, leaves bool) {
 		}
 		return strings.Join(places, " or ")
 	}
-	if p.Component == topology.ShovelComponent {
+	if p.Component == parameters.ShovelComponent {
 		text = "from " + describe("src-", "/") + " to " + describe("dest-", "/")
 	} else {
 		text = "from " + describe("", p.Vhost)
@@ -183,7 +184,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 	c.load()
 	old.links.LeftOut = c.differences(old, inventoryOf(old.file), c.here())
 	here := c.parameters()
-	var unowned []topology.Parameter
+	var unowned []parameters.Parameter
 	for _, l := range held {
 		if l.runsThere {
 			warnings = append(warnings, l.leftOut("the old broker still runs it, and keeps the messages that it brings there: delete it there now").String())
@@ -191,8 +192,8 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 		if l.Stopped == "" {
 			continue
 		}
-		drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
-		switch problem, mine := cmp.Or(topology.CheckParameter(l.Parameter), links.CheckNotHidden(l.Parameter)), here[l.Key()]; {
+		drop(&old.links.Parameters, func(p *parameters.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
+		switch problem, mine := cmp.Or(parameters.Check(l.Parameter), links.CheckNotHidden(l.Parameter)), here[l.Key()]; {
 		case problem != "":
 			old.links.LeftOut = append(old.links.LeftOut, l.leftOut(problem))
 		case mine.Value != "" && (mine.Value != l.Value || mine.Owner != ""):
@@ -225,7 +226,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 }
 
 // putWithoutOwner stores parameters. An import would give each link an owner, and so start it.
-func (c *Copier) putWithoutOwner(ctx context.Context, parameters []topology.Parameter) error {
+func (c *Copier) putWithoutOwner(ctx context.Context, parameters []parameters.Parameter) error {
 	if len(parameters) == 0 {
 		return nil
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 )
 
 func TestALinkLeavesItsVhostOnlyWithoutALogin(t *testing.T) {
@@ -16,7 +16,7 @@ func TestALinkLeavesItsVhostOnlyWithoutALogin(t *testing.T) {
 		{"federation-upstream", `{"uri":"amqp://"}`, "from vhost 'shop' false"},
 		{"federation-upstream", `{"uri":"amqp:///%2F"}`, "from vhost '/' true"},
 	} {
-		text, leaves := endsOf(topology.Parameter{Vhost: "shop", Component: c.component, Value: c.value})
+		text, leaves := endsOf(parameters.Parameter{Vhost: "shop", Component: c.component, Value: c.value})
 		if got := fmt.Sprint(text, " ", leaves); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.value, got, c.want)
 		}

@@ -16,7 +16,7 @@ import (
 // endedQueues returns the queues whose twins must go; see migrationstate.EndedQueue.
 func (c *Copier) endedQueues() (ended []migrationstate.EndedQueue) {
 	if c.config.Dial != nil {
-		c.config.Metadata.View(func(s *topology.State) { ended = s.EndedQueues() })
+		c.config.Metadata.View(func(s *topology.State) { ended = s.Migration().EndedQueues() })
 	}
 	base.Sort(ended, func(a, b migrationstate.EndedQueue) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	return ended
@@ -61,7 +61,7 @@ func (c *Copier) deleteTwins(ctx context.Context, ended []migrationstate.EndedQu
 		if err != nil {
 			failure = fmt.Errorf("delete the queue '%s' in '%s' at the old broker: %w", e.Name, e.Vhost, err)
 		} else {
-			c.config.Metadata.View(func(s *topology.State) { ops = s.AppendClearEnded(ops, e) })
+			c.config.Metadata.View(func(s *topology.State) { ops = s.Migration().AppendClearEnded(ops, e) })
 		}
 	}
 	if len(ops) > 0 {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -42,7 +43,7 @@ func startCountingAPI(t *testing.T) *countingAPI {
 }
 
 func TestAPausedBrokerChangesNothingAfterATakeover(t *testing.T) {
-	link := topology.Parameter{Vhost: "v", Component: topology.UpstreamComponent, Name: "far", Value: "{}"}
+	link := parameters.Parameter{Vhost: "v", Component: parameters.UpstreamComponent, Name: "far", Value: "{}"}
 	for name, change := range map[string]func(*Client) error{
 		"delete a link":  func(c *Client) error { return c.DeleteParameter(t.Context(), link) },
 		"restore a link": func(c *Client) error { return c.RestoreParameter(t.Context(), link) },
@@ -96,7 +97,7 @@ func TestARequestThatMayBeLateIsLogged(t *testing.T) {
 		return nil
 	}, slog.New(slog.NewTextHandler(&logged, nil)))
 	for _, name := range []string{"timely", "late"} {
-		testsupport.Must(t, c.DeleteParameter(t.Context(), topology.Parameter{Vhost: "v", Component: topology.UpstreamComponent, Name: name}))
+		testsupport.Must(t, c.DeleteParameter(t.Context(), parameters.Parameter{Vhost: "v", Component: parameters.UpstreamComponent, Name: name}))
 	}
 	if text := logged.String(); !strings.Contains(text, "/v/late") || strings.Contains(text, "timely") || strings.Contains(text, secret) {
 		t.Errorf("the log has %q, want only a warning for the late request, without the password", text)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -17,7 +18,7 @@ import (
 // The result is nil if the old broker does not tell. RabbitMQ needs a management plugin for each kind.
 func (c *Client) RunningLinks(ctx context.Context, component string) (map[apitypes.QueueName]bool, error) {
 	path, name, state := "shovels", "name", "state"
-	if component == topology.UpstreamComponent {
+	if component == parameters.UpstreamComponent {
 		path, name, state = "federation-links", "upstream", "status"
 	}
 	objects, err := c.list(ctx, path, "")
@@ -67,12 +68,12 @@ func (c *Client) Feeds(ctx context.Context) (feeds []Feed, err error) {
 	return feeds, nil
 }
 
-func pathOf(p topology.Parameter) string {
+func pathOf(p parameters.Parameter) string {
 	return "parameters/" + escape(p.Component) + "/" + escape(p.Vhost) + "/" + escape(p.Name)
 }
 
 // HasParameter reports whether the old broker has a parameter with p's name.
-func (c *Client) HasParameter(ctx context.Context, p topology.Parameter) (bool, error) {
+func (c *Client) HasParameter(ctx context.Context, p parameters.Parameter) (bool, error) {
 	_, err := c.get(ctx, pathOf(p), nil)
 	if hasStatus(err, http.StatusNotFound) {
 		return false, nil
@@ -81,7 +82,7 @@ func (c *Client) HasParameter(ctx context.Context, p topology.Parameter) (bool, 
 }
 
 // DeleteParameter deletes a parameter, unless it is gone already.
-func (c *Client) DeleteParameter(ctx context.Context, p topology.Parameter) error {
+func (c *Client) DeleteParameter(ctx context.Context, p parameters.Parameter) error {
 	if _, err := c.request(ctx, http.MethodDelete, pathOf(p), nil, nil); !hasStatus(err, http.StatusNotFound) {
 		return err
 	}
@@ -90,7 +91,7 @@ func (c *Client) DeleteParameter(ctx context.Context, p topology.Parameter) erro
 
 // RestoreParameter stores a parameter, unless the old broker has one of that name. Its error omits the old
 // broker's reason, which may quote a password.
-func (c *Client) RestoreParameter(ctx context.Context, p topology.Parameter) error {
+func (c *Client) RestoreParameter(ctx context.Context, p parameters.Parameter) error {
 	has, err := c.HasParameter(ctx, p)
 	if !has && err == nil {
 		if _, err = c.request(ctx, http.MethodPut, pathOf(p), nil, []byte(`{"value":`+p.Value+`}`)); hasStatus(err, http.StatusBadRequest) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 )
 
 // played returns the answers of an empty RabbitMQ with one vhost, with some answers replaced.
@@ -174,7 +174,7 @@ func TestReportComparesTheEffectivePolicies(t *testing.T) {
 	s := surveyOf(t, played("4.2.5", answers{"queues": `[
 		{"vhost":"/","name":"same","messages_ready":0,"effective_policy_definition":{"max-length":5,"ha-mode":"all"}},
 		{"vhost":"/","name":"skipped","messages_ready":0,"effective_policy_definition":[]},{"vhost":"/","name":"silent","messages_ready":0}]`}))
-	s.preview.Policies = map[string][]topology.Policy{"/": {
+	s.preview.Policies = map[string][]policies.Policy{"/": {
 		{Name: "p", Pattern: "^s", ApplyTo: "all", Definition: map[string]any{"max-length": int64(9)}},
 		{Name: "cap", Operator: true, Pattern: "^same$", ApplyTo: "queues", Definition: map[string]any{"max-length": int64(5)}},
 	}}

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -90,7 +91,7 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 	}
 	a.topology.View(func(s *topology.State) {
 		for id := range led {
-			has[id], streams[id] = s.QueuesIn(id), s.StreamsIn(id)
+			has[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
 		}
 		for other, choice := range a.declaring {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
@@ -114,7 +115,7 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 
 func (a *Assigner) hasDrainedBroker() bool {
 	members := a.layout.Members()
-	return members != nil && slices.ContainsFunc(members.Brokers, func(b topology.Member) bool { return b.State == topology.Draining })
+	return members != nil && slices.ContainsFunc(members.Brokers, func(b memberlist.Member) bool { return b.State == memberlist.Draining })
 }
 
 // withFewestStreams returns those of the candidates whose preferred leader has the fewest streams.

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -77,7 +78,7 @@ func (sp *Spreader) SpreadSome() bool {
 }
 
 // endSpreading records that the queues are spread, unless the members have changed meanwhile.
-func (sp *Spreader) endSpreading(ctx context.Context, known *topology.Members) error {
+func (sp *Spreader) endSpreading(ctx context.Context, known *memberlist.Members) error {
 	next := known.NextVersion()
 	next.Spreading = false
 	_, err := sp.Topology.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
@@ -86,7 +87,7 @@ func (sp *Spreader) endSpreading(ctx context.Context, known *topology.Members) e
 
 // QueuesToSpread returns how many queues must change groups to make the groups even. Unless they are being
 // spread, it returns 0 if that would gain little. It takes O(queues) time for uneven groups.
-func (sp *Spreader) QueuesToSpread(members *topology.Members) (n int) {
+func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 	sp.Topology.View(func(s *topology.State) {
 		counts := queueCounts(s, len(members.Groups)-1)
 		emptiest := slices.Min(counts)
@@ -95,7 +96,7 @@ func (sp *Spreader) QueuesToSpread(members *topology.Members) (n int) {
 			return
 		}
 		moves, fullest := 0, 0
-		for i, surplus := range surpluses(counts, movableQueues(s.UnsortedQueues(), len(counts))) {
+		for i, surplus := range surpluses(counts, movableQueues(s.Registry().Unsorted(), len(counts))) {
 			if surplus > 0 {
 				moves += surplus
 				fullest = max(fullest, counts[i])
@@ -112,7 +113,7 @@ func (sp *Spreader) QueuesToSpread(members *topology.Members) (n int) {
 // most. The destination is 0 if no move would make the groups more even. The list is empty while all candidates
 // are still being relocated.
 func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.GroupID) {
-	movable := movableQueues(s.AllQueues(), groups)
+	movable := movableQueues(s.Registry().All(), groups)
 	surplus := surpluses(queueCounts(s, groups), movable)
 	most, least := slices.Max(surplus), slices.Min(surplus)
 	if most == 0 {
@@ -130,7 +131,7 @@ func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.G
 func queueCounts(s *topology.State, groups int) []int {
 	counts := make([]int, groups)
 	for i := range counts {
-		counts[i] = s.QueuesIn(entry.GroupID(i + 1))
+		counts[i] = s.Registry().QueuesIn(entry.GroupID(i + 1))
 	}
 	return counts
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -12,7 +13,7 @@ import (
 type Topology interface {
 	View(func(*topology.State))
 	QueueByID(entry.QueueID) *topology.Queue
-	Members() *topology.Members
+	Members() *memberlist.Members
 	Await(ctx context.Context, holds func(*topology.State) bool) error
 
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)

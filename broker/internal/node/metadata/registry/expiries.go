@@ -65,7 +65,7 @@ func (e *Expiries) Deleted(id entry.QueueID) {
 func (e *Expiries) finishExpiries(g *queuegroup.Group) {
 	var ending []entry.QueueID
 	e.topology.View(func(s *topology.State) {
-		for _, q := range s.UnsortedQueues() {
+		for _, q := range s.Registry().Unsorted() {
 			if q.Group == g.ID() && (q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())) {
 				ending = append(ending, q.ID)
 			}

@@ -36,8 +36,8 @@ func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID
 func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boot uint64, fence topology.Fence) error {
 	var gone []*topology.Queue
 	m.topology.View(func(s *topology.State) {
-		if s.QueuesIn(group) > 0 {
-			gone = slices.DeleteFunc(s.AllQueues(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
+		if s.Registry().QueuesIn(group) > 0 {
+			gone = slices.DeleteFunc(s.Registry().All(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
 		}
 	})
 	for part := range slices.Chunk(gone, maxUnregistered) {
@@ -58,7 +58,7 @@ func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.Group
 func (m *MemoryQueues) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
 	client := m.gateways.Get(group)
 	m.topology.View(func(s *topology.State) {
-		isEmpty = s.QueuesIn(group) == 0
+		isEmpty = s.Registry().QueuesIn(group) == 0
 		if isEmpty {
 			client.MarkGone()
 		}

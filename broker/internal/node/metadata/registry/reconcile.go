@@ -62,7 +62,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	}
 	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]*topology.Queue)
 	r.topology.View(func(s *topology.State) {
-		for _, q := range s.UnsortedQueues() {
+		for _, q := range s.Registry().Unsorted() {
 			switch g.ID() {
 			case q.Group:
 				registered[q.ID] = q

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/storetest"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -94,7 +95,7 @@ func TestAMemoryQueueIsDiscardedOnlyAfterItsProcessHasEnded(t *testing.T) {
 func TestAPolicyReachesTheQueuesGroup(t *testing.T) {
 	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
 		q := s.Declare("q")
-		ops, err := topology.AppendPutPolicy(nil, &topology.Policy{Vhost: "/", Name: "p", Pattern: "q", ApplyTo: "queues", Definition: amqp.Table{"expires": int64(1000)}})
+		ops, err := topology.AppendPutPolicy(nil, &policies.Policy{Vhost: "/", Name: "p", Pattern: "q", ApplyTo: "queues", Definition: amqp.Table{"expires": int64(1000)}})
 		testsupport.Must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

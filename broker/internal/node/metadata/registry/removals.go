@@ -124,7 +124,7 @@ func (r *Removals) DeleteOwned(ctx context.Context, owner string) error {
 	_, err := r.topology.Change(ctx, topology.AppendDeleteOwned(raftgroup.TakeOps(), owner))
 	if err != nil {
 		var has bool
-		r.topology.View(func(s *topology.State) { has = len(s.QueuesOwnedBy(owner)) > 0 })
+		r.topology.View(func(s *topology.State) { has = len(s.Registry().OwnedBy(owner)) > 0 })
 		r.removeLater(func() {
 			if has || len(r.owners) < maxOwners {
 				r.owners[owner] = struct{}{}

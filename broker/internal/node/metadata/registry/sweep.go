@@ -60,7 +60,7 @@ func (r *Reconciler) TakeLead(g *queuegroup.Group) {
 		}
 		var all []*topology.Queue
 		r.topology.View(func(s *topology.State) {
-			for _, q := range s.AllQueues() {
+			for _, q := range s.Registry().All() {
 				if q.Has(g.ID()) {
 					all = append(all, q)
 				}

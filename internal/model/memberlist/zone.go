@@ -1,4 +1,4 @@
-package topology
+package memberlist
 
 // ZoneOf returns the named broker's zone, or "" if it has none or is no member. m may be nil.
 func (m *Members) ZoneOf(name string) string {

@@ -1,4 +1,4 @@
-package topology
+package policies
 
 import (
 	"cmp"
@@ -72,15 +72,10 @@ func (x *policyIndex) candidates(name string, visit func(*policy)) {
 // type "". Either result may be nil.
 func (x *policyIndex) find(queueType, name string) (found [2]*policy) {
 	x.candidates(name, func(p *policy) {
-		at := boolInt(p.Operator)
+		at := p.layer()
 		if (found[at] == nil || comparePolicies(p, found[at]) < 0) && p.appliesTo(queueType) && p.matcher.Match(name) {
 			found[at] = p
 		}
 	})
 	return found
-}
-
-// matches reports whether any policy in the index applies to the queue or exchange.
-func (x *policyIndex) matches(queueType, name string) bool {
-	return x.find(queueType, name) != [2]*policy{}
 }

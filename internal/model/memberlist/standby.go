@@ -1,4 +1,4 @@
-package topology
+package memberlist
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 

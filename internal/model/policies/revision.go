@@ -1,4 +1,4 @@
-package topology
+package policies
 
 import (
 	"reflect"
@@ -9,10 +9,10 @@ import (
 
 // A new or changed policy follows RabbitMQ 4.2's rules.
 //
-// These rules differ from those of release 0.3.0 for a few settings. Under them, a stored policy could
-// begin to apply to a full queue, give way to a stricter policy, or turn reject-publish into drop-head.
-// An upgrade must drop no message, so each policy records its rules in Policy.Revised. It keeps them
-// until somebody changes it. Repeating it is no change, because start scripts do that unattended.
+// For a few settings, these rules differ from those of release 0.3.0. Applied to an old policy, they could drop
+// messages: the policy could begin to apply to a full queue, give way to a stricter policy, or turn reject-publish
+// into drop-head. So each policy records its rules in Policy.Revised, and keeps them until somebody changes it.
+// Storing the same policy again is no change, because start scripts do that unattended.
 
 // formerRules has the settings whose rules differ, with the queue types that took them in release 0.3.0.
 var formerRules = map[string][]string{
@@ -20,7 +20,7 @@ var formerRules = map[string][]string{
 	"max-in-memory-bytes":  {"classic", "quorum"},
 	"queue-leader-locator": {"quorum"},
 	"ha-sync-batch-size":   {"classic"},
-	"overflow":             {"classic", "quorum"}, // It lost against a quorum queue's argument.
+	"overflow":             {"classic", "quorum"}, // In that release, a quorum queue's own argument won.
 }
 
 // suits reports whether the queue type supports all of the policy's settings, under the policy's rules.

@@ -1,18 +1,22 @@
-package topology
+// Package matching matches routing keys against the patterns of topic exchanges, and headers against the arguments
+// of headers exchanges' bindings. It knows no queues or exchanges. Matching a typical message allocates nothing.
+package matching
 
 import (
 	"bytes"
 	"strings"
 )
 
-// topicNode is a node of a topic exchange's trie. Each word of a pattern is an edge; the wildcards
+// TopicTrie holds a value for each pattern of a topic exchange. The zero value is an empty trie.
+//
+// Each node is a TopicTrie itself. Each word of a pattern is an edge; the wildcards
 // "*" and "#" have edges of their own. Equivalent patterns share a path. In a sequence of wildcards,
 // only two things matter: how many are "*", and whether any is "#". So "#.*", "*.#" and "#.*.#" are
 // equivalent.
-type topicNode struct {
-	leaf
-	words      map[string]*topicNode
-	star, hash *topicNode
+type TopicTrie[V any] struct {
+	value      V
+	words      map[string]*TopicTrie[V]
+	star, hash *TopicTrie[V]
 }
 
 // patternWord is an edge of the trie.
@@ -51,7 +55,7 @@ func splitPattern(pattern string) []patternWord {
 	return path
 }
 
-func (n *topicNode) child(w patternWord) *topicNode {
+func (n *TopicTrie[V]) child(w patternWord) *TopicTrie[V] {
 	switch w.kind {
 	case '*':
 		return n.star
@@ -61,7 +65,7 @@ func (n *topicNode) child(w patternWord) *topicNode {
 	return n.words[w.word]
 }
 
-func (n *topicNode) setChild(w patternWord, child *topicNode) {
+func (n *TopicTrie[V]) setChild(w patternWord, child *TopicTrie[V]) {
 	switch w.kind {
 	case '*':
 		n.star = child
@@ -73,45 +77,47 @@ func (n *topicNode) setChild(w patternWord, child *topicNode) {
 			return
 		}
 		if n.words == nil {
-			n.words = make(map[string]*topicNode)
+			n.words = make(map[string]*TopicTrie[V])
 		}
 		n.words[w.word] = child
 	}
 }
 
-func (n *topicNode) insert(b *binding) {
-	for _, w := range splitPattern(b.key) {
+// Insert returns the value of a pattern, for the caller to change. A new pattern has the zero value.
+func (n *TopicTrie[V]) Insert(pattern string) *V {
+	for _, w := range splitPattern(pattern) {
 		next := n.child(w)
 		if next == nil {
-			next = new(topicNode)
+			next = new(TopicTrie[V])
 			n.setChild(w, next)
 		}
 		n = next
 	}
-	n.leaf.add(b)
+	return &n.value
 }
 
-// remove removes b, and prunes the nodes that become empty.
-func (n *topicNode) remove(b *binding) {
-	path := splitPattern(b.key)
-	nodes := make([]*topicNode, 0, len(path)+1)
+// Remove passes the value of a pattern to remove. Then it prunes the nodes that have become empty: see IsEmpty.
+// REQUIRES: the pattern was inserted.
+func (n *TopicTrie[V]) Remove(pattern string, remove func(*V), isEmpty func(*V) bool) {
+	path := splitPattern(pattern)
+	nodes := make([]*TopicTrie[V], 0, len(path)+1)
 	nodes = append(nodes, n)
 	for _, w := range path {
 		n = n.child(w)
 		nodes = append(nodes, n)
 	}
-	n.leaf.remove(b)
-	for i := len(path) - 1; i >= 0 && nodes[i+1].bare(); i-- {
-		nodes[i].setChild(path[i], nil)
+	remove(&n.value)
+	for i := len(path); i > 0 && nodes[i].IsEmpty(isEmpty); i-- {
+		nodes[i-1].setChild(path[i-1], nil)
 	}
 }
 
-// bare reports whether the node has no bindings and no children.
-func (n *topicNode) bare() bool {
-	return n.empty() && len(n.words) == 0 && n.star == nil && n.hash == nil
+// IsEmpty reports whether the node has no children, and isEmpty is true for its value.
+func (n *TopicTrie[V]) IsEmpty(isEmpty func(*V) bool) bool {
+	return isEmpty(&n.value) && len(n.words) == 0 && n.star == nil && n.hash == nil
 }
 
-// match visits the leaf of every pattern that matches key.
+// Match visits the value of every pattern that matches key. It may also visit zero values.
 //
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
@@ -119,42 +125,42 @@ func (n *topicNode) bare() bool {
 // later word may also lead to that node again, which would add it twice. To avoid such duplicates,
 // the # nodes are kept in a separate set. Any other node is reached at most once, from its only
 // parent.
-func (n *topicNode) match(key []byte, w *walk) {
-	var few, more [16]*topicNode
+func (n *TopicTrie[V]) Match(key []byte, visit func(*V)) {
+	var few, more [16]*TopicTrie[V]
 	current, following := append(few[:0], n), more[:0]
-	var hashes smallSet[*topicNode]
+	var hashes SmallSet[*TopicTrie[V]]
 	if n.hash != nil {
-		hashes.add(n.hash)
+		hashes.Add(n.hash)
 	}
-	for rest, left := key, len(key) > 0; left && len(current)+hashes.len() > 0; {
+	for rest, left := key, len(key) > 0; left && len(current)+hashes.Len() > 0; {
 		var word []byte
 		word, rest, left = bytes.Cut(rest, dot)
 		following = following[:0]
 		for _, node := range current {
 			following = node.step(word, following)
 		}
-		for i := range hashes.len() {
-			following = hashes.at(i).step(word, following)
+		for i := range hashes.Len() {
+			following = hashes.At(i).step(word, following)
 		}
 		for _, node := range following {
 			if node.hash != nil {
-				hashes.add(node.hash)
+				hashes.Add(node.hash)
 			}
 		}
 		current, following = following, current
 	}
 	for _, node := range current {
-		node.visit(w)
+		visit(&node.value)
 	}
-	for i := range hashes.len() {
-		hashes.at(i).visit(w)
+	for i := range hashes.Len() {
+		visit(&hashes.At(i).value)
 	}
 }
 
 var dot = []byte{'.'}
 
 // step appends to dst the nodes that a word leads to from n.
-func (n *topicNode) step(word []byte, dst []*topicNode) []*topicNode {
+func (n *TopicTrie[V]) step(word []byte, dst []*TopicTrie[V]) []*TopicTrie[V] {
 	if next := n.words[string(word)]; next != nil {
 		dst = append(dst, next)
 	}

@@ -1,36 +1,23 @@
-package topology
+package policies
 
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
-
-// isPolicyValue reports whether a policy may give the setting this value.
-func isPolicyValue(a *catalogue.Argument, v any) bool {
-	switch {
-	case a.PolicyRefusal == "":
-		return true
-	case a.Has(catalogue.HeaderName):
-		return isHeaderName(v)
-	case a.Kind == catalogue.Milliseconds: // RabbitMQ has no longest time for a policy.
-		n, ok := amqp.Integer(v)
-		return ok && n >= a.Min
-	case a.Kind.IsNumber():
-		return checkNumber(a, v) == ""
-	}
-	return hasType(a.Kind, v) && isChoice(a, v)
-}
 
 // WithoutEffect describes the policy's settings that MirrorMQ ignores. It returns "" if there are
 // none.
 func (p *Policy) WithoutEffect() string {
 	var list []string
-	for _, name := range sortedKeys(p.Definition) {
+	for _, name := range slices.Sorted(maps.Keys(p.Definition)) {
 		if a := catalogue.OfPolicyKey(name); a != nil && a.NoEffect != "" {
 			list = append(list, name+": "+a.NoEffect)
 		}
@@ -40,38 +27,38 @@ func (p *Policy) WithoutEffect() string {
 
 // UnknownSettings returns the sorted names of the settings that MirrorMQ does not know in such a policy.
 func (p *Policy) UnknownSettings() []string {
-	return slices.DeleteFunc(sortedKeys(p.Definition), func(name string) bool {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Definition)), func(name string) bool {
 		a := catalogue.OfPolicyKey(name)
 		return a != nil && (a.OperatorPolicy || !p.Operator)
 	})
 }
 
-// CheckPolicy returns RabbitMQ's error text if p is invalid, else "".
-func CheckPolicy(p *Policy) string {
+// Check returns RabbitMQ's error text if p is invalid, else "".
+func Check(p *Policy) string {
 	switch p.ApplyTo {
 	case "all", "queues", "exchanges", "classic_queues", "quorum_queues", "streams":
 	default:
 		return fmt.Sprintf("apply-to '%s' unrecognised; should be one of: 'queues', 'exchanges', 'all', 'classic_queues', 'quorum_queues', 'streams'", p.ApplyTo)
 	}
-	if err := CheckPattern(p.Pattern); err != nil {
+	if err := objects.CheckPattern(p.Pattern); err != nil {
 		return "pattern should be regular expression but is invalid: " + err.Error()
 	}
 	if len(p.Definition) == 0 {
 		return "no policy provided"
 	}
-	if encoded, err := amqp.AppendTable(nil, p.Definition); err != nil || len(encoded) > MaxArguments {
-		return fmt.Sprintf("the policy's definition can't be stored: it has more than %d bytes, or contains a name of more than %d bytes", MaxArguments, maxName)
+	if encoded, err := amqp.AppendTable(nil, p.Definition); err != nil || len(encoded) > objects.MaxArguments {
+		return fmt.Sprintf("the policy's definition can't be stored: it has more than %d bytes, or contains a name of more than %d bytes", objects.MaxArguments, objects.MaxName)
 	}
 	var unknown []string
 	for _, name := range p.UnknownSettings() {
-		unknown = append(unknown, fmt.Sprintf(`{<<%q>>,%s}`, name, appendTerm(nil, p.Definition[name])))
+		unknown = append(unknown, fmt.Sprintf(`{<<%q>>,%s}`, name, fieldvalue.AppendTerm(nil, p.Definition[name])))
 	}
 	if unknown != nil {
 		return "[" + strings.Join(unknown, ",") + "] are not recognised policy settings"
 	}
-	for _, name := range sortedKeys(p.Definition) {
-		if a, v := catalogue.OfPolicyKey(name), p.Definition[name]; !isPolicyValue(a, v) {
-			return string(appendTerm(nil, v)) + " " + a.PolicyRefusal
+	for _, name := range slices.Sorted(maps.Keys(p.Definition)) {
+		if a, v := catalogue.OfPolicyKey(name), p.Definition[name]; !fieldvalue.SuitsPolicy(a, v) {
+			return string(fieldvalue.AppendTerm(nil, v)) + " " + a.PolicyRefusal
 		}
 	}
 	return cmp.Or(checkFederation(p.Definition), checkMirroring(p.Definition))
@@ -96,7 +83,7 @@ func checkMirroring(d amqp.Table) string {
 	case mode == "exactly" && !found:
 		return `ha-mode="exactly" takes an integer, none given`
 	case mode == "exactly" && !integer:
-		return `ha-mode="exactly" takes an integer, ` + string(appendTerm(nil, params)) + " given"
+		return `ha-mode="exactly" takes an integer, ` + string(fieldvalue.AppendTerm(nil, params)) + " given"
 	case mode == "nodes" && !list:
 		return `ha-mode="nodes" takes a list of strings`
 	}

@@ -1,8 +1,10 @@
-package topology
+package users
 
 import (
 	"encoding/json"
 	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 )
 
 // A link outlasts the login of the user who made it. If that user's rights come from LDAP, a token or an
@@ -22,10 +24,10 @@ type outsideOwner struct {
 }
 
 // OutsideOwner returns the owner for an identity in JSON.
-func OutsideOwner(identity []byte) string { return fmt.Sprintf("%-*s", maxName+1, identity) }
+func OutsideOwner(identity []byte) string { return fmt.Sprintf("%-*s", objects.MaxName+1, identity) }
 
 // IsOutsideOwner reports whether an owner is not a name.
-func IsOutsideOwner(owner string) bool { return len(owner) > maxName }
+func IsOutsideOwner(owner string) bool { return len(owner) > objects.MaxName }
 
 func parseOutsideOwner(owner string) (o outsideOwner, ok bool) {
 	ok = IsOutsideOwner(owner) && json.Unmarshal([]byte(owner), &o) == nil

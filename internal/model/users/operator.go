@@ -1,4 +1,4 @@
-package topology
+package users
 
 // Operator owns the links that no user made. Such a link comes from the definitions that a broker
 // loads at its start, or from a tool that uses the token in the data directory. Both ways require
@@ -13,7 +13,7 @@ const Operator = "(operator)"
 // that name, the name stands for the user.
 func (s *State) isOperator(name string) bool { return name == Operator && s.users[name] == nil }
 
-// Actor is like User, but also knows Operator and outside owners. Use it for the owner of a link, and
+// Actor is like Named, but also knows Operator and outside owners. Use it for the owner of a link, and
 // for the user of an open connection. Never use it for a login.
 func (s *State) Actor(name string) *User {
 	if s.isOperator(name) {
@@ -22,7 +22,7 @@ func (s *State) Actor(name string) *User {
 	if o, is := parseOutsideOwner(name); is {
 		return &User{Name: o.Name, Tags: o.GivenTags}
 	}
-	return s.User(name)
+	return s.Named(name)
 }
 
 // CheckUserName returns why no user may have the name, or "".

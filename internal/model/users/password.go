@@ -1,20 +1,15 @@
-package topology
+package users
 
 import (
+	"bytes"
 	"crypto/md5"
 	"crypto/sha256"
 	"crypto/sha512"
 	"crypto/subtle"
 	"hash"
 	"slices"
-)
 
-const (
-	// guestPassword is the well-known default password of the user "guest".
-	guestPassword = "guest"
-	// guestSalt is constant, so that every cluster begins with the same state. A random salt would
-	// protect nothing, because the password is public.
-	guestSalt = "mirrormq"
+	"github.com/mirrormq/mirrormq/internal/model/objects"
 )
 
 // Hashing is a password hashing algorithm.
@@ -43,7 +38,7 @@ func (h Hashing) new() hash.Hash {
 // IsHash reports whether b is empty or has a valid length for a salted hash.
 func (h Hashing) IsHash(b []byte) bool {
 	function := h.new()
-	return function != nil && (len(b) == 0 || (len(b) >= function.Size() && len(b) <= 2*maxName))
+	return function != nil && (len(b) == 0 || (len(b) >= function.Size() && len(b) <= 2*objects.MaxName))
 }
 
 // HashPassword hashes a password for User.PasswordHash. The salt should be random. RabbitMQ uses a
@@ -62,30 +57,20 @@ func (h Hashing) hash(salt []byte, password string) []byte {
 // user.
 func (s *State) VerifyPassword(name, password string) bool {
 	var (
-		is  []byte
-		how Hashing
+		stored []byte
+		how    Hashing
 	)
 	if u := s.users[name]; u != nil {
-		is, how = u.PasswordHash, u.Hashing
+		stored, how = u.PasswordHash, u.Hashing
 	}
 	salt := []byte(guestSalt)
-	if size := how.new().Size(); len(is) >= size {
-		salt = is[:len(is)-size]
+	if size := how.new().Size(); len(stored) >= size {
+		salt = stored[:len(stored)-size]
 	}
-	return subtle.ConstantTimeCompare(how.hash(salt, password), is) == 1 && password != ""
+	return subtle.ConstantTimeCompare(how.hash(salt, password), stored) == 1 && password != ""
 }
 
-// GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
-func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }
-
-// LockedGuest returns the user "guest" with a hash that matches no password. It takes the place of a
-// removed "guest" while there is no other administrator, because the last one can't be deleted.
-func LockedGuest() User {
-	return User{Name: Guest, PasswordHash: make([]byte, SHA256.new().Size()), Tags: []string{Administrator}}
-}
-
-// GuestIsLocked reports whether the user guest exists and has the hash of LockedGuest.
-func (s *State) GuestIsLocked() bool {
-	locked := LockedGuest()
-	return s.users[Guest] != nil && s.users[Guest].SameHash(&locked)
+// SameHash reports whether two users have the same password hash.
+func (u *User) SameHash(other *User) bool {
+	return u.Hashing == other.Hashing && bytes.Equal(u.PasswordHash, other.PasswordHash)
 }

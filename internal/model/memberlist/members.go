@@ -1,4 +1,6 @@
-package topology
+// Package memberlist describes a cluster's brokers, and which of them have a replica of each group. The list is part
+// of the topology's state: package topology carries its changes in the log.
+package memberlist
 
 import (
 	"slices"
@@ -117,9 +119,6 @@ const (
 
 var memberStates = []MemberState{Joining, Active, Draining, Removed, Standby}
 
-// Members returns the cluster's members, or nil before format level 1.
-func (s *State) Members() *Members { return s.members }
-
 // Member returns the broker with the given number, or nil.
 func (m *Members) Member(number uint64) *Member {
 	return m.find(func(b *Member) bool { return b.Number == number })
@@ -149,43 +148,6 @@ func (m *Members) find(matches func(*Member) bool) *Member {
 
 // RaftID returns the broker's current raft id.
 func (b *Member) RaftID() uint64 { return b.RaftIDs[len(b.RaftIDs)-1] }
-
-// Valid reports whether m is complete and consistent.
-func (m *Members) Valid() bool {
-	names, ids := make(map[string]bool), make(map[uint64]bool)
-	last := uint64(0)
-	for i := range m.Brokers {
-		b := &m.Brokers[i]
-		if b.Number <= last || !validName(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
-			return false
-		}
-		last, names[b.Name] = b.Number, b.State != Removed
-		for _, id := range b.RaftIDs {
-			if id == 0 || ids[id] {
-				return false
-			}
-			ids[id] = true
-		}
-	}
-	return m.Version > 0 && m.Cluster != 0 && m.Next > last && m.Replicas > 0 && len(m.Founders) > 0 && len(m.Brokers) > 0 && len(m.Groups) > 0 &&
-		!slices.ContainsFunc(m.Groups, func(p Placement) bool { return !m.validPlacement(p) })
-}
-
-func (m *Members) validPlacement(p Placement) bool {
-	for _, numbers := range [][]uint64{p.Brokers, p.Before} {
-		for i, number := range numbers {
-			if b := m.Member(number); b == nil || !b.Serves() || slices.Contains(numbers[:i], number) {
-				return false
-			}
-		}
-	}
-	for i, id := range p.Founders {
-		if m.OwnerOf(id) == nil || slices.Contains(p.Founders[:i], id) {
-			return false
-		}
-	}
-	return len(p.Brokers) > 0 && len(p.Founders) > 0
-}
 
 // NextVersion returns a copy of m with the next version, for the caller to modify. Brokers and Groups
 // are cloned, but the slices inside their elements are shared.

@@ -1,10 +1,10 @@
-package topology
+package matching
 
 import "slices"
 
-// smallSet is a set in insertion order. It stores a few elements inline, so a typical set allocates
+// SmallSet is a set in insertion order. It stores a few elements inline, so a typical set allocates
 // nothing. It uses linear search while it is small.
-type smallSet[T comparable] struct {
+type SmallSet[T comparable] struct {
 	few   [16]T
 	n     int            // number of elements in s.few
 	more  []T            // elements that don't fit in s.few
@@ -14,17 +14,19 @@ type smallSet[T comparable] struct {
 // smallSetScan is the size up to which a linear search is faster than a map.
 const smallSetScan = 32
 
-func (s *smallSet[T]) len() int { return s.n + len(s.more) }
+// Len returns the number of elements.
+func (s *SmallSet[T]) Len() int { return s.n + len(s.more) }
 
-// at returns the i-th element that was added.
-func (s *smallSet[T]) at(i int) T {
+// At returns the i-th element that was added.
+func (s *SmallSet[T]) At(i int) T {
 	if i < len(s.few) {
 		return s.few[i]
 	}
 	return s.more[i-len(s.few)]
 }
 
-func (s *smallSet[T]) add(v T) {
+// Add adds v, unless the set has it.
+func (s *SmallSet[T]) Add(v T) {
 	if s.index == nil {
 		if slices.Contains(s.few[:s.n], v) || slices.Contains(s.more, v) {
 			return
@@ -40,10 +42,10 @@ func (s *smallSet[T]) add(v T) {
 	s.more = append(s.more, v)
 	if s.index != nil {
 		s.index[v] = struct{}{}
-	} else if s.len() > smallSetScan {
-		s.index = make(map[T]struct{}, 2*s.len())
-		for i := range s.len() {
-			s.index[s.at(i)] = struct{}{}
+	} else if s.Len() > smallSetScan {
+		s.index = make(map[T]struct{}, 2*s.Len())
+		for i := range s.Len() {
+			s.index[s.At(i)] = struct{}{}
 		}
 	}
 }

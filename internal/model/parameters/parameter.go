@@ -1,0 +1,57 @@
+// Package parameters holds the JSON values that RabbitMQ's tools and plugins store, and the hidden ones that the
+// brokers keep for their own work. It is part of the topology's state: package topology carries its changes in the
+// log, and no other package may change a State.
+package parameters
+
+import (
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/model/objects"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
+)
+
+// Parameter is a value that RabbitMQ's tools and plugins store. Some parameters define links.
+type Parameter struct {
+	Vhost, Component, Name string // Vhost and Component are "" for a global parameter
+	Value                  string // JSON
+	// Owner names a user. The parameter's links run with that user's rights, and don't run without an
+	// owner. Only topology.AppendPutOwnedParameter stores the owner, and deleting the user clears this field.
+	Owner string
+}
+
+// These are the components of the parameters that define links.
+const (
+	ShovelComponent      = "shovel"
+	UpstreamComponent    = "federation-upstream"
+	UpstreamSetComponent = "federation-upstream-set"
+	RecordComponent      = "mirrormq-move"      // reserved; older releases let users store any component
+	MigrationComponent   = "mirrormq-migration" // reserved; see State.MigrationRecord
+)
+
+// ClusterName is the global parameter with the cluster's name, as text.
+const ClusterName = "cluster_name"
+
+// Key identifies the parameter.
+func (p Parameter) Key() objects.Key {
+	return objects.Key{Vhost: p.Vhost, Owner: p.Component, Name: p.Name}
+}
+
+// IsGlobal reports whether the parameter is cluster-wide.
+func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
+
+// IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
+func (p *Parameter) IsHidden() bool {
+	return p.Component == RecordComponent || p.Component == traces.Component
+}
+
+// maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
+// in memory.
+const maxParameter = 64 << 10
+
+// Check returns why p is invalid, or "" if it is valid.
+func Check(p Parameter) string {
+	if !objects.ValidName(p.Name) || len(p.Component) > objects.MaxName || len(p.Value) > maxParameter {
+		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d bytes", objects.MaxName, maxParameter)
+	}
+	return ""
+}

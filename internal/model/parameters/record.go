@@ -1,0 +1,35 @@
+package parameters
+
+import (
+	"maps"
+	"slices"
+)
+
+// A record is a hidden parameter that the broker keeps for its own work: for a move of messages, a shovel's position,
+// or a static shovel. All three have the component RecordComponent, although its text mentions only moves. Package
+// links gives them their meaning.
+
+// Records returns the records of all vhosts, sorted by vhost and name. O(vhosts + parameters).
+func (s *State) Records() (list []Parameter) {
+	for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {
+		var names []string
+		for key := range s.vhosts[vhost] {
+			if key.component == RecordComponent {
+				names = append(names, key.name)
+			}
+		}
+		slices.Sort(names)
+		for _, name := range names {
+			list = append(list, s.Record(vhost, name))
+		}
+	}
+	return list
+}
+
+// Record returns a parameter of RecordComponent. The value is "" if it does not exist.
+func (s *State) Record(vhost, name string) Parameter {
+	p := Parameter{Vhost: vhost, Component: RecordComponent, Name: name}
+	stored := s.tableOf(&p)[p.key()]
+	p.Value, p.Owner = stored.Value, stored.Owner
+	return p
+}

@@ -1,0 +1,92 @@
+package policies
+
+import (
+	"cmp"
+	"maps"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Applied describes the policies that apply to a queue or an exchange.
+type Applied struct {
+	Policy, Operator string     // the policies' names, "" for none
+	Definition       amqp.Table // both policies merged
+	of               [2]*policy
+	federates        bool // Definition names federation upstreams
+	overrules        bool // a revised policy has set the overflow in Definition
+}
+
+// merge combines a policy and an operator policy. The smaller of two limits wins. For other
+// settings the operator's value wins.
+func merge(of [2]*policy) *Applied {
+	a := &Applied{Definition: amqp.Table{}, of: of}
+	if of[0] != nil {
+		a.Policy = of[0].Name
+		maps.Copy(a.Definition, of[0].Definition)
+	}
+	if of[1] != nil {
+		a.Operator = of[1].Name
+		for name, value := range of[1].Definition {
+			if setting := catalogue.OfPolicyKey(name); setting != nil && setting.Has(catalogue.Limit) {
+				value = smaller(value, a.Definition[name])
+			}
+			a.Definition[name] = value
+		}
+	}
+	for _, p := range of {
+		if p != nil && p.Definition["overflow"] != nil {
+			a.overrules = p.Revised
+		}
+	}
+	a.federates = namesUpstreams(a.Definition)
+	return a
+}
+
+// smaller returns the smaller of the limits a and b. If either is not a number, it returns a. A
+// negative limit means no limit.
+func smaller(a, b any) any {
+	m, isNumber := amqp.Integer(a)
+	if n, both := amqp.Integer(b); isNumber && both && n >= 0 && (n < m || m < 0) {
+		return b
+	}
+	return a
+}
+
+// Argument returns the effective value of a queue's argument such as "x-max-length", or nil. own is the declared
+// value, or nil. a may be nil.
+//
+// If both the queue and a policy set the argument, the smaller number wins. For other values the queue's wins.
+// As in RabbitMQ, there are two exceptions: the policy wins for a stream, and for a quorum queue's x-overflow.
+func (a *Applied) Argument(queueType, name string, own any) any {
+	if a == nil {
+		return own
+	}
+	set, found := a.Definition[strings.TrimPrefix(name, "x-")]
+	switch {
+	case !found:
+		return own
+	case own == nil, queueType == "stream", name == "x-overflow" && a.overrules && queueType == "quorum":
+		return set
+	}
+	return smaller(own, set)
+}
+
+// First returns the ordinary policy, or else the operator policy. It returns nil if a is nil.
+func (a *Applied) First() *Policy {
+	if a == nil {
+		return nil
+	}
+	return &cmp.Or(a.of[0], a.of[1]).Policy
+}
+
+// Mirrors reports whether the policies ask for more than one replica of a classic queue. a may be nil.
+func (a *Applied) Mirrors() bool {
+	if a == nil {
+		return false
+	}
+	mode := a.Definition["ha-mode"]
+	replicas, _ := amqp.Integer(a.Definition["ha-params"])
+	return mode == "all" || mode == "nodes" || (mode == "exactly" && replicas > 1)
+}

@@ -1,0 +1,47 @@
+package topology
+
+import "fmt"
+
+// OwnQueuesLevel is the format level from which a vhost's queue limit ignores the broker's own queues. All
+// brokers must agree on that, because the limit refuses an op. Policies need no level: the broker that holds
+// a queue in memory applies them alone, and none has ever applied to a history queue.
+const OwnQueuesLevel = 5
+
+// isLimited reports whether the queue limit of q's vhost applies to q.
+func (q *Queue) isLimited(formatLevel uint64) bool {
+	return formatLevel < OwnQueuesLevel || !q.IsInternal()
+}
+
+// limitedQueues returns how many of a vhost's queues count towards its queue limit.
+func (h *vhost) limitedQueues(formatLevel uint64) int {
+	if formatLevel < OwnQueuesLevel {
+		return len(h.queues)
+	}
+	return len(h.queues) - h.ownQueues
+}
+
+// CheckQueueLimit returns a result with the code Full if the vhost's queue limit leaves no room for a new queue.
+func (s *State) CheckQueueLimit(q *Queue) OpResult {
+	if h := s.vhosts[q.Vhost]; h != nil && q.isLimited(s.formatLevel) {
+		if most, limited := s.limits.Of(LimitOf{Name: q.Vhost}).Of(MaxQueues); limited && h.limitedQueues(s.formatLevel) >= most {
+			return OpResult{Code: Full, Name: fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", q.Name, q.Vhost, most)}
+		}
+	}
+	return OpResult{}
+}
+
+// QueueCountsWith returns how many queues each vhost would have with the added queues, as its
+// queue limit counts them. It omits vhosts that get no such queue.
+func (s *State) QueueCountsWith(added []*Queue) map[string]int {
+	counts := make(map[string]int)
+	for _, q := range added {
+		if !q.isLimited(s.formatLevel) {
+			continue
+		}
+		if h := s.vhosts[q.Vhost]; h != nil && counts[q.Vhost] == 0 {
+			counts[q.Vhost] = h.limitedQueues(s.formatLevel)
+		}
+		counts[q.Vhost]++
+	}
+	return counts
+}

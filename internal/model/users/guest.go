@@ -1,0 +1,48 @@
+package users
+
+import "github.com/mirrormq/mirrormq/internal/base"
+
+// Guest is the user with which every cluster begins. By default it can log in from loopback
+// only, whatever its password.
+const Guest = "guest"
+
+const (
+	// guestPassword is the well-known default password of the user "guest".
+	guestPassword = "guest"
+	// guestSalt is constant, so that every cluster begins with the same state. A random salt would
+	// protect nothing, because the password is public.
+	guestSalt = "mirrormq"
+)
+
+// AddGuest adds the user guest as an administrator, with the well-known password and full permissions in a vhost.
+func (s *State) AddGuest(vhost string) {
+	base.Put(&s.users, Guest, &user{
+		User:        User{Name: Guest, PasswordHash: HashPassword([]byte(guestSalt), guestPassword), Tags: []string{Administrator}},
+		permissions: map[string]*permission{vhost: everything(Guest, vhost)},
+	})
+}
+
+// HasOtherThanGuest reports whether any user other than guest exists.
+func (s *State) HasOtherThanGuest() bool {
+	for name := range s.users {
+		if name != Guest {
+			return true
+		}
+	}
+	return false
+}
+
+// GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
+func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }
+
+// LockedGuest returns the user "guest" with a hash that matches no password. It takes the place of a
+// removed "guest" while there is no other administrator, because the last one can't be deleted.
+func LockedGuest() User {
+	return User{Name: Guest, PasswordHash: make([]byte, SHA256.new().Size()), Tags: []string{Administrator}}
+}
+
+// GuestIsLocked reports whether the user guest exists and has the hash of LockedGuest.
+func (s *State) GuestIsLocked() bool {
+	locked := LockedGuest()
+	return s.users[Guest] != nil && s.users[Guest].SameHash(&locked)
+}
