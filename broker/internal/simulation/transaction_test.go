@@ -188,17 +188,16 @@ func TestATargetThatChangesDuringACommitLosesNoMessage(t *testing.T) {
 	for name, c := range map[string]struct {
 		method, path string
 		body         any
-		trips        time.Duration // until the leader proposes the change to the target's group
 	}{
-		"deleted": {http.MethodDelete, "queues/%2F/near", nil, 0},
-		"limited": {http.MethodPut, "policies/%2F/limit", limit, 1},
+		"deleted": {http.MethodDelete, "queues/%2F/near", nil},
+		"limited": {http.MethodPut, "policies/%2F/limit", limit},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := plan{founders: 3, groups: 3, publishTimeout: 30 * time.Second, syncTime: time.Millisecond, distance: 60 * time.Millisecond}
 			playScene(t, 1, p, func(r *run) {
 				r.World.EndStalls()
 				change := func() error { return r.APIAt(r.hosts[0].Broker, c.method, c.path, c.body, nil) }
-				commit := func() error { return r.commitDuring(change, c.trips*p.distance) }
+				commit := func() error { return r.commitDuring(change) }
 				r.playPhases(r.prepare, r.declareForCommits, r.gatherLeaders, commit, r.awaitSourceMessage)
 			})
 		})
@@ -206,13 +205,13 @@ func TestATargetThatChangesDuringACommitLosesNoMessage(t *testing.T) {
 }
 
 // commitDuring begins a change, and commits a mandatory result for "near" a little later. The commit must fail.
-func (r *run) commitDuring(change func() error, after time.Duration) error {
+func (r *run) commitDuring(change func() error) error {
 	return r.withWorker(r.hosts[1], func(channel *amqp091.Channel) error {
 		err := errors.Join(commitCase{acks: true}.beginWork(channel), channel.Publish("", "near", true, false, amqp091.Publishing{}))
 		r.wait(2 * r.plan.distance)
 		changed := make(chan error, 1)
 		go func() { changed <- change() }()
-		r.wait(after)
+		r.wait(r.plan.distance) // After one round trip, the leader proposes the change to the target's group.
 		if channel.TxCommit() == nil {
 			err = errors.Join(err, errors.New("the commit has overtaken the change, want a refusal"))
 		}
