@@ -27,7 +27,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		if err := c.Flush(); err != nil {
 			return err
 		}
-		if err := c.writeTarget(streams, index); err != nil {
+		if err := c.dir.writeTarget(streams, index); err != nil {
 			return err
 		}
 		c.await(streams)
@@ -115,7 +115,7 @@ func (c *Copy) dropExpired(later Streams) error {
 	for q, s := range base.InKeyOrder(later) {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			if _, listed := c.listed(key); !listed && !c.beginsAs(key, g) {
+			if _, listed := c.listed(key); !listed && !c.reader.beginsAs(key, g) {
 				c.removeSegment(key)
 			}
 		}
@@ -123,26 +123,19 @@ func (c *Copy) dropExpired(later Streams) error {
 	return c.removeAllBut(later)
 }
 
-// beginsAs reports whether a file begins with a segment's first chunk. The file's name doesn't prove that,
-// because a stream can be deleted, and recreated under its id.
-func (c *Copy) beginsAs(key segmentKey, g chunks.Segment) bool {
-	data, err := c.readChunks(c.path(key)+segmentSuffix, 0, g.Bytes, 0, readInto{})
-	return err == nil && chunks.Chunk(data).Time() == g.Oldest
-}
-
 // resume takes over a checkpoint's lists, but leaves the files as an interrupted catch-up has left them.
 func (c *Copy) resume(streams Streams, t target) error {
 	c.list(streams)
 	for q, s := range streams {
-		for _, g := range s.Segments[c.dropped(t, q, s):] {
+		for _, g := range s.Segments[c.dir.dropped(t, q, s):] {
 			key := segmentKey{q, g.First}
-			if c.isShort(key, g) || c.isMarked(key) {
+			if c.dir.isShort(key, g) || c.dir.isMarked(key) {
 				c.suspect(key)
 			}
 		}
 	}
 	// The last process may have synced none of these files, and a later checkpoint will rely on them.
-	return c.walk(c.directory(), func(path string) {
+	return c.dir.walk(c.dir.root, func(path string) {
 		if filepath.Ext(path) == segmentSuffix || filepath.Ext(path) == indexSuffix {
 			c.changed(path, true)
 		}

@@ -179,7 +179,7 @@ func TestAnInterruptedCatchUpHidesNoLostSegment(t *testing.T) {
 		if len(report.Damaged) != 1 || report.Absent != 1 {
 			t.Errorf("Verify reports %+v, want one absent segment and one damaged", report)
 		}
-		if got := slices.Collect(maps.Values(Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+		if got := slices.Collect(maps.Values(Dropped(b.config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
 			t.Errorf("Dropped returns %v, want only the segment that retention has ended", got)
 		}
 		b.open(own)
@@ -199,11 +199,11 @@ func TestTheLastCopyKeepsItsTargetUntilItIsDropped(t *testing.T) {
 	alone, err := OpenAlone(b.config, own.lists(), own.index)
 	testsupport.Must(t, err)
 	defer alone.Close()
-	if got := slices.Collect(maps.Values(Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+	if got := slices.Collect(maps.Values(Dropped(b.config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
 		t.Errorf("after OpenAlone, Dropped returns %v, want one segment", got)
 	}
 	testsupport.Must(t, alone.DropTarget())
-	if got := Dropped(ofStoppedBroker(b.data, 1).config, own.lists(), own.index); got != nil {
+	if got := Dropped(b.config, own.lists(), own.index); got != nil {
 		t.Errorf("after DropTarget, Dropped returns %v, want nothing", got)
 	}
 }
@@ -268,7 +268,7 @@ func TestOpenBeyondTheTargetDiscardsWhatWasFetched(t *testing.T) {
 	b.interrupt(newBroker(t, 13))
 	b.open(state{own.streams, math.MaxUint64})
 	b.expectFilesOf(newBroker(t, 4))
-	if _, err := os.Stat(b.targetPath()); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(b.dir.targetPath()); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("looking for the target gives %v, want it removed", err)
 	}
 }

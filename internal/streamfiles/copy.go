@@ -47,10 +47,11 @@ type Config struct {
 // Copy is a broker's replica of a group's streams. Its methods are safe from any goroutine.
 type Copy struct {
 	config    Config
+	dir       *directory
+	reader    *segmentReader
 	context   context.Context
 	cancel    context.CancelFunc
-	repairing chan struct{} // holds an element during a repair
-	large     *largeChunks
+	repairing chan struct{}  // holds an element during a repair
 	syncing   longlock.Mutex // makes a Sync wait for files that an earlier Sync has taken
 
 	mu struct {
@@ -99,7 +100,8 @@ func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 
 func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
-	c := &Copy{config: config, repairing: make(chan struct{}, 1), large: newLargeChunks()}
+	dir := newDirectory(config)
+	c := &Copy{config: config, dir: dir, reader: newSegmentReader(dir), repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
@@ -114,7 +116,7 @@ func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, erro
 }
 
 func (c *Copy) loadFiles(streams Streams, index uint64) error {
-	if t := c.readTarget(); t.index > index {
+	if t := c.dir.readTarget(); t.index > index {
 		return c.resume(streams, t)
 	}
 	if err := c.DropTarget(); err != nil {
@@ -278,7 +280,7 @@ func (c *Copy) delete(q entry.QueueID) {
 	delete(c.mu.streams, q)
 	c.wake(q)
 	c.mu.Unlock()
-	c.remove(c.streamDirectory(q))
+	c.dir.remove(c.dir.streamDirectory(q))
 	c.forgetGaps(func(key segmentKey) bool { return key.queue == q })
 }
 
@@ -296,10 +298,10 @@ func (c *Copy) reset(streams Streams) error {
 	for q, s := range streams {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			if c.isShort(key, g) || c.isMarked(key) {
+			if c.dir.isShort(key, g) || c.dir.isMarked(key) {
 				c.suspect(key)
 			}
-			if err := c.truncateSegment(key, g); err != nil {
+			if err := c.dir.truncateSegment(key, g); err != nil {
 				return err
 			}
 		}

@@ -150,7 +150,7 @@ func (b *broker) trim() {
 }
 
 func (b *broker) file(first uint64, suffix string) string {
-	return b.path(segmentKey{stream, first}) + suffix
+	return b.dir.path(segmentKey{stream, first}) + suffix
 }
 
 // files describes the names and the bytes of all files.
@@ -231,7 +231,7 @@ func TestOpenCutsTheFilesBackToTheCheckpoint(t *testing.T) {
 		"a new segment has noise": func(b *broker) error {
 			return os.WriteFile(b.file(12, segmentSuffix), bytes.Repeat([]byte{7}, 999), 0o600)
 		},
-		"another stream has begun": func(b *broker) error { return b.writeAt(b.path(segmentKey{9, 0})+indexSuffix, []byte{7}, 0) },
+		"another stream has begun": func(b *broker) error { return b.writeAt(b.dir.path(segmentKey{9, 0})+indexSuffix, []byte{7}, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBroker(t, 4)

@@ -2,7 +2,10 @@ package streamfiles
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"log/slog"
+	"os"
 	"path/filepath"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -10,33 +13,52 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file compares a group's directory with lists of segments.
+// directory owns the names of a group's stream files, and compares the files with lists of segments.
+// It never changes, so it is safe for concurrent use. It also serves for the files of a stopped broker.
+type directory struct {
+	files  files.System
+	root   string
+	logger *slog.Logger
+}
+
+func newDirectory(config Config) *directory {
+	return &directory{files: config.Files, root: Directory(config.Data, config.Group), logger: config.Logger}
+}
+
+func (d *directory) streamDirectory(q entry.QueueID) string {
+	return filepath.Join(d.root, fmt.Sprintf("%016x", uint64(q)))
+}
+
+// path returns the path of a segment's files, without their suffix.
+func (d *directory) path(key segmentKey) string {
+	return filepath.Join(d.streamDirectory(key.queue), fmt.Sprintf("%020d", key.first))
+}
 
 // sizesOf returns the paths of a segment's two files, with the sizes that they must have.
-func (c *Copy) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 {
-	path := c.path(key)
+func (d *directory) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 {
+	path := d.path(key)
 	return map[string]uint64{path + segmentSuffix: g.Bytes, path + indexSuffix: g.Chunks * recordSize}
 }
 
 // absent returns how many of a stream's oldest segments have no file, and are not known as a gap.
-func (c *Copy) absent(q entry.QueueID, s *chunks.Stream) int {
+func (d *directory) absent(q entry.QueueID, s *chunks.Stream) int {
 	for i, g := range s.Segments {
-		if key := (segmentKey{q, g.First}); !c.isAbsent(key) || c.isMarked(key) {
+		if key := (segmentKey{q, g.First}); !d.isAbsent(key) || d.isMarked(key) {
 			return i
 		}
 	}
 	return len(s.Segments)
 }
 
-func (c *Copy) isAbsent(key segmentKey) bool {
-	_, err := c.config.Files.Stat(c.path(key) + segmentSuffix)
+func (d *directory) isAbsent(key segmentKey) bool {
+	_, err := d.files.Stat(d.path(key) + segmentSuffix)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // isShort reports whether one of a segment's files is missing or too short.
-func (c *Copy) isShort(key segmentKey, g chunks.Segment) bool {
-	for path, size := range c.sizesOf(key, g) {
-		if info, err := c.config.Files.Stat(path); err != nil || uint64(info.Size()) < size {
+func (d *directory) isShort(key segmentKey, g chunks.Segment) bool {
+	for path, size := range d.sizesOf(key, g) {
+		if info, err := d.files.Stat(path); err != nil || uint64(info.Size()) < size {
 			return true
 		}
 	}
@@ -44,12 +66,12 @@ func (c *Copy) isShort(key segmentKey, g chunks.Segment) bool {
 }
 
 // truncateSegment truncates those of a segment's files that are too long.
-func (c *Copy) truncateSegment(key segmentKey, g chunks.Segment) error {
-	for path, size := range c.sizesOf(key, g) {
-		if info, err := c.config.Files.Stat(path); err != nil || uint64(info.Size()) <= size {
+func (d *directory) truncateSegment(key segmentKey, g chunks.Segment) error {
+	for path, size := range d.sizesOf(key, g) {
+		if info, err := d.files.Stat(path); err != nil || uint64(info.Size()) <= size {
 			continue
 		}
-		if err := files.Truncate(c.config.Files, path, int64(size)); err != nil {
+		if err := files.Truncate(d.files, path, int64(size)); err != nil {
 			return err
 		}
 	}
@@ -57,53 +79,41 @@ func (c *Copy) truncateSegment(key segmentKey, g chunks.Segment) error {
 }
 
 // walk visits all files and directories below a directory. The visit may remove them.
-func (c *Copy) walk(directory string, visit func(path string)) error {
-	found, err := c.config.Files.ReadDir(directory)
+func (d *directory) walk(parent string, visit func(path string)) error {
+	found, err := d.files.ReadDir(parent)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, f := range found {
-		path := filepath.Join(directory, f.Name())
+		path := filepath.Join(parent, f.Name())
 		visit(path)
 		if !f.IsDir() {
 			continue
 		}
-		if err := c.walk(path, visit); err != nil {
+		if err := d.walk(path, visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// removeAllBut removes the files and directories that the lists don't have.
-func (c *Copy) removeAllBut(streams Streams) error {
-	wanted := map[string]bool{c.targetPath(): true}
-	for q, s := range streams {
-		wanted[c.streamDirectory(q)] = true
-		for _, g := range s.Segments {
-			for _, suffix := range suffixes {
-				wanted[c.path(segmentKey{q, g.First})+suffix] = true
-			}
-		}
-	}
-	c.forgetGaps(func(key segmentKey) bool { return !wanted[c.path(key)+gapSuffix] })
-	return c.walk(c.directory(), func(path string) {
-		if !wanted[path] {
-			c.remove(path)
-		}
-	})
-}
-
 // remove only warns of a failure, because the next Open tries again.
-func (c *Copy) remove(path string) {
-	if err := files.RemoveAll(c.config.Files, path); err != nil {
-		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
+func (d *directory) remove(path string) {
+	if err := files.RemoveAll(d.files, path); err != nil {
+		d.logger.Warn("can't delete a stream's old file", "err", err)
 	}
 }
 
-func (c *Copy) removeSegment(key segmentKey) {
-	for _, suffix := range suffixes {
-		c.remove(c.path(key) + suffix)
+// isMarked reports whether a segment had a gap when it was last checked, perhaps before a restart.
+func (d *directory) isMarked(key segmentKey) bool {
+	_, err := d.files.Stat(d.path(key) + gapSuffix)
+	return err == nil
+}
+
+func (d *directory) syncFile(path string) error {
+	f, err := d.files.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
 	}
-	c.forgetGaps(func(other segmentKey) bool { return other == key })
+	return errors.Join(f.Sync(), f.Close())
 }

@@ -10,6 +10,9 @@
 //
 // QUEUE is the queue's id in hexadecimal, and FIRST is the segment's first offset.
 //
+// A Copy holds the lists of segments, and orders the writes and repairs. Two parts work without that state:
+// directory names and inspects the files, and segmentReader reads and verifies them.
+//
 // # Why the files are right
 //
 // The group's replicated state decides the bytes and the place of each chunk. So all replicas are equal, and

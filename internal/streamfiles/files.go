@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"io/fs"
 	"os"
@@ -36,17 +35,6 @@ type segmentKey struct {
 
 func compareFirst(g chunks.Segment, first uint64) int { return cmp.Compare(g.First, first) }
 
-func (c *Copy) directory() string { return Directory(c.config.Data, c.config.Group) }
-
-func (c *Copy) streamDirectory(q entry.QueueID) string {
-	return filepath.Join(c.directory(), fmt.Sprintf("%016x", uint64(q)))
-}
-
-// path returns the path of a segment's files, without their suffix.
-func (c *Copy) path(key segmentKey) string {
-	return filepath.Join(c.streamDirectory(key.queue), fmt.Sprintf("%020d", key.first))
-}
-
 // appendRecords appends the index's records for a run.
 func appendRecords(dst []byte, run chunks.Run) []byte {
 	for one, rest, position := chunks.Chunk(nil), run.Data, run.Position; len(rest) > 0; position += uint64(len(one)) {
@@ -70,7 +58,7 @@ func isIntact(r [recordSize]byte) bool {
 
 // write writes a run's records to the index, and perhaps its chunks to the segment.
 func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
-	path := c.path(segmentKey{q, run.Segment})
+	path := c.dir.path(segmentKey{q, run.Segment})
 	if withChunks {
 		if err := c.writeAt(path+segmentSuffix, run.Data, run.Position); err != nil {
 			return err
@@ -121,7 +109,7 @@ func (c *Copy) Sync() error {
 	c.mu.unsynced = make(map[string]bool)
 	c.mu.Unlock()
 	for path, isDirectory := range unsynced {
-		sync := c.syncFile
+		sync := c.dir.syncFile
 		if isDirectory {
 			sync = c.config.Files.SyncDirectory
 		}
@@ -130,14 +118,6 @@ func (c *Copy) Sync() error {
 		}
 	}
 	return nil
-}
-
-func (c *Copy) syncFile(path string) error {
-	f, err := c.config.Files.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // Bytes returns the size of all segments and indexes. It costs O(segments).
@@ -150,4 +130,30 @@ func (c *Copy) Bytes() (size int64) {
 		}
 	}
 	return size
+}
+
+// removeAllBut removes the files and directories that the lists don't have.
+func (c *Copy) removeAllBut(streams Streams) error {
+	wanted := map[string]bool{c.dir.targetPath(): true}
+	for q, s := range streams {
+		wanted[c.dir.streamDirectory(q)] = true
+		for _, g := range s.Segments {
+			for _, suffix := range suffixes {
+				wanted[c.dir.path(segmentKey{q, g.First})+suffix] = true
+			}
+		}
+	}
+	c.forgetGaps(func(key segmentKey) bool { return !wanted[c.dir.path(key)+gapSuffix] })
+	return c.dir.walk(c.dir.root, func(path string) {
+		if !wanted[path] {
+			c.dir.remove(path)
+		}
+	})
+}
+
+func (c *Copy) removeSegment(key segmentKey) {
+	for _, suffix := range suffixes {
+		c.dir.remove(c.dir.path(key) + suffix)
+	}
+	c.forgetGaps(func(other segmentKey) bool { return other == key })
 }

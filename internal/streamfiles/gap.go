@@ -51,7 +51,7 @@ func (c *Copy) Missing() (joined []Missing) {
 
 // GapOf returns the known gap that has caused a read's error, if there is one.
 func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
-	if d.File != c.path(d.segment)+segmentSuffix {
+	if d.File != c.dir.path(d.segment)+segmentSuffix {
 		return chunks.Gap{}, false
 	}
 	for _, gap := range c.gapsOf(d.segment) {
@@ -90,7 +90,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
 		}
 	}
-	return c.look(key, g, at)
+	return c.reader.look(key, g, at)
 }
 
 // mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It reads no good chunks
@@ -109,14 +109,14 @@ func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 // writeGap marks a segment, and gives a gap's chunks their records. It never writes to the segment itself. All
 // these records lead a search to the gap's beginning, where the read fails.
 func (c *Copy) writeGap(key segmentKey, gap chunks.Gap) error {
-	if err := c.writeAt(c.path(key)+gapSuffix, nil, 0); err != nil {
+	if err := c.writeAt(c.dir.path(key)+gapSuffix, nil, 0); err != nil {
 		return err
 	}
 	const atOnce = repairBytes / recordSize
 	record := appendRecord(nil, gap.To.Offset, gap.Time, gap.From.Position)
 	for slot := gap.From.Slot; slot < gap.To.Slot; slot += atOnce {
 		records := slices.Repeat(record, int(min(gap.To.Slot-slot, atOnce)))
-		if err := c.writeAt(c.path(key)+indexSuffix, records, slot*recordSize); err != nil {
+		if err := c.writeAt(c.dir.path(key)+indexSuffix, records, slot*recordSize); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
 	for _, gap := range found {
 		if !slices.Contains(before, gap) {
 			c.config.Logger.Error("a stream has a gap: no running replica has these messages",
-				"file", c.path(key)+segmentSuffix, "first", gap.From.Offset, "last", gap.To.Offset-1)
+				"file", c.dir.path(key)+segmentSuffix, "first", gap.From.Offset, "last", gap.To.Offset-1)
 		}
 	}
 	gaps := slices.DeleteFunc(slices.Clone(before), func(gap chunks.Gap) bool { return from <= gap.From.Position && gap.From.Position < to })
@@ -155,10 +155,4 @@ func (c *Copy) forgetGaps(removed func(segmentKey) bool) {
 			delete(c.mu.gaps, key)
 		}
 	}
-}
-
-// isMarked reports whether a segment had a gap when it was last checked, perhaps before a restart.
-func (c *Copy) isMarked(key segmentKey) bool {
-	_, err := c.config.Files.Stat(c.path(key) + gapSuffix)
-	return err == nil
 }

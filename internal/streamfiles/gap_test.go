@@ -184,7 +184,7 @@ func TestAGapOutlastsAPowerCutAndIsRepairedSoonAfterAChunkAppears(t *testing.T) 
 		b.setOthers(source, flipped(t))
 		pass(repairRetry)
 		b.expectRun(chunks.Query{Offset: 8, MaxBytes: 1000}, 8, 10)
-		if gaps := b.Missing(); len(gaps) > 0 || b.isMarked(segmentKey{stream, 6}) {
+		if gaps := b.Missing(); len(gaps) > 0 || b.dir.isMarked(segmentKey{stream, 6}) {
 			t.Errorf("got the gaps %v or a marked segment, want neither after the repair", gaps)
 		}
 	})
@@ -194,6 +194,7 @@ func TestRetentionDuringARepairIsNoGap(t *testing.T) {
 	b := flipped(t, 0)
 	var logged strings.Builder
 	b.config.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	b.dir.logger = b.config.Logger
 	b.config.Probe = func(context.Context, entry.GroupID, chunks.Probe) ([]chunks.Finding, error) {
 		b.trim()
 		return nil, nil

@@ -51,7 +51,7 @@ func TestACheckReadsTheFileOfASharedChunk(t *testing.T) {
 	shared := b.readAtOffset(0, nil)
 	damaged := bytes.Replace(shared, []byte("aaaa"), []byte("aaab"), 1)
 	testsupport.Must(t, os.WriteFile(b.file(0, segmentSuffix), damaged, 0o600))
-	if _, err := b.readAt(segmentKey{stream, 0}, g, chunks.Place{}, chunks.Query{MaxBytes: 1000}, readInto{}); err == nil {
+	if _, err := b.reader.readAt(segmentKey{stream, 0}, g, chunks.Place{}, chunks.Query{MaxBytes: 1000}, readInto{}); err == nil {
 		t.Error("the check has missed the damage")
 	}
 	runtime.KeepAlive(shared)

@@ -31,7 +31,7 @@ func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	c.mu.Unlock()
 	for _, g := range [...]chunks.Segment{listed, awaited} {
 		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
-			return c.look(key, g, p.At)
+			return c.reader.look(key, g, p.At)
 		}
 	}
 	return chunks.Finding{}, errNotReached
@@ -44,14 +44,14 @@ func provesLoss(err error) bool {
 }
 
 // look answers a probe from a segment's files. It may read all bytes of the gap.
-func (c *Copy) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
-	run, err := c.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
+func (s *segmentReader) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
+	run, err := s.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
 	if !provesLoss(err) {
 		return chunks.Finding{Data: run.Data}, err
 	}
 	end := chunks.Edge{Place: chunks.Place{Segment: g.First, Slot: g.Chunks, Position: g.Bytes}, Offset: g.Next}
 	rest := chunks.Gap{From: at, To: end, Time: g.Newest}
-	f, err := files.Open(c.config.Files, c.path(key)+segmentSuffix)
+	f, err := files.Open(s.dir.files, s.dir.path(key)+segmentSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return chunks.Finding{Gap: rest}, nil
 	}
@@ -62,9 +62,9 @@ func (c *Copy) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Fi
 	if gap, known := gapByHeader(f, rest); known {
 		return chunks.Finding{Gap: gap}, nil
 	}
-	gap := c.gapByIndex(key, f, rest)
+	gap := s.gapByIndex(key, f, rest)
 	if err := checkEmpty(f, gap); err != nil {
-		return chunks.Finding{}, fmt.Errorf("%s after byte %d: %w", c.path(key)+segmentSuffix, at.Position, err)
+		return chunks.Finding{}, fmt.Errorf("%s after byte %d: %w", s.dir.path(key)+segmentSuffix, at.Position, err)
 	}
 	return chunks.Finding{Gap: gap}, nil
 }
@@ -93,8 +93,8 @@ func gapByHeader(segment io.ReaderAt, gap chunks.Gap) (_ chunks.Gap, known bool)
 
 // gapByIndex ends a gap at the next chunk that has a good record and a good header. It ignores errors, because
 // checkEmpty verifies the result.
-func (c *Copy) gapByIndex(key segmentKey, segment io.ReaderAt, gap chunks.Gap) chunks.Gap {
-	index, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
+func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chunks.Gap) chunks.Gap {
+	index, err := files.Open(s.dir.files, s.dir.path(key)+indexSuffix)
 	if err != nil {
 		return gap
 	}

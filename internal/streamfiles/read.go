@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"sort"
@@ -81,11 +80,11 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 			return chunks.Run{End: end}, nil
 		}
 		key := segmentKey{q.Queue, g.First}
-		at, err := c.locate(key, g, q)
+		at, err := c.reader.locate(key, g, q)
 		var run chunks.Run
 		inIndex := err != nil
 		if err == nil {
-			run, err = c.readAt(key, g, at, q, readInto{buffer: buffer, shares: true})
+			run, err = c.reader.readAt(key, g, at, q, readInto{buffer: buffer, shares: true})
 		}
 		run.End = end
 		if err == nil {
@@ -127,11 +126,11 @@ func (c *Copy) TimeAt(stream entry.QueueID, offset uint64) (millis int64, known 
 		return g.Oldest, found
 	}
 	key := segmentKey{stream, g.First}
-	at, err := c.locate(key, g, q)
+	at, err := c.reader.locate(key, g, q)
 	if err != nil {
 		return 0, false
 	}
-	f, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
+	f, err := files.Open(c.config.Files, c.dir.path(key)+indexSuffix)
 	if err != nil {
 		return 0, false
 	}
@@ -156,134 +155,4 @@ func (c *Copy) find(q chunks.Query) (g chunks.Segment, end uint64, found bool) {
 		return g, s.Next, false
 	}
 	return s.Segments[i], s.Next, true
-}
-
-// locate returns the place of a query's first chunk. It may read log2(chunks) records of the index.
-func (c *Copy) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
-	at.Segment = g.First
-	switch {
-	case q.Offset <= g.First && q.Time <= g.Oldest:
-		return at, nil
-	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
-		return q.Hint, nil
-	}
-	path := c.path(key) + indexSuffix
-	f, err := files.Open(c.config.Files, path)
-	if err != nil {
-		return at, &Damage{path, 0, err, key, g.Next}
-	}
-	defer f.Close()
-	for low, high := uint64(0), g.Chunks; low < high; {
-		slot := low + (high-low)/2
-		r, err := readRecord(f, slot)
-		if err != nil {
-			return at, &Damage{path, slot * recordSize, err, key, g.Next}
-		}
-		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
-			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
-		} else {
-			low = slot + 1
-		}
-	}
-	return at, nil
-}
-
-// readRecord reads and verifies a record of an index.
-func readRecord(index io.ReaderAt, slot uint64) (r [recordSize]byte, err error) {
-	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && !isIntact(r) {
-		err = errRecord
-	}
-	return r, err
-}
-
-// endOfChunk returns the first offset after a chunk. Without a good index, it returns the end of the segment.
-func (c *Copy) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 {
-	f, err := files.Open(c.config.Files, c.path(key)+indexSuffix)
-	if err != nil {
-		return g.Next
-	}
-	defer f.Close()
-	r, err := readRecord(f, slot)
-	if err != nil {
-		return g.Next
-	}
-	return binary.BigEndian.Uint64(r[:])
-}
-
-// readInto says where a read puts its chunks.
-type readInto struct {
-	buffer []byte
-	shares bool // a large chunk may come from another reader's memory, and so proves nothing about the file
-}
-
-// readAt reads and verifies chunks. It fails only if the first of them is damaged.
-func (c *Copy) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, into readInto) (chunks.Run, error) {
-	path := c.path(key) + segmentSuffix
-	data, err := c.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
-	if err == nil {
-		first := chunks.Chunk(data)
-		if first.Next() <= q.Offset || (q.Time == 0 && first.First() > max(q.Offset, g.First)) {
-			err = errOffset
-		}
-	}
-	if err != nil {
-		return chunks.Run{}, &Damage{path, at.Position, err, key, c.endOfChunk(key, g, at.Slot)}
-	}
-	return chunks.Run{Place: at, Data: data}, nil
-}
-
-// readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
-func (c *Copy) readChunks(path string, position, more uint64, maxBytes int, into readInto) ([]byte, error) {
-	f, err := files.Open(c.config.Files, path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	fill := func(data []byte, size int) ([]byte, error) {
-		size = int(min(uint64(size), more))
-		data = slices.Grow(data, size-len(data))
-		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
-		if errors.Is(err, io.EOF) {
-			err = nil
-		}
-		return data[:len(data)+n], err
-	}
-	data, err := fill(into.buffer[:0], max(maxBytes, chunks.HeaderSize))
-	if err != nil {
-		return nil, err
-	}
-	size, _ := chunks.Size(data)
-	if size <= len(data) {
-		return Verified(data)
-	}
-	finish := func(beginning []byte) ([]byte, error) {
-		whole, err := fill(beginning, size)
-		if err != nil {
-			return nil, err
-		}
-		return Verified(whole)
-	}
-	if size <= largeChunk {
-		return finish(data)
-	}
-	readLarge := func() ([]byte, error) { return finish(nil) } // Thousands of readers may wait, so none keeps its beginning.
-	if into.shares {
-		return c.large.share(filePlace{path, position}, readLarge)
-	}
-	return c.large.read(readLarge)
-}
-
-// Verified returns the good chunks with which the bytes begin. It fails if there is none.
-func Verified(data []byte) ([]byte, error) {
-	one, rest, err := chunks.Cut(data)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		next, after, err := chunks.Cut(rest)
-		if err != nil || next.First() != one.Next() {
-			return data[:len(data)-len(rest)], nil
-		}
-		one, rest = next, after
-	}
 }

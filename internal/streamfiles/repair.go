@@ -190,12 +190,12 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 		return err
 	}
 	if len(c.gapsOf(key)) > 0 {
-		return fmt.Errorf("%s: %w", c.path(key)+segmentSuffix, errGap)
+		return fmt.Errorf("%s: %w", c.dir.path(key)+segmentSuffix, errGap)
 	}
 	if damage != nil {
 		c.config.Logger.Warn("repaired a stream's file from another replica", "damage", damage)
 	}
-	c.remove(c.path(key) + gapSuffix)
+	c.dir.remove(c.dir.path(key) + gapSuffix)
 	return nil
 }
 
@@ -211,7 +211,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		run, damage := c.readAt(key, want, q.Hint, q, readInto{buffer: buffer})
+		run, damage := c.reader.readAt(key, want, q.Hint, q, readInto{buffer: buffer})
 		if damage != nil {
 			found(damage)
 			got, err := c.obtain(ctx, key, want, q, why)

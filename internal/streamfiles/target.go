@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -52,50 +51,52 @@ func parseTarget(text string) (target, error) {
 	return target{index, firsts}, nil
 }
 
-func (c *Copy) targetPath() string { return filepath.Join(c.directory(), targetFile) }
+func (d *directory) targetPath() string { return filepath.Join(d.root, targetFile) }
 
-func (c *Copy) writeTarget(streams Streams, index uint64) error {
-	if err := c.config.Files.MkdirAll(c.directory(), 0o700); err != nil {
+func (d *directory) writeTarget(streams Streams, index uint64) error {
+	if err := d.files.MkdirAll(d.root, 0o700); err != nil {
 		return err
 	}
-	return files.WriteAtomically(c.config.Files, c.targetPath(), encodeTarget(streams, index))
+	return files.WriteAtomically(d.files, d.targetPath(), encodeTarget(streams, index))
 }
 
 // readTarget returns the target of the last catch-up that has begun. Without its file, the fetching begins anew,
 // and the removed segments count as damage. So an error only warns.
-func (c *Copy) readTarget() (t target) {
-	text, err := files.ReadFile(c.config.Files, c.targetPath())
+func (d *directory) readTarget() (t target) {
+	text, err := files.ReadFile(d.files, d.targetPath())
 	if err == nil {
 		t, err = parseTarget(string(text))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.config.Logger.Warn("can't resume a stream's catch-up, so it begins anew", "file", c.targetPath(), "err", err)
+		d.logger.Warn("can't resume a stream's catch-up, so it begins anew", "file", d.targetPath(), "err", err)
 	}
 	return t
 }
 
 // DropTarget durably ends a catch-up. If a loss of power brought it back, Open would trust its files again.
 // Only a caller of OpenAlone needs it, after it has stored its checkpoint.
-func (c *Copy) DropTarget() error {
-	err := c.config.Files.Remove(c.targetPath())
+func (c *Copy) DropTarget() error { return c.dir.dropTarget() }
+
+func (d *directory) dropTarget() error {
+	err := d.files.Remove(d.targetPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return c.config.Files.SyncDirectory(c.directory())
+	return d.files.SyncDirectory(d.root)
 }
 
 // dropped returns how many of a stream's oldest segments the catch-up to t has removed. After a loss of power,
 // some of them may be back.
-func (c *Copy) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
+func (d *directory) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 	first, keepsAny := t.firsts[q]
 	for i, g := range s.Segments {
 		if keepsAny && g.First >= first {
 			break
 		}
-		if c.isAbsent(segmentKey{q, g.First}) {
+		if d.isAbsent(segmentKey{q, g.First}) {
 			n = i + 1
 		}
 	}
@@ -105,28 +106,22 @@ func (c *Copy) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 // Dropped returns how many of each stream's oldest segments an interrupted catch-up has removed from a stopped
 // broker. It takes the lists and the index of the group's own checkpoint.
 func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int {
-	c := &Copy{config: config}
-	if t := c.readTarget(); t.index > index {
-		return c.droppedOfAll(t, streams)
+	d := newDirectory(config)
+	if t := d.readTarget(); t.index > index {
+		return d.droppedOfAll(t, streams)
 	}
 	return nil
 }
 
 // Absent is like Dropped, for lists that any number of finished catch-ups have outdated.
 func Absent(config Config, streams Streams) map[entry.QueueID]int {
-	return (&Copy{config: config}).droppedOfAll(target{}, streams)
+	return newDirectory(config).droppedOfAll(target{}, streams)
 }
 
-func (c *Copy) droppedOfAll(t target, streams Streams) map[entry.QueueID]int {
+func (d *directory) droppedOfAll(t target, streams Streams) map[entry.QueueID]int {
 	dropped := make(map[entry.QueueID]int)
 	for q, s := range streams {
-		dropped[q] = c.dropped(t, q, s)
+		dropped[q] = d.dropped(t, q, s)
 	}
 	return dropped
-}
-
-// ofStoppedBroker returns a Copy that can only look at its files.
-func ofStoppedBroker(data string, group entry.GroupID) *Copy {
-	config := Config{Files: files.OS, Data: data, Group: group, Logger: slog.New(slog.DiscardHandler)}
-	return &Copy{config: config, large: newLargeChunks()}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"log/slog"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -27,29 +28,30 @@ type Report struct {
 //
 // A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
 func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index uint64, outdated bool) {
-	c := ofStoppedBroker(data, group)
-	t := c.readTarget()
+	dir := newDirectory(Config{Files: files.OS, Data: data, Group: group, Logger: slog.New(slog.DiscardHandler)})
+	reader := newSegmentReader(dir)
+	t := dir.readTarget()
 	for q, s := range base.InKeyOrder(streams) {
 		absent := 0
 		if outdated {
-			absent = c.absent(q, s)
+			absent = dir.absent(q, s)
 		}
 		if t.index > index {
-			absent = max(absent, c.dropped(t, q, s))
+			absent = max(absent, dir.dropped(t, q, s))
 		}
 		r.Absent += absent
 		for _, g := range s.Segments[absent:] {
 			key := segmentKey{q, g.First}
 			r.Segments, r.Bytes = r.Segments+1, r.Bytes+int64(g.Bytes)
-			r.Damaged = append(r.Damaged, c.verify(key, g)...)
+			r.Damaged = append(r.Damaged, reader.verify(key, g)...)
 		}
 	}
 }
 
 // verify reads a segment up to its first damaged chunk, and the index up to its first wrong record.
-func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
-	path := c.path(key) + indexSuffix
-	index, err := files.Open(c.config.Files, path)
+func (s *segmentReader) verify(key segmentKey, g chunks.Segment) (damaged []error) {
+	path := s.dir.path(key) + indexSuffix
+	index, err := files.Open(s.dir.files, path)
 	if err == nil {
 		defer index.Close()
 	} else {
@@ -57,7 +59,7 @@ func (c *Copy) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	}
 	var run chunks.Run
 	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
-		if run, err = c.readAt(key, g, q.Hint, q, readInto{buffer: run.Data}); err != nil {
+		if run, err = s.readAt(key, g, q.Hint, q, readInto{buffer: run.Data}); err != nil {
 			return append(damaged, err)
 		}
 		if len(damaged) > 0 { // The index is missing, or its first wrong record is known.

@@ -1,0 +1,159 @@
+package streamfiles
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
+
+// segmentReader reads and verifies the files of a segment, and owns the large chunks that readers share.
+// Its caller says what the segment must hold. It is safe for concurrent use.
+type segmentReader struct {
+	dir   *directory
+	large *largeChunks
+}
+
+func newSegmentReader(dir *directory) *segmentReader {
+	return &segmentReader{dir: dir, large: newLargeChunks()}
+}
+
+// locate returns the place of a query's first chunk. It may read log2(chunks) records of the index.
+func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
+	at.Segment = g.First
+	switch {
+	case q.Offset <= g.First && q.Time <= g.Oldest:
+		return at, nil
+	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
+		return q.Hint, nil
+	}
+	path := s.dir.path(key) + indexSuffix
+	f, err := files.Open(s.dir.files, path)
+	if err != nil {
+		return at, &Damage{path, 0, err, key, g.Next}
+	}
+	defer f.Close()
+	for low, high := uint64(0), g.Chunks; low < high; {
+		slot := low + (high-low)/2
+		r, err := readRecord(f, slot)
+		if err != nil {
+			return at, &Damage{path, slot * recordSize, err, key, g.Next}
+		}
+		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
+			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
+		} else {
+			low = slot + 1
+		}
+	}
+	return at, nil
+}
+
+// readRecord reads and verifies a record of an index.
+func readRecord(index io.ReaderAt, slot uint64) (r [recordSize]byte, err error) {
+	if _, err = index.ReadAt(r[:], int64(slot*recordSize)); err == nil && !isIntact(r) {
+		err = errRecord
+	}
+	return r, err
+}
+
+// endOfChunk returns the first offset after a chunk. Without a good index, it returns the end of the segment.
+func (s *segmentReader) endOfChunk(key segmentKey, g chunks.Segment, slot uint64) uint64 {
+	f, err := files.Open(s.dir.files, s.dir.path(key)+indexSuffix)
+	if err != nil {
+		return g.Next
+	}
+	defer f.Close()
+	r, err := readRecord(f, slot)
+	if err != nil {
+		return g.Next
+	}
+	return binary.BigEndian.Uint64(r[:])
+}
+
+// readInto says where a read puts its chunks.
+type readInto struct {
+	buffer []byte
+	shares bool // a large chunk may come from another reader's memory, and so proves nothing about the file
+}
+
+// readAt reads and verifies chunks. It fails only if the first of them is damaged.
+func (s *segmentReader) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, into readInto) (chunks.Run, error) {
+	path := s.dir.path(key) + segmentSuffix
+	data, err := s.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
+	if err == nil {
+		first := chunks.Chunk(data)
+		if first.Next() <= q.Offset || (q.Time == 0 && first.First() > max(q.Offset, g.First)) {
+			err = errOffset
+		}
+	}
+	if err != nil {
+		return chunks.Run{}, &Damage{path, at.Position, err, key, s.endOfChunk(key, g, at.Slot)}
+	}
+	return chunks.Run{Place: at, Data: data}, nil
+}
+
+// readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
+func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes int, into readInto) ([]byte, error) {
+	f, err := files.Open(s.dir.files, path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	fill := func(data []byte, size int) ([]byte, error) {
+		size = int(min(uint64(size), more))
+		data = slices.Grow(data, size-len(data))
+		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
+		if errors.Is(err, io.EOF) {
+			err = nil
+		}
+		return data[:len(data)+n], err
+	}
+	data, err := fill(into.buffer[:0], max(maxBytes, chunks.HeaderSize))
+	if err != nil {
+		return nil, err
+	}
+	size, _ := chunks.Size(data)
+	if size <= len(data) {
+		return Verified(data)
+	}
+	finish := func(beginning []byte) ([]byte, error) {
+		whole, err := fill(beginning, size)
+		if err != nil {
+			return nil, err
+		}
+		return Verified(whole)
+	}
+	if size <= largeChunk {
+		return finish(data)
+	}
+	readLarge := func() ([]byte, error) { return finish(nil) } // Thousands of readers may wait, so none keeps its beginning.
+	if into.shares {
+		return s.large.share(filePlace{path, position}, readLarge)
+	}
+	return s.large.read(readLarge)
+}
+
+// Verified returns the good chunks with which the bytes begin. It fails if there is none.
+func Verified(data []byte) ([]byte, error) {
+	one, rest, err := chunks.Cut(data)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		next, after, err := chunks.Cut(rest)
+		if err != nil || next.First() != one.Next() {
+			return data[:len(data)-len(rest)], nil
+		}
+		one, rest = next, after
+	}
+}
+
+// beginsAs reports whether a file begins with a segment's first chunk. The file's name doesn't prove that,
+// because a stream can be deleted, and recreated under its id.
+func (s *segmentReader) beginsAs(key segmentKey, g chunks.Segment) bool {
+	data, err := s.readChunks(s.dir.path(key)+segmentSuffix, 0, g.Bytes, 0, readInto{})
+	return err == nil && chunks.Chunk(data).Time() == g.Oldest
+}
