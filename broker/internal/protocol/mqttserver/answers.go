@@ -107,15 +107,14 @@ func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
 }
 
 // appendHeld appends the answers that have waited only for the given withdrawals.
-func (c *connection) appendHeld(dst []byte, withdrawn map[uint32]bool) []byte {
-	s := &c.answers
+func (s *answers) appendHeld(dst []byte, version mqtt.Version, withdrawn map[uint32]bool) []byte {
 	s.due.WithLock(func() {
 		for i, a := range s.held {
 			if a.needsWithdrawal() && !withdrawn[a.retained] {
 				s.held = s.held[i:]
 				return
 			}
-			dst = mqtt.AppendAck(dst, c.version, a.kind, a.id, a.reason)
+			dst = mqtt.AppendAck(dst, version, a.kind, a.id, a.reason)
 		}
 		s.held = nil
 	})

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
@@ -25,9 +27,9 @@ type predecessor struct {
 // claim makes the connection the holder of its session, and reports whether the former session goes on. It returns
 // the session as it was right after the change of its holder. It tries again while other holders get ahead of it.
 func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanStart bool) (held *mqttstate.Session, present bool, err error) {
-	began := time.Now()
+	check := claimCheck{claimant: c, store: c.server.Store, changed: &c.server.changed, vhost: c.vhost, client: c.client, began: time.Now()}
 	for {
-		old, err := c.admitClaim(ctx, began)
+		old, err := check.admit(ctx)
 		if err != nil {
 			return nil, false, err
 		}
@@ -42,24 +44,41 @@ func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanSta
 	}
 }
 
-// admitClaim returns the predecessor, if the connection may replace it. It changes nothing.
-func (c *connection) admitClaim(ctx context.Context, began time.Time) (old predecessor, err error) {
-	c.WaitFor(func() { old, err = c.awaitPredecessor(ctx, began) })
+// claimant is the connection that asks for a session.
+type claimant interface {
+	WaitFor(func())
+	BlockState() messaging.BlockState
+	Access() *access.Checker
+	hasGivenUp() bool
+}
+
+// claimCheck decides when and whether one CONNECT may replace its session's holder.
+type claimCheck struct {
+	claimant      claimant
+	store         Store
+	changed       *base.Signal // a session has changed
+	vhost, client string
+	began         time.Time // the predecessor's time to leave counts from here, for all attempts
+}
+
+// admit returns the predecessor, if the connection may replace it. It changes nothing.
+func (c *claimCheck) admit(ctx context.Context) (old predecessor, err error) {
+	c.claimant.WaitFor(func() { old, err = c.awaitPredecessor(ctx) })
 	if err != nil {
 		return old, err
 	}
-	if old.Broker != "" && c.hasGivenUp() { // A client that has hung up must not displace a connected one.
+	if old.Broker != "" && c.claimant.hasGivenUp() { // A client that has hung up must not displace a connected one.
 		return old, errGivenUp
 	}
 	return old, c.mayTake(&old)
 }
 
 // awaitPredecessor gives the session's holder some time to leave.
-func (c *connection) awaitPredecessor(ctx context.Context, began time.Time) (old predecessor, err error) {
+func (c *claimCheck) awaitPredecessor(ctx context.Context) (old predecessor, err error) {
 	for {
-		changed := c.server.changed.Next()
-		c.server.Store.View(func(t *topology.State) { old, err = findPredecessor(t, c.vhost, c.client) })
-		left := old.timeToLeave(c.BlockState()) - time.Since(began)
+		changed := c.changed.Next()
+		c.store.View(func(t *topology.State) { old, err = findPredecessor(t, c.vhost, c.client) })
+		left := old.timeToLeave(c.claimant.BlockState()) - time.Since(c.began)
 		if err != nil || left <= 0 {
 			return old, err
 		}
@@ -103,9 +122,9 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 
 // mayTake checks the rights on all queues of a session. A CONNECT without a clean start needs them too,
 // because it sets the session's expiry.
-func (c *connection) mayTake(old *predecessor) error {
+func (c *claimCheck) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
-		if err := c.Access().May(q.Name, users.Configure, users.Read); err != nil {
+		if err := c.claimant.Access().May(q.Name, users.Configure, users.Read); err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,7 @@ type connection struct {
 	hub           *hub
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // see keyOf
-	aliases       map[uint32][]byte
+	aliases       topicAliases
 	inbound       inbound
 	batch         batch
 	tickets       openTickets
@@ -61,22 +61,6 @@ type connection struct {
 	accepted  atomic.Bool                // CONNACK is queued
 	fatal     atomic.Pointer[mqtt.Error] // why this package has ended the connection
 }
-
-// batch collects the changes for which the packets of one read have asked, so that they share a commit.
-type batch struct {
-	ops         []byte
-	parts       mqttstate.Parts // the parts of the session that have changed
-	retained    int64           // by how many bytes the ops grow the retained messages
-	retains     []pendingRetain // in the order of their ops
-	ticket      *ticket         // nil without retained messages
-	ticketBytes int64           // see openTicket.bytes
-	subscribed  int64           // by how many bytes the new subscriptions grow the session
-	messages    uint64          // the publishes that wait for the commit
-	catchesUp   bool            // commit even without a change
-	then        []func() error  // the work that must follow the commit, in order; it may point into the input
-}
-
-func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
 
 // errDisconnect ends the reader's loop after DISCONNECT.
 var errDisconnect = errors.New("disconnect")
@@ -128,7 +112,7 @@ func (c *connection) read(ctx context.Context) error {
 			err = failed
 		}
 		if err != nil {
-			c.awaitTickets(0) // The tickets would end with the connection, and the client would miss their answers.
+			c.tickets.await(c.Connection, 0) // The tickets would end with the connection, and the client would miss their answers.
 		}
 		if err == errDisconnect {
 			return nil
@@ -137,7 +121,7 @@ func (c *connection) read(ctx context.Context) error {
 			return nil
 		}
 		if err := c.AwaitFrame(mqtt.AnnouncedSize); err != nil {
-			c.awaitTickets(0)
+			c.tickets.await(c.Connection, 0)
 			return err
 		}
 	}
@@ -250,15 +234,6 @@ func (c *connection) runWaiting(b *batch) error {
 			return err
 		}
 	}
-	return nil
-}
-
-// inOrder calls f now, or after the commit if anything waits for one.
-func (c *connection) inOrder(f func() error) error {
-	if c.batch.isEmpty() {
-		return f()
-	}
-	c.batch.then = append(c.batch.then, f)
 	return nil
 }
 

@@ -4,8 +4,9 @@
 // mqttsteward looks after the sessions that have no connection.
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
-//	the reader's loop                        connection.go
+//	the reader's loop                        connection.go, batch.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go, ticket.go, open_tickets.go
+//	its packet id at QoS 2, its alias        inbound.go, topic_aliases.go
 //	the routing keys of topics with dots     key_form.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go

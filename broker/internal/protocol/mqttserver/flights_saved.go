@@ -17,7 +17,7 @@ func (c *connection) appendFlights(dst []byte) []byte {
 			dst = binary.AppendUvarint(dst, n)
 		}
 	}
-	c.inbound.settled = c.noteStored()
+	c.inbound.noteStored(c.answers.takeStored())
 	numbers(c.inbound.producer, c.inbound.last, uint64(len(c.inbound.sequences)))
 	for _, id := range slices.Sorted(maps.Keys(c.inbound.sequences)) {
 		numbers(uint64(id), c.inbound.sequences[id])

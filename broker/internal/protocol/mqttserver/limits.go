@@ -14,25 +14,22 @@ import (
 // maxSubscriptionSize is at least the size of a subscription's queue and binding, in bytes.
 const maxSubscriptionSize = 4 << 10
 
-// pendingRetain is a retained message in a batch.
-type pendingRetain struct {
-	*mqttstate.Retained
-	then   int    // how much of batch.then belongs to earlier packets
-	number uint32 // see answer.retained
-	id     uint16 // the packet id at QoS 2, and otherwise 0
-}
+// quota checks before a commit whether a change fits the limits on replicated state. It is safe for concurrent use.
+type quota struct{ store Store }
+
+func (s *Server) quota() quota { return quota{s.Store} }
 
 // checkLimit runs one of the topology's checks, and returns its refusal.
-func (s *Server) checkLimit(check func(*topology.State, mqttstate.Limits) topology.OpResult) error {
-	limits := s.Store.MQTTLimits()
+func (q quota) checkLimit(check func(*topology.State, mqttstate.Limits) topology.OpResult) error {
+	limits := q.store.MQTTLimits()
 	var result topology.OpResult
-	s.Store.View(func(t *topology.State) { result = check(t, limits) })
+	q.store.View(func(t *topology.State) { result = check(t, limits) })
 	return mqttsessions.RefusalOf(result)
 }
 
 // growthBy returns by how many bytes a message grows the retained ones. It fails unless that fits beside more bytes.
-func (s *Server) growthBy(vhost string, r *mqttstate.Retained, more int64) (growth int64, err error) {
-	err = s.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
+func (q quota) growthBy(vhost string, r *mqttstate.Retained, more int64) (growth int64, err error) {
+	err = q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		growth = t.MQTT().Of(vhost).RetainedGrowth(r)
 		if growth <= 0 {
 			return topology.OpResult{}
@@ -42,10 +39,23 @@ func (s *Server) growthBy(vhost string, r *mqttstate.Retained, more int64) (grow
 	return growth, err
 }
 
-// checkRoom returns an error unless sessions of this connection's kind may grow by the given bytes.
-func (c *connection) checkRoom(growth int64) error {
-	return c.server.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
-		return t.MQTT().CheckSessionLimit(c.expiry > 0, growth, l)
+// checkRoom returns an error unless the persistent sessions, or the clean ones, may grow by the given bytes.
+func (q quota) checkRoom(persistent bool, growth int64) error {
+	return q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
+		return t.MQTT().CheckSessionLimit(persistent, growth, l)
+	})
+}
+
+// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue.
+func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) error {
+	return q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
+		switch {
+		case t.HasBinding(&binding):
+			return topology.OpResult{}
+		case mayUseReserve:
+			return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, mqttstate.WithReserve(l.Queues))
+		}
+		return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, l.Queues)
 	})
 }
 
@@ -55,43 +65,19 @@ func (c *connection) admitSubscription(s *subscription) bool {
 		return true
 	}
 	growth := c.batch.subscribed + int64(len(appendSubscription(nil, s)))
-	if c.checkRoom(growth) != nil || c.checkQueueRoom(s) != nil {
+	q := c.server.quota()
+	mayUseReserve := s.isShared && c.expiry == 0
+	if q.checkRoom(c.expiry > 0, growth) != nil || q.checkQueueRoom(c.bindingOf(s), mayUseReserve) != nil {
 		return false
 	}
 	c.batch.subscribed = growth
 	return true
 }
 
-func (c *connection) checkQueueRoom(s *subscription) error {
-	binding := c.bindingOf(s)
-	return c.server.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
-		switch {
-		case t.HasBinding(&binding):
-			return topology.OpResult{}
-		case s.isShared && c.expiry == 0:
-			return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, mqttstate.WithReserve(l.Queues))
-		}
-		return t.MQTT().CheckSessionQueuesLimit(maxSubscriptionSize, l.Queues)
-	})
-}
-
-// limitsOf returns the limits for a batch. Only new retained messages and new subscriptions have one. Other changes must
-// not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
-func (c *connection) limitsOf(b *batch) (limits mqttstate.Limits) {
-	all := c.server.Store.MQTTLimits()
-	if len(b.retains) > 0 {
-		limits.Retained = all.Retained
-	}
-	if b.subscribed > 0 {
-		limits.Sessions = all.Sessions
-	}
-	return limits
-}
-
 // record commits a batch's changes. If a limit refuses one, record removes that packet and the later ones from the
 // batch, saves the session without them, and returns the refusal.
 func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) {
-	ops, limits := b.ops, c.limitsOf(b)
+	ops, limits := b.ops, b.limits(c.server.Store.MQTTLimits())
 	if b.parts != 0 {
 		ops = topology.AppendChangeSession(ops, c.vhost, c.changeOf(b.parts))
 	}
@@ -104,25 +90,12 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	if b.ticket != nil {
 		accepted -= ticketOps
 	}
-	c.dropRefused(b, accepted)
+	for _, r := range b.dropRefused(accepted) { // A repeated PUBLISH with a known id would be acknowledged, but not retained.
+		c.inbound.forget(r.id)
+	}
 	if b.parts != 0 {
 		change := c.changeOf(b.parts)
 		c.WaitFor(func() { err = c.server.Sessions.Change(ctx, c.vhost, change) })
 	}
 	return refusal, err
-}
-
-// dropRefused keeps only the given number of a batch's retained messages, and the work that precedes the next one.
-func (c *connection) dropRefused(b *batch, accepted int) {
-	if b.subscribed > 0 {
-		b.parts &^= mqttstate.SubscriptionsPart
-	}
-	refused := b.retains[accepted:]
-	b.retains = b.retains[:accepted]
-	if len(refused) > 0 {
-		b.then = b.then[:refused[0].then]
-	}
-	for _, r := range refused { // A repeated PUBLISH with a known id would be acknowledged, but not retained.
-		delete(c.inbound.sequences, r.id)
-	}
 }

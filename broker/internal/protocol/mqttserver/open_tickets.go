@@ -16,17 +16,17 @@ import (
 // messages. The connection's reader must not wait for that. A queue without a leader would hold up the client's pings and
 // acks, and the topology and the queues could never commit in parallel. So the work is divided:
 //
-//  1. The reader commits a batch that begins a ticket and retains the messages (openTicket).
+//  1. The reader commits a batch that begins a ticket and retains the messages (openTickets.begin).
 //  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
 //  3. A goroutine waits for the queues' confirms, and withdraws the messages that they have refused (finishTicket).
-//  4. The connection's next batch ends the ticket. If none comes soon, the goroutine ends it (endTicket).
+//  4. The connection's next batch ends the ticket. If none comes soon, the goroutine ends it (openTickets.end).
 
 const (
 	// lingerTime is how long step 4 waits for a next batch, which saves a commit.
 	lingerTime = 10 * time.Millisecond
 	// maxOpenBytes bounds the memory of a connection's open tickets. Above it, the reader waits before it opens another.
 	maxOpenBytes = 1 << 20
-	// ticketOps is the number of ops before a batch's first retained message: see connection.openTicket.
+	// ticketOps is the number of ops before a batch's first retained message: see openTickets.begin.
 	ticketOps = 2
 )
 
@@ -63,24 +63,21 @@ func (o *openTickets) nextNumber() uint32 {
 	return o.messages
 }
 
-// openTicket makes the batch end the finished tickets, and begin a new one. It waits while too many are open.
-func (c *connection) openTicket() {
-	t, begin := c.server.beginTicket(c.vhost, c.client, c.holder)
-	c.awaitTickets(mqttstate.MaxTickets - 1)
-	c.batch.ticket = t
-	c.batch.ops = append(topology.AppendEndTicket(t.appendFence(nil), c.tickets.finished.Swap(0)), begin...)
+// begin waits while too many tickets are open. It returns a batch's first ops, which end the finished tickets and begin t.
+func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []byte) (ops []byte) {
+	o.await(reader, mqttstate.MaxTickets-1)
+	return append(topology.AppendEndTicket(t.appendFence(nil), o.finished.Swap(0)), beginOp...)
 }
 
-// awaitTickets waits until the open tickets are within the given number, and within maxOpenBytes.
-func (c *connection) awaitTickets(most int) {
-	o := &c.tickets
+// await waits until the open tickets are within the given number, and within maxOpenBytes.
+func (o *openTickets) await(reader *messaging.Connection, most int) {
 	for len(o.list) > 0 {
 		oldest := o.list[0]
 		if !oldest.isFinished() {
 			if len(o.list) <= most && o.bytes <= maxOpenBytes {
 				return
 			}
-			c.WaitFor(func() { <-oldest.finished })
+			reader.WaitFor(func() { <-oldest.finished })
 		}
 		o.list = o.list[1:]
 		o.bytes -= oldest.bytes
@@ -110,7 +107,7 @@ func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 			c.finishTicket(ctx, t, retains)
 		}
 		close(open.finished)
-		c.endTicket(ctx, t)
+		o.end(ctx, t)
 	})
 	return nil
 }
@@ -123,19 +120,19 @@ func (c *connection) finishTicket(ctx context.Context, t *ticket, retains []pend
 			c.fail(reasonOf(err))
 			return
 		}
-		c.send(func(dst []byte) []byte { return c.appendHeld(dst, refused) })
+		c.send(func(dst []byte) []byte { return c.answers.appendHeld(dst, c.version, refused) })
 	}
 	c.tickets.finished.Store(t.number)
 }
 
-// endTicket commits the end of a finished ticket, and retries after a failure. It stops if a later batch or ticket has
+// end commits the end of a finished ticket, and retries after a failure. It stops if a later batch or ticket has
 // taken that over. It skips lingerTime if another writer waits for the ticket.
-func (c *connection) endTicket(ctx context.Context, t *ticket) {
+func (o *openTickets) end(ctx context.Context, t *ticket) {
 	pause := lingerTime
 	if t.ask((*mqttstate.Tickets).IsAwaited) {
 		pause = 0
 	}
-	for base.Sleep(ctx, pause) == nil && c.tickets.finished.Load() == t.number && t.end(ctx) != nil {
+	for base.Sleep(ctx, pause) == nil && o.finished.Load() == t.number && t.end(ctx) != nil {
 		pause = watchTime
 	}
 }

@@ -1,9 +1,7 @@
 package mqttserver
 
 import (
-	"bytes"
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -14,27 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-const (
-	// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased.
-	// A client of an older version can't know it, and may have maxOldInbound. That is the window in which a
-	// group recognizes a producer's repeated message.
-	maxInbound, maxOldInbound = 1024, 8192
-	// maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
-	maxRetained = 4 << 20
-)
-
-// inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
-type inbound struct {
-	producer, last uint64            // the name and the latest number under which they are published
-	settled        uint64            // no message up to this number is in doubt
-	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
-}
+// maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
+const maxRetained = 4 << 20
 
 // publish handles PUBLISH.
 func (c *connection) publish(packet mqtt.Packet) error {
 	p, err := packet.Publish(c.version)
 	if err == nil {
-		err = c.resolveAlias(&p)
+		err = c.aliases.resolve(&p, c.server.MaxAliases)
 	}
 	if err != nil || (p.QoS > 0 && c.State() != messaging.Running) { // The client misses the answer, and so knows.
 		return err
@@ -59,12 +44,15 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if p.QoS < 2 {
 		sequence, isRepeated = 0, false
 	} else if !isRepeated {
-		if sequence, err = c.receive(p.ID); err != nil {
+		if sequence, err = c.inbound.receive(p.ID, c.version, c.persistent); err != nil {
 			return err
+		}
+		if c.persistent {
+			c.batch.parts |= mqttstate.FlightsPart
 		}
 	} else if sequence == 0 {
 		repeated := a
-		return c.inOrder(func() error { c.answerRepeated(repeated); return nil })
+		return c.batch.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
 	a.sequence = sequence
 	properties, err := c.propertiesFor(m, c.inbound.producer, sequence)
@@ -74,7 +62,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	if err != nil {
 		if p.QoS == 2 && !isRepeated {
-			delete(c.inbound.sequences, p.ID)
+			c.inbound.forget(p.ID)
 		}
 		return err
 	}
@@ -83,23 +71,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	c.batch.messages++
 	topic, payload, retained, later := m.topic, m.payload, m.retain, a
-	return c.inOrder(func() error { return c.route(topic, properties, payload, retained, later) })
-}
-
-func (c *connection) resolveAlias(p *mqtt.Publish) error {
-	v, found := p.Properties.Get(mqtt.TopicAlias)
-	switch alias := v.Number; {
-	case !found:
-	case alias == 0 || alias > c.server.MaxAliases:
-		return mqtt.Errorf(mqtt.BadAlias, "the topic alias %d is not from 1 to %d", alias, c.server.MaxAliases)
-	case len(p.Topic) > 0:
-		base.Put(&c.aliases, alias, bytes.Clone(p.Topic))
-	case c.aliases[alias] == nil:
-		return mqtt.Errorf(mqtt.ProtocolError, "the topic alias %d stands for no topic yet", alias)
-	default:
-		p.Topic = c.aliases[alias]
-	}
-	return nil
+	return c.batch.inOrder(func() error { return c.route(topic, properties, payload, retained, later) })
 }
 
 // messageFrom returns the message of a packet. It points into the packet.
@@ -143,48 +115,10 @@ func (c *connection) propertiesFor(m *message, producer, sequence uint64) (amqp.
 	return p, nil
 }
 
-// receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session does not last.
-func (c *connection) receive(id uint16) (sequence uint64, err error) {
-	in, most := &c.inbound, maxOldInbound
-	if c.version == mqtt.V5 {
-		most = maxInbound
-	}
-	if len(in.sequences) >= most {
-		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
-	}
-	if c.persistent {
-		in.last++
-		if in.producer == 0 {
-			in.producer = base.RandomID()
-		}
-		c.batch.parts |= mqttstate.FlightsPart
-	}
-	base.Put(&in.sequences, id, in.last)
-	return in.last, nil
-}
-
-// noteStored marks the messages that their queues have confirmed, so that a repeated PUBLISH is only answered. It must not
-// be published again, because the queues may have forgotten its number by then. noteStored returns the sequence number
-// before the first message that is still in doubt.
-func (c *connection) noteStored() (settled uint64) {
-	stored := c.answers.takeStored()
-	slices.Sort(stored)
-	settled = c.inbound.last
-	for id, sequence := range c.inbound.sequences {
-		if _, is := slices.BinarySearch(stored, sequence); is {
-			c.inbound.sequences[id] = 0
-		} else if sequence > 0 {
-			settled = min(settled, sequence-1)
-		}
-	}
-	return settled
-}
-
 // release handles PUBREL. A persistent session repeats it if its connection has ended before PUBCOMP. That gets no
 // error, because mqtt.js would report the stored message as failed.
 func (c *connection) release(id uint16) {
-	_, found := c.inbound.sequences[id]
-	delete(c.inbound.sequences, id)
+	found := c.inbound.forget(id)
 	if found && c.persistent {
 		c.batch.parts |= mqttstate.FlightsPart
 	}
@@ -192,7 +126,7 @@ func (c *connection) release(id uint16) {
 	if !found && !c.persistent {
 		reason = mqtt.UnknownID
 	}
-	_ = c.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
+	_ = c.batch.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
 }
 
 // retain adds a retained message to the batch, and notes that in its answer.
@@ -203,12 +137,14 @@ func (c *connection) retain(m *message, a *answer) error {
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
 	}
-	growth, err := c.server.growthBy(c.vhost, r, c.batch.retained)
+	growth, err := c.server.quota().growthBy(c.vhost, r, c.batch.retained)
 	if err != nil {
 		return err
 	}
 	if len(c.batch.ops) == 0 {
-		c.openTicket()
+		t, beginOp := c.server.beginTicket(c.vhost, c.client, c.holder)
+		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
+		c.batch.ticket = t
 	}
 	if c.batch.ticket != nil {
 		a.retained = c.tickets.nextNumber()

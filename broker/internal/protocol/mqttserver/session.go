@@ -45,7 +45,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)
 	}
 	if c.server.Sessions.Session(c.vhost, c.client) == nil {
-		if err := c.checkRoom(mine.Size()); err != nil {
+		if err := c.server.quota().checkRoom(c.expiry > 0, mine.Size()); err != nil {
 			return false, err
 		}
 	}

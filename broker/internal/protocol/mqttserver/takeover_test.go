@@ -4,7 +4,9 @@ import (
 	"context"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -102,5 +104,22 @@ func TestAReplacedConnectionRetainsNothing(t *testing.T) {
 		if retained := u.store.state.MQTT().Of("/").RetainedAt("k") != nil; retained != (by == holder) {
 			t.Fatalf("connection %d has retained a message: %t, want that only of the holder %d", by, retained, holder)
 		}
+	}
+}
+
+// goneClient is a claimant that has hung up.
+type goneClient struct{ claimant }
+
+func (goneClient) WaitFor(f func())                 { f() }
+func (goneClient) BlockState() messaging.BlockState { return messaging.NoAlarm }
+func (goneClient) hasGivenUp() bool                 { return true }
+
+func TestAClientThatHasHungUpDisplacesNobody(t *testing.T) {
+	u := newTakeoverTest(t)
+	u.server.Broker = "one"
+	u.begin(false)
+	check := claimCheck{claimant: goneClient{}, store: u.store, changed: new(base.Signal), vhost: "/", client: "c"}
+	if _, err := check.admit(t.Context()); err != errGivenUp {
+		t.Errorf("got %v, want %v", err, errGivenUp)
 	}
 }

@@ -162,7 +162,7 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 	}
 	retained := w.retained(w.form)
 	t, ops := s.beginTicket(w.vhost, held.Client, held.ID)
-	_, err := s.growthBy(w.vhost, retained, 0)
+	_, err := s.quota().growthBy(w.vhost, retained, 0)
 	if err == nil {
 		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), retainAs(ops, w.vhost, held.Client, held.ID, retained))
 	}

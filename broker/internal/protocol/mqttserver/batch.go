@@ -1,0 +1,63 @@
+package mqttserver
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+)
+
+// batch collects the changes for which the packets of one read have asked, so that they share a commit.
+type batch struct {
+	ops         []byte
+	parts       mqttstate.Parts // the parts of the session that have changed
+	retained    int64           // by how many bytes the ops grow the retained messages
+	retains     []pendingRetain // in the order of their ops
+	ticket      *ticket         // nil without retained messages
+	ticketBytes int64           // see openTicket.bytes
+	subscribed  int64           // by how many bytes the new subscriptions grow the session
+	messages    uint64          // the publishes that wait for the commit
+	catchesUp   bool            // commit even without a change
+	then        []func() error  // the work that must follow the commit, in order; it may point into the input
+}
+
+// pendingRetain is a retained message in a batch.
+type pendingRetain struct {
+	*mqttstate.Retained
+	then   int    // how much of batch.then belongs to earlier packets
+	number uint32 // see answer.retained
+	id     uint16 // the packet id at QoS 2, and otherwise 0
+}
+
+func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
+
+// inOrder calls f now, or after the commit if anything waits for one.
+func (b *batch) inOrder(f func() error) error {
+	if b.isEmpty() {
+		return f()
+	}
+	b.then = append(b.then, f)
+	return nil
+}
+
+// limits picks the limits for the batch. Only new retained messages and new subscriptions have one. Other changes must
+// not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
+func (b *batch) limits(all mqttstate.Limits) (limits mqttstate.Limits) {
+	if len(b.retains) > 0 {
+		limits.Retained = all.Retained
+	}
+	if b.subscribed > 0 {
+		limits.Sessions = all.Sessions
+	}
+	return limits
+}
+
+// dropRefused keeps only the given number of a batch's retained messages, and the work that precedes the next one.
+func (b *batch) dropRefused(accepted int) (refused []pendingRetain) {
+	if b.subscribed > 0 {
+		b.parts &^= mqttstate.SubscriptionsPart
+	}
+	refused = b.retains[accepted:]
+	b.retains = b.retains[:accepted]
+	if len(refused) > 0 {
+		b.then = b.then[:refused[0].then]
+	}
+	return refused
+}

@@ -1,0 +1,61 @@
+package mqttserver
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
+)
+
+// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased.
+// A client of an older version can't know it, and may have maxOldInbound. That is the window in which a
+// group recognizes a producer's repeated message.
+const maxInbound, maxOldInbound = 1024, 8192
+
+// inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
+type inbound struct {
+	producer, last uint64            // the name and the latest number under which they are published
+	settled        uint64            // no message up to this number is in doubt
+	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
+}
+
+// receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session does not last.
+func (in *inbound) receive(id uint16, version mqtt.Version, persistent bool) (sequence uint64, err error) {
+	most := maxOldInbound
+	if version == mqtt.V5 {
+		most = maxInbound
+	}
+	if len(in.sequences) >= most {
+		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
+	}
+	if persistent {
+		in.last++
+		if in.producer == 0 {
+			in.producer = base.RandomID()
+		}
+	}
+	base.Put(&in.sequences, id, in.last)
+	return in.last, nil
+}
+
+// noteStored marks the messages that their queues have confirmed, so that a repeated PUBLISH is only answered. It must not
+// be published again, because the queues may have forgotten its number by then. noteStored sets settled to the number
+// before the first message that is still in doubt.
+func (in *inbound) noteStored(stored []uint64) {
+	slices.Sort(stored)
+	in.settled = in.last
+	for id, sequence := range in.sequences {
+		if _, is := slices.BinarySearch(stored, sequence); is {
+			in.sequences[id] = 0
+		} else if sequence > 0 {
+			in.settled = min(in.settled, sequence-1)
+		}
+	}
+}
+
+// forget frees a packet id, and reports whether a message had it.
+func (in *inbound) forget(id uint16) (found bool) {
+	_, found = in.sequences[id]
+	delete(in.sequences, id)
+	return found
+}
