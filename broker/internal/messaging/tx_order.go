@@ -40,15 +40,13 @@ func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 // takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
 // none must wait. REQUIRES: the parts hold only publishes.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
-	switch {
-	case len(tx.parts) == 0 || !slices.ContainsFunc(tx.settled, txSettlement.removes):
-	case tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel:
-		later = &transaction{settled: tx.takeAcks()}
-		tx.parts[0].appendDependentAcks(later.settled)
-		tx.carriesAcks = true
-	default:
+	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
+		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel
 		later = &transaction{settled: tx.settled}
 		tx.settled = nil
+	}
+	if tx.carriesAcks {
+		tx.parts[0].appendDependentAcks(later.settled)
 	}
 	if later != nil || tx.precedes {
 		for i := range tx.parts {
@@ -60,26 +58,15 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 
 func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected }
 
-// fitsOneEntry reports whether the publishes form one submission, and its group can take each removal as a dependent ack.
-// A rejection needs more than that op: a dead letter, or a count of its own. So does the ack of a stream's message, and
-// an ack that must follow its queue.
+// fitsOneEntry reports whether the publishes form one submission, and its group can take each settlement as a dependent
+// ack. The others have no dependent form: a rejection, a requeue, the ack of a stream's message, and an ack that must
+// follow its queue to another group.
 func (tx *transaction) fitsOneEntry() bool {
 	needsMore := func(settled txSettlement) bool {
 		from := settled.delivery.channelQueue
-		return from.buffer != tx.parts[0].buffer || settled.to == Rejected || from.stream != nil || from.hasRelocated()
+		return from.buffer != tx.parts[0].buffer || settled.to != Acked || from.stream != nil || from.hasRelocated()
 	}
 	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsMore)
-}
-
-// takeAcks removes the acks from the transaction, and returns them. The requeues stay.
-func (tx *transaction) takeAcks() (acks []txSettlement) {
-	for _, s := range tx.settled {
-		if s.removes() {
-			acks = append(acks, s)
-		}
-	}
-	tx.settled = slices.DeleteFunc(tx.settled, txSettlement.removes)
-	return acks
 }
 
 // appendDependentAcks appends one op for each run of acks from the same queue. REQUIRES: the part has no settlements.

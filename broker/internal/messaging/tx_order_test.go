@@ -203,6 +203,19 @@ func TestOneGroupGetsTwoStepsIfADependentAckIsNotEnough(t *testing.T) {
 	}
 }
 
+// A full target must not use up the delivery limit of the requeued message.
+func TestARequeueBesideAnAckWaitsForThePublishesToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorker(t)
+		testsupport.Must(t, w.ch.Settle(w.deliver(1).Tag, false, Requeued))
+		w.publish(1, 0, 0)
+		w.commit(t.Context(), Acked)
+		w.store(w.take(1, false)...)
+		w.store(w.take(1, true)...)
+		w.expectEnd(true)
+	})
+}
+
 func TestARequeueDoesNotWaitForThePublishesOfItsTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorker(t)

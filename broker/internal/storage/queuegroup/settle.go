@@ -32,7 +32,8 @@ type settlements struct {
 // A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that
 // is already applied. Such a submission may have requeued a message that has since been delivered to
 // the same channel again. A submission that is not applied yet may settle messages that no channel
-// holds under this leader. Those messages must not be delivered: see Dispatcher.Resubmitted.
+// holds under this leader. Those messages must not be delivered: see Dispatcher.Resubmitted. Dependent acks
+// are exempt, because they may be skipped. Their channel reports those messages as unacked instead.
 func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	st.forecaster.extend(from, m)
 	if !from.Ready() {
