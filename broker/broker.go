@@ -38,6 +38,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -77,10 +78,14 @@ type Broker struct {
 	pause     *pause.Detector
 	counters  *counting.Counters
 	registry  *metrics.Registry // nil until Broker.start
-	earlyTick chan struct{}     // wakes tickGateways
+	earlyTick wakeup            // wakes the gatewayTicker
 	tap       traces.Tap
 
-	majorityInDoubt chan struct{} // wakes watchPartition
+	majorityInDoubt wakeup // wakes the partitionWatch
+
+	gate    *startGate
+	founder *founder
+	usage   *queueUsage
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
@@ -103,7 +108,9 @@ type Broker struct {
 	metadata      *metadata.Store
 	backends      *login.Backends
 	logins        *login.Checker
+	emitters      *emitters
 	eventExchange *eventexchange.Exchange // nil while it is off
+	clusterAlarms *clusterAlarms
 	room          *room.Gate
 	deadLetters   *deadletter.Worker
 	relocator     *relocation.Worker
@@ -114,7 +121,6 @@ type Broker struct {
 
 	running        bool // the groups' loops have been started
 	beganAsStandby bool
-	refuseOnce     sync.Once
 	stopOnce       sync.Once
 	stopError      error
 }
@@ -128,11 +134,19 @@ type tuning struct {
 
 // newBroker returns a broker whose components are not created yet.
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
-	return &Broker{
+	b := &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		raft: c.sharedRaft(), counters: new(counting.Counters), earlyTick: make(chan struct{}, 1),
-		tap: traces.Tap{Broker: c.Name, Now: c.Clock}, majorityInDoubt: make(chan struct{}, 1),
+		raft: c.sharedRaft(), counters: new(counting.Counters), earlyTick: newWakeup(),
+		tap: traces.Tap{Broker: c.Name, Now: c.Clock}, majorityInDoubt: newWakeup(),
 	}
+	// The log and the topology don't exist yet, so these two functions look them up at each call.
+	incarnation := func() uint64 { return b.log.Incarnation() }
+	view := func(f func(*topology.State)) { b.metadata.View(f) }
+
+	b.gate = &startGate{life: b.life, logger: b.logger, closePorts: b.closePorts}
+	b.founder = &founder{config: &b.config, life: b.life, logger: b.logger, gate: b.gate, incarnation: incarnation}
+	b.usage = &queueUsage{groups: &b.groups, gateways: &b.gateways, view: view}
+	return b
 }
 
 // Failed returns a channel that receives the broker's fatal error. The caller must then call Stop.

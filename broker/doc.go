@@ -5,6 +5,12 @@
 // To read the wiring, begin with start.go and shutdown.go. storage.go, open.go and servers.go create
 // the parts, ready.go waits for them, and events.go passes events between them.
 //
+// Broker keeps the order, and leaves the longer steps to types of their own:
+//
+//	at the start   founder, groupWaiter, provisioner and startGate
+//	while it runs  gatewayTicker, partitionWatch, clusterAlarms, queueUsage and emitters
+//	at the stop    lastCommits
+//
 // # Overload
 //
 // When the processors can't keep up, the order of the work matters. If work ran in order of

@@ -1,48 +1,49 @@
 package broker
 
 import (
-	"context"
-
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// newPublisher returns a publisher of the broker's own messages. The kind labels the metric of its dropped messages.
-// The publisher may be created early, but used only once the groups are open.
-func (b *Broker) newPublisher(kind string, maxBytes int) *emit.Publisher {
-	return emit.New(b.publishing(kind, maxBytes))
+// emitters creates the publishers of the broker's own messages, such as events and traces, and owns their shared settings.
+type emitters struct {
+	shared   emit.Config
+	registry *metrics.Registry
+}
+
+// config returns a publisher's settings. The kind labels the metric of its dropped messages.
+func (e *emitters) config(kind string, maxBytes int) emit.Config {
+	c := e.shared
+	c.MaxBytes, c.OnDropped = maxBytes, droppedCounter(e.registry, kind)
+	return c
+}
+
+// newPublisher may be called early, but the publisher may be used only once the groups are open.
+func (e *emitters) newPublisher(kind string, maxBytes int) *emit.Publisher {
+	return emit.New(e.config(kind, maxBytes))
+}
+
+// droppedCounter counts nothing without a registry, as in a simulation.
+func droppedCounter(registry *metrics.Registry, kind string) func(n uint64) {
+	if registry == nil {
+		return func(uint64) {}
+	}
+	return registry.DroppedCounter(kind)
 }
 
 func (b *Broker) newTraces() *tracing.Service {
 	return tracing.New(tracing.Config{
-		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Tap: &b.tap, Publishing: b.publishing("traces", 0),
-		DiskRoom: func() int64 { return b.alarms.DiskRoom() }, FreeLog: b.checkpointNow, Collector: b.newCollector(),
+		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Tap: &b.tap, Publishing: b.emitters.config("traces", 0),
+		DiskRoom: func() int64 { return b.alarms.DiskRoom() }, FreeLog: b.checkpointNow, Collector: b.config.newCollector(b.registry),
 	})
 }
 
-func (b *Broker) newCollector() *spans.Collector {
-	if b.config.OTLPEndpoint == "" {
+// newCollector returns nil unless spans are exported.
+func (c Config) newCollector(registry *metrics.Registry) *spans.Collector {
+	if c.OTLPEndpoint == "" {
 		return nil
 	}
-	return spans.NewCollector(spans.Config{Endpoint: b.config.OTLPEndpoint, Logger: b.logger, OnDropped: b.droppedCounter("spans")})
-}
-
-func (b *Broker) publishing(kind string, maxBytes int) emit.Config {
-	return emit.Config{
-		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.anyAlarm, MaxBytes: maxBytes,
-		View:        func(f func(*topology.State)) { b.metadata.View(f) },
-		AwaitUnheld: func(ctx context.Context, q entry.QueueID) error { return b.metadata.AwaitUnheld(ctx, q) },
-		OnDropped:   b.droppedCounter(kind),
-	}
-}
-
-// droppedCounter counts nothing in a broker that has only its groups, as in a simulation.
-func (b *Broker) droppedCounter(kind string) func(n uint64) {
-	if b.registry == nil {
-		return func(uint64) {}
-	}
-	return b.registry.DroppedCounter(kind)
+	return spans.NewCollector(spans.Config{Endpoint: c.OTLPEndpoint, Logger: c.Logger, OnDropped: droppedCounter(registry, "spans")})
 }

@@ -41,7 +41,7 @@ func (b *Broker) openEventExchange() {
 	}
 	b.eventExchange = &eventexchange.Exchange{
 		Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
-		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.newPublisher("event", 0), Place: b.placeOfGroup,
+		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.emitters.newPublisher("event", 0), Place: b.placeOfGroup,
 	}
 	b.metadata.WatchEvents(b.session, b.eventExchange.OnChanges)
 }
@@ -51,13 +51,6 @@ func (b *Broker) placeOfGroup(id entry.GroupID) (leader string, members []string
 		leader = g.Leader()
 	}
 	return leader, b.layout.BrokersOf(id)
-}
-
-func (b *Broker) declareEventExchange(ctx context.Context) error {
-	if b.eventExchange == nil {
-		return nil
-	}
-	return retryOnTimeout(func() error { return b.eventExchange.Declare(ctx) })
 }
 
 // flushEvents waits briefly for the events of the connections that a stop has closed.

@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // events routes callbacks from lower parts of the broker to higher parts. It implements
@@ -55,7 +52,7 @@ func (b events) OnPeerDown(name string) {
 	b.life.Spawn(func() { b.member.DeleteMemoryQueues(name, group) })
 	if b.life.Ready() {
 		b.messaging.BrokerLost()
-		b.checkMajoritySoon()
+		b.majorityInDoubt.signal()
 	}
 }
 
@@ -117,8 +114,8 @@ func (b events) OnTracing(vhosts []string) { b.tap.SetFirehoses(vhosts) }
 func (b events) OnMembers(m *memberlist.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)
-	b.checkMajoritySoon()   // A new member may be unreachable from the beginning.
-	if b.messaging != nil { // The topology's lock guards the field: see serve.
+	b.majorityInDoubt.signal() // A new member may be unreachable from the beginning.
+	if b.messaging != nil {    // The topology's lock guards the field: see serve.
 		b.messaging.SetReplicas(b.layout.PresentReplicas())
 	}
 }
@@ -168,38 +165,6 @@ func (b *Broker) checkpointNow() {
 			l.Call(func() { checkpoints.Request() })
 		}
 	}
-}
-
-// diskUses is like memoryUses, for the messages on disk.
-func (b *Broker) diskUses(ctx context.Context) (all []alarms.DiskUse) {
-	for _, g := range b.groups.All() {
-		infos, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() []queue.Info {
-			infos := g.State().Infos()
-			for i := range infos {
-				if stream, is := g.State().Stream(infos[i].ID, ""); is {
-					infos[i].Bytes = stream.Bytes
-				}
-			}
-			return infos
-		})
-		b.metadata.View(func(s *topology.State) {
-			for i := range infos {
-				if q, bytes := s.QueueByID(infos[i].ID), infos[i].Bytes+infos[i].DelayedBytes; q != nil && !q.InMemory() && bytes > 0 {
-					all = append(all, alarms.DiskUse{Queue: q, Bytes: int64(bytes)})
-				}
-			}
-		})
-	}
-	return all
-}
-
-// memoryUses returns the memory of the queues in all groups that answer before ctx ends.
-func (b *Broker) memoryUses(ctx context.Context) (all []queue.MemoryUse) {
-	for _, g := range b.groups.All() {
-		uses, _ := g.Counts.MemoryUses(ctx)
-		all = append(all, uses...)
-	}
-	return all
 }
 
 func (e events) OnVouched(answer peermsg.Vouch) { e.metadata.Vouched(answer) }

@@ -57,7 +57,7 @@ func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(s
 func (b *Broker) SetReady()                         { b.life.SetReady() }
 func (b *Broker) SetStopping()                      { b.life.SetStopping() }
 func (b *Broker) Alarmed(reason string)             { b.cluster.Statuses.SetAlarm(apitypes.Alarm(reason)) }
-func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
+func (b *Broker) AnyAlarm() string                  { return b.room.Alarm() }
 func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
 func (b *Broker) FailWith(err error)                { b.life.Fail(err) }
 func (b *Broker) WhyFailed() error                  { return b.life.Failure() }

@@ -11,16 +11,16 @@ import (
 const firehoseBytes = 16 << 20
 
 // newFirehose returns messaging.Config.Firehose.
-func (b *Broker) newFirehose() func(traces.Copy) {
-	out := b.newPublisher("firehose", firehoseBytes)
-	maxProperties := b.config.FrameMax / 16 * 15 // The rest of the frame is for further headers.
+func (e *emitters) newFirehose(broker string, frameMax int) func(traces.Copy) {
+	out := e.newPublisher("firehose", firehoseBytes)
+	maxProperties := frameMax / 16 * 15 // The rest of the frame is for further headers.
 	return func(c traces.Copy) {
 		to := emit.Destination{Vhost: c.Vhost, Exchange: traces.FirehoseExchange}
 		if !out.HasRoom(len(c.Properties) + len(c.Body)) {
 			out.Skip(to, 1)
 			return
 		}
-		properties, fits := c.Encode(b.config.Name)
+		properties, fits := c.Encode(broker)
 		if !fits || len(properties) > maxProperties {
 			out.Skip(to, 1)
 			return

@@ -3,9 +3,12 @@ package broker
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 )
@@ -27,15 +30,24 @@ func (c Config) foundingDelay() time.Duration {
 	return cmp.Or(c.Machine.Scale.FoundingDelay, foundingDelay)
 }
 
-func (b *Broker) founding() membership.Founding {
+// founder owns the steps with which a starting broker founds a cluster, or joins one.
+type founder struct {
+	config      *Config // enterCluster updates config.Cluster
+	life        *lifecycle.State
+	logger      *slog.Logger
+	gate        *startGate
+	incarnation func() uint64 // identifies the log, once that is open
+}
+
+func (f *founder) founding() membership.Founding {
 	logged := ""
 	return membership.Founding{
-		NeedsAll: b.config.Founders == foundersAll, Patience: cmp.Or(b.config.Machine.Scale.FoundingPatience, foundingPatience),
-		Delay: b.config.foundingDelay(), Service: b.config.discoveryService(), Identity: b.log.Incarnation(),
+		NeedsAll: f.config.Founders == foundersAll, Patience: cmp.Or(f.config.Machine.Scale.FoundingPatience, foundingPatience),
+		Delay: f.config.foundingDelay(), Service: f.config.discoveryService(), Identity: f.incarnation(),
 		Waits: func(reason string) {
-			b.life.SetNotReady(reason)
+			f.life.SetNotReady(reason)
 			if reason != logged {
-				b.logger.Info("waiting for other brokers", "why", reason)
+				f.logger.Info("waiting for other brokers", "why", reason)
 			}
 			logged = reason
 		},
@@ -43,12 +55,12 @@ func (b *Broker) founding() membership.Founding {
 }
 
 // awaitFounders returns when a listed broker with an empty log may vote.
-func (b *Broker) awaitFounders(ctx context.Context) error {
-	if !b.cluster.Founding.IsActive() {
+func (f *founder) awaitFounders(ctx context.Context, c *cluster.Cluster, member *membership.Member) error {
+	if !c.Founding.IsActive() {
 		return nil
 	}
-	b.life.SetNotReady("this broker has no data, and asks the other brokers")
-	return b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return b.member.Found(ctx, b.founding()) })
+	f.life.SetNotReady("this broker has no data, and asks the other brokers")
+	return f.gate.awaitOthersFor(f.config.foundingDelay()+leaderTimeout, func() error { return member.Found(ctx, f.founding()) })
 }
 
 // mayGrow reports whether a single broker opens to the listed ones. A plain list of one keeps the layout
@@ -66,60 +78,24 @@ func (c Config) beginsAlone() bool {
 	return datadir.IsStandalone(c.dataDirectory()) || (len(c.Cluster) == 1 && datadir.IsNew(c.dataDirectory()))
 }
 
-// enterCluster does what needs other brokers before the layout can be read.
-func (b *Broker) enterCluster(ctx context.Context, endpoint *membership.Endpoint) (err error) {
+// enterCluster joins a cluster or begins one alone, if the broker must. It precedes the reading of the layout.
+func (f *founder) enterCluster(ctx context.Context, endpoint *membership.Endpoint) (err error) {
 	switch {
-	case b.config.mustJoin():
-		b.life.SetNotReady("the cluster has not admitted this broker yet")
-		err = setting.AboutFlag("join", b.awaitOthers(func() error { return endpoint.Join(ctx, b.config.Join, b.log.Incarnation()) }))
-	case b.config.beginsAlone():
-		b.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
-		hasData := !datadir.IsNew(b.config.dataDirectory())
-		err = b.awaitOthers(func() error { return endpoint.FoundAlone(ctx, b.founding(), hasData) })
-	case len(b.config.Cluster) != 1:
+	case f.config.mustJoin():
+		f.life.SetNotReady("the cluster has not admitted this broker yet")
+		err = setting.AboutFlag("join", f.gate.awaitOthers(func() error { return endpoint.Join(ctx, f.config.Join, f.incarnation()) }))
+	case f.config.beginsAlone():
+		f.life.SetNotReady("this broker asks the other brokers whether they have a cluster")
+		hasData := !datadir.IsNew(f.config.dataDirectory())
+		err = f.gate.awaitOthers(func() error { return endpoint.FoundAlone(ctx, f.founding(), hasData) })
+	case len(f.config.Cluster) != 1:
 		return nil
 	}
-	if err == nil && len(b.config.Cluster) == 1 && datadir.IsNew(b.config.dataDirectory()) {
-		b.life.SetNotReady("this broker has no data, and listens for other brokers")
-		err = b.awaitOthersFor(b.config.foundingDelay()+leaderTimeout, func() error { return endpoint.AwaitFormerCluster(ctx, b.founding()) })
+	if err == nil && len(f.config.Cluster) == 1 && datadir.IsNew(f.config.dataDirectory()) {
+		f.life.SetNotReady("this broker has no data, and listens for other brokers")
+		err = f.gate.awaitOthersFor(f.config.foundingDelay()+leaderTimeout, func() error { return endpoint.AwaitFormerCluster(ctx, f.founding()) })
 		err = setting.AboutFlag("backbone", err)
 	}
-	b.config.Cluster = endpoint.Config().Peers
+	f.config.Cluster = endpoint.Config().Peers
 	return err
-}
-
-// awaitOthers runs a step of the start that may wait for ever. After leaderTimeout, it refuses clients.
-func (b *Broker) awaitOthers(step func() error) error { return b.awaitOthersFor(leaderTimeout, step) }
-
-// awaitOthersFor is like awaitOthers, for a step that usually takes longer.
-func (b *Broker) awaitOthersFor(patience time.Duration, step func() error) error {
-	refused := make(chan struct{})
-	timer := time.AfterFunc(patience, func() {
-		defer close(refused)
-		b.refuseClients()
-	})
-	err := step()
-	if !timer.Stop() {
-		<-refused
-	}
-	return err
-}
-
-// refuseClients closes the ports for messages until the broker is ready, and tells the broker's owner.
-func (b *Broker) refuseClients() {
-	b.refuseOnce.Do(func() {
-		if why := b.life.Partitioned(); why != nil {
-			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
-		} else {
-			b.logger.Warn("clients are refused while this broker waits", "err", b.life.Readiness())
-		}
-		b.closePorts()
-	})
-}
-
-func (b *Broker) closePorts() {
-	b.listeners.Refuse()
-	if b.config.OnCutOff != nil {
-		b.config.OnCutOff(b)
-	}
 }

@@ -191,7 +191,7 @@ func TestPartitionedBrokerStopsWhileMovingMessages(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for source := httpserver.Messages(b.Source()); ctx.Err() == nil; {
+		for source := httpserver.Messages(b.Source().Backlog); ctx.Err() == nil; {
 			_, _ = source.MoveMessages(ctx, backlog.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
 		}
 	}()
@@ -264,7 +264,7 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	b.SetReady()
-	s := b.Source()
+	s := b.Source().Admin
 	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, apitypes.ErrRefused) || !errors.Is(err, gateway.ErrOneReplica) {
 		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneReplica", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/emit"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
@@ -132,7 +133,7 @@ func (b *Broker) openGateways(m *memberlist.Members) {
 		}
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
 			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster.Lanes,
-			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.tickSoon,
+			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.earlyTick.signal,
 			OnAccepted: b.cluster.NoteSession, AfterFunc: b.tuning.afterFunc,
 		}))
 	}
@@ -145,14 +146,18 @@ func (b *Broker) openGateways(m *memberlist.Members) {
 }
 
 func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, observer metadata.Observer) {
+	b.clusterAlarms = &clusterAlarms{name: b.config.Name, own: b.alarms, peers: b.cluster.Health.Peers}
 	b.room = b.newRoom()
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
 		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
-		OnUnrecorded: b.droppedCounter("history"), Room: b.room,
+		OnUnrecorded: droppedCounter(b.registry, "history"), Room: b.room,
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger}
+	b.emitters = &emitters{registry: b.registry, shared: emit.Config{
+		Runtime: b.runtime(), Gateways: &b.gateways, Alarm: b.room.Alarm, View: b.metadata.View, AwaitUnheld: b.metadata.AwaitUnheld,
+	}}
 	b.openEventExchange()
 	b.metadata.Audit(b.session)
 	b.servers.Put(entry.Topology, b.metadata.Server())

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -24,37 +25,54 @@ const (
 	partitionWarning = time.Second
 )
 
-// checkMajoritySoon wakes watchPartition.
-func (b *Broker) checkMajoritySoon() {
-	select {
-	case b.majorityInDoubt <- struct{}{}:
-	default:
+// partitionWatch owns the broker's reaction to a network partition: it warns the clients, or sends them away.
+type partitionWatch struct {
+	life            *lifecycle.State
+	logger          *slog.Logger
+	pausesMinority  bool
+	majorityInDoubt wakeup
+	peers           func() []peers.PeerInfo
+	catchUp         func(context.Context) error // waits until the topology is current
+	warn            func()                      // warns the Go SDK
+	clients         pausableClients
+}
+
+// pausableClients closes and reopens the broker for clients.
+type pausableClients interface {
+	PauseClients(why error) error
+	ResumeClients() error
+}
+
+func (b *Broker) newPartitionWatch() *partitionWatch {
+	return &partitionWatch{
+		life: b.life, logger: b.logger, pausesMinority: b.config.PauseMinority, majorityInDoubt: b.majorityInDoubt,
+		peers: b.cluster.Health.Peers, catchUp: b.metadata.CatchUp, warn: b.messaging.WarnOfPartition, clients: b.operations,
 	}
 }
 
-// watchPartition runs until ctx ends. It has no timer while all brokers are reachable.
-func (b *Broker) watchPartition(ctx context.Context) {
+// run watches the majority until ctx ends. It has no timer while all brokers are reachable.
+func (w *partitionWatch) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-b.majorityInDoubt:
+		case <-w.majorityInDoubt:
 		}
-		for b.awaitPartition(ctx) {
-			b.sitOutPartition(ctx)
+		for w.awaitPartition(ctx) {
+			w.sitOutPartition(ctx)
 		}
 	}
 }
 
 // awaitPartition returns true once the majority has been missing for lifecycle.PartitionTimeout. It returns false
 // when all brokers are reachable, or ctx has ended.
-func (b *Broker) awaitPartition(ctx context.Context) bool {
+func (w *partitionWatch) awaitPartition(ctx context.Context) bool {
 	isAway := func(p peers.PeerInfo) bool { return !p.Up }
 	for polls := 0; base.Sleep(ctx, partitionPoll) == nil; {
 		switch {
-		case b.life.Ready() && b.life.Partitioned() != nil:
+		case w.life.Ready() && w.life.Partitioned() != nil:
 			polls++
-		case slices.ContainsFunc(b.cluster.Health.Peers(), isAway):
+		case slices.ContainsFunc(w.peers(), isAway):
 			polls = 0
 		default:
 			return false
@@ -67,46 +85,46 @@ func (b *Broker) awaitPartition(ctx context.Context) bool {
 }
 
 // sitOutPartition returns when the broker serves its clients again, or ctx has ended.
-func (b *Broker) sitOutPartition(ctx context.Context) {
-	why := b.life.Partitioned()
+func (w *partitionWatch) sitOutPartition(ctx context.Context) {
+	why := w.life.Partitioned()
 	switch {
 	case why == nil:
-	case b.config.PauseMinority:
-		b.pauseClients(ctx, why)
+	case w.pausesMinority:
+		w.pauseClients(ctx, why)
 	default:
-		b.logger.Warn("this broker is partitioned, and keeps its clients waiting: --pause-minority would send them away", "err", why)
-		b.warnClients(ctx)
+		w.logger.Warn("this broker is partitioned, and keeps its clients waiting: --pause-minority would send them away", "err", why)
+		w.warnClients(ctx)
 	}
 }
 
 // warnClients warns the Go SDK until the majority is back, or ctx ends.
-func (b *Broker) warnClients(ctx context.Context) {
-	for b.life.Partitioned() != nil {
-		b.messaging.WarnOfPartition()
+func (w *partitionWatch) warnClients(ctx context.Context) {
+	for w.life.Partitioned() != nil {
+		w.warn()
 		if base.Sleep(ctx, partitionWarning) != nil {
 			return
 		}
 	}
-	b.logger.Info("this broker has a majority again")
+	w.logger.Info("this broker has a majority again")
 }
 
 // pauseClients keeps all clients away until the broker is back, or ctx ends.
-func (b *Broker) pauseClients(ctx context.Context, why error) {
-	b.logger.Warn("this broker is partitioned: it closes its clients' connections, and refuses new ones until it is back", "err", why)
-	if err := b.operations.PauseClients(why); err != nil {
-		b.logger.Warn("can't close a port for clients", "err", err)
+func (w *partitionWatch) pauseClients(ctx context.Context, why error) {
+	w.logger.Warn("this broker is partitioned: it closes its clients' connections, and refuses new ones until it is back", "err", why)
+	if err := w.clients.PauseClients(why); err != nil {
+		w.logger.Warn("can't close a port for clients", "err", err)
 	}
 	for hasFailed := false; base.Sleep(ctx, partitionPoll) == nil; {
-		if !b.hasCaughtUp(ctx) {
+		if !w.hasCaughtUp(ctx) {
 			continue
 		}
-		err := b.operations.ResumeClients()
+		err := w.clients.ResumeClients()
 		if err == nil {
-			b.logger.Info("this broker has a majority again, and accepts clients")
+			w.logger.Info("this broker has a majority again, and accepts clients")
 			return
 		}
 		if !hasFailed {
-			b.logger.Error("can't open a port for clients again: the broker keeps trying", "err", err)
+			w.logger.Error("can't open a port for clients again: the broker keeps trying", "err", err)
 		}
 		hasFailed = true
 	}
@@ -114,11 +132,11 @@ func (b *Broker) pauseClients(ctx context.Context, why error) {
 
 // hasCaughtUp reports whether this broker has a majority, and the topology's changes that it has missed.
 // Without those, it would refuse newer users, and answer 404 for newer queues.
-func (b *Broker) hasCaughtUp(ctx context.Context) bool {
-	if b.life.Partitioned() != nil {
+func (w *partitionWatch) hasCaughtUp(ctx context.Context) bool {
+	if w.life.Partitioned() != nil {
 		return false
 	}
-	ctx, cancel := b.life.CallContext(ctx)
+	ctx, cancel := w.life.CallContext(ctx)
 	defer cancel()
-	return b.metadata.CatchUp(ctx) == nil
+	return w.catchUp(ctx) == nil
 }

@@ -158,7 +158,7 @@ func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 	for i := range queues {
 		client.Declare(fmt.Sprint("q", i), nil)
 	}
-	bt.Must(t, b.Source().Resize(t.Context(), 0, 2))
+	bt.Must(t, b.Source().Admin.Resize(t.Context(), 0, 2))
 	c.Eventually("the queues to be spread", func() (done bool) {
 		b.Metadata().View(func(s *topology.State) { done = !s.Members().Spreading && len(s.Registry().Relocating()) == 0 })
 		return done
@@ -184,6 +184,6 @@ func TestOnlyACommandMakesQueuesMove(t *testing.T) {
 	if got := left(); got != len(kept)/2 {
 		t.Errorf("%d queues should be spread, want %d", got, len(kept)/2)
 	}
-	bt.Must(t, b.Source().SpreadQueues(t.Context()))
+	bt.Must(t, b.Source().Admin.SpreadQueues(t.Context()))
 	c.Eventually("the queues to be spread again", func() bool { return b.Metadata().Spreader.SpreadSome() && left() == 0 })
 }

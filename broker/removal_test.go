@@ -41,7 +41,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 		t.Run(fmt.Sprint("both restart: ", both), func(t *testing.T) {
 			t.Parallel()
 			c := startFormedCluster(t, 2)
-			source := httpserver.Source(c.Brokers["b1"].Source())
+			source := httpserver.ClusterAdmin(c.Brokers["b1"].Source().Admin)
 			c.Eventually("b2 to lead the topology", func() bool { return source.Transfer(t.Context(), uint32(entry.Topology), "b2") == nil })
 			bt.Must(t, source.Remove(t.Context(), "b2"))
 			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin: b2 keeps its vote for only a moment after its removal.

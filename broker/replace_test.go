@@ -45,7 +45,7 @@ func (c *catchupTest) loseData() <-chan error {
 func (c *catchupTest) approve(started <-chan error) {
 	c.T.Helper()
 	c.Eventually("the replacement to be admitted", func() bool {
-		err := c.Brokers[c.third].Source().Replace(c.T.Context(), c.away)
+		err := c.Brokers[c.third].Source().Admin.Replace(c.T.Context(), c.away)
 		if err != nil && !strings.Contains(err.Error(), "has no leader") {
 			c.T.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func TestReplacementGetsLostDataFromPeers(t *testing.T) {
 	c.Start(c.away)
 	c.votes()
 	c.serve()
-	testsupport.ExpectError(t, "replacing a healthy broker", c.Brokers[c.leader].Source().Replace(t.Context(), c.third), apitypes.ErrRefused)
+	testsupport.ExpectError(t, "replacing a healthy broker", c.Brokers[c.leader].Source().Admin.Replace(t.Context(), c.third), apitypes.ErrRefused)
 }
 
 func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {

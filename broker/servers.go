@@ -53,13 +53,14 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	}
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
 		return httpserver.Jobs{
-			Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source, Life: b.life,
+			Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source.MQTT, Life: b.life,
 			Journal: source.Metadata.Journal.Record, Traces: source.Traces,
 		}
 	}
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
+		ClusterAdmin: source.Admin, Messages: source.Backlog, Offsets: source.Offsets,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
@@ -89,7 +90,7 @@ func (b *Broker) components() operations.Components {
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, AwaitRoom: b.room.Await, CallContext: b.life.CallContext,
-			Clock: b.config.Clock, DiskAlarm: b.diskAlarm,
+			Clock: b.config.Clock, DiskAlarm: b.clusterAlarms.diskAlarm,
 		}),
 		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site,
 	}
@@ -180,7 +181,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		Clients: b.clientObserver(), Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
-		Tap: &b.tap, Firehose: b.newFirehose(), PausesMinority: b.config.PauseMinority,
+		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax), PausesMinority: b.config.PauseMinority,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }

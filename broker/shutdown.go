@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // stopGrace is how long a stopping broker waits for clients to answer connection.close.
@@ -87,9 +85,10 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 		b.server.Stop(ctx, stopReason)
 		b.messaging.AwaitEnded(ctx) // The HTTP API has connections too.
 	}
+	last := lastCommits{gateways: &b.gateways, groups: &b.groups, elections: b.cluster.Elections, logger: b.logger}
 	if served {
 		b.flushEvents(ctx)
-		b.awaitCommits(ctx)
+		last.awaitCommits(ctx)
 	}
 	committing, cancel := b.cluster.Elections.UntilMinority(ctx, b.gateways.Keys()...)
 	if b.deadLetters.IsTopologyReady() {
@@ -98,7 +97,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 		}
 	}
 	cancel()
-	b.removeRecipients(ctx)
+	last.removeRecipients(ctx)
 }
 
 // stopFailed stops a broker whose log has failed. The broker's groups receive nothing more, not
@@ -130,35 +129,5 @@ func (b *Broker) stopLoops() (errs []error) {
 func (b *Broker) stopGateways() {
 	for _, w := range b.gateways.All() {
 		w.Stop(raftgroup.ErrStopping)
-	}
-}
-
-// awaitCommits waits until earlier submissions are committed in every group that has a majority.
-func (b *Broker) awaitCommits(ctx context.Context) {
-	for id, w := range b.gateways.All() {
-		if id >= entry.Volatile && b.groups.Get(id) == nil {
-			continue
-		}
-		ctx, cancel := b.cluster.Elections.UntilMinority(ctx, id)
-		if _, err := w.SubmitAndWait(ctx, raftgroup.TakeOps()); err != nil {
-			b.logger.Warn("stopping before all submissions are committed", "group", id, "err", err)
-		}
-		cancel()
-	}
-}
-
-// removeRecipients reports to the groups that this broker's clients hold no deliveries. A group
-// without a majority can't record the report. Such a group will set the redelivered flag on every
-// message that the clients may have held.
-func (b *Broker) removeRecipients(ctx context.Context) {
-	for id, w := range b.gateways.All() {
-		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {
-			continue
-		}
-		ctx, cancel := b.cluster.Elections.UntilMinority(ctx, id)
-		if _, err := w.SubmitAndWait(ctx, queue.AppendRemoveRecipient(raftgroup.TakeOps(), w.Session)); err != nil {
-			b.logger.Debug("stopping without telling a group that this broker's clients hold no deliveries", "group", id, "err", err)
-		}
-		cancel()
 	}
 }

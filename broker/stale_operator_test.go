@@ -26,7 +26,7 @@ func TestAStaleBrokerReportsNoFalseSuccessToAnOperator(t *testing.T) {
 	c.dropRaftFrom(leader, stale)
 	c.dropRaftFrom(drained, stale)
 	c.Post(leader, "drain", map[string]string{"broker": drained}, 200)
-	source := c.Brokers[stale].Source()
+	source := c.Brokers[stale].Source().Admin
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := source.Undrain(ctx, drained); err == nil && isDraining() {

@@ -92,7 +92,7 @@ func (b *Broker) awaitRole(ctx context.Context) error {
 		if b.config.Fsync != "always" { // After a planned switch.
 			b.logger.Warn("restart this standby with --fsync always, or a loss of power could leave it nothing to promote")
 		}
-		b.refuseOnce.Do(b.closePorts)
+		b.gate.refuseQuietly()
 		b.life.Spawn(b.watchLog)
 		b.life.Run(b.keepSessionKey)
 		b.life.Run(b.member.AnnounceAddress)
@@ -102,7 +102,7 @@ func (b *Broker) awaitRole(ctx context.Context) error {
 		}
 	}
 	b.life.Run(b.restartAsStandby)
-	return b.awaitFounders(ctx)
+	return b.founder.awaitFounders(ctx, b.cluster, b.member)
 }
 
 // restartAsStandby ends this run once a planned switch has taken the broker's vote.

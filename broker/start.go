@@ -81,7 +81,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.watchdog = watchdog.New(b.log, c.files(), c.logDirectory(), b.life.Spawn)
 	b.alarms = alarms.New(alarms.Config{
 		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
-		FreeSpace: b.checkpointNow, MemoryUses: b.memoryUses, DiskUses: b.diskUses, Logger: b.logger,
+		FreeSpace: b.checkpointNow, MemoryUses: b.usage.memoryUses, DiskUses: b.usage.diskUses, Logger: b.logger,
 	})
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)
@@ -124,7 +124,7 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 // has caught up.
 func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.cluster.Founding.Begin()
-	if err := b.awaitOthers(func() error { return member.Connect(ctx) }); err != nil {
+	if err := b.gate.awaitOthers(func() error { return member.Connect(ctx) }); err != nil {
 		return setting.AboutFlag("backbone", err)
 	}
 	b.life.Spawn(b.cluster.Run)
@@ -136,7 +136,8 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	for l := range b.loops {
 		go l.Run()
 	}
-	b.life.Spawn(b.tickGateways)
+	ticker := gatewayTicker{gateways: &b.gateways, publishTimeout: b.config.PublishTimeout, earlyTick: b.earlyTick, pause: b.pause, logger: b.logger}
+	b.life.Run(ticker.run)
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
 	b.life.Run(b.room.Run)
@@ -173,7 +174,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.operations.Traces.Begin()
 	b.startServers(set, limits)
 	b.life.Spawn(b.watchLog)
-	b.life.Run(b.watchPartition)
+	b.life.Run(b.newPartitionWatch().run)
 	b.life.Spawn(b.metadata.Reconciler.Sweep)
 	b.life.Spawn(b.metadata.Spreader.Spread)
 	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })

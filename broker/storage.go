@@ -40,7 +40,7 @@ func (b *Broker) openLayout(ctx context.Context, endpoint *membership.Endpoint, 
 	if err := b.config.dataDirectory().Repair(b.logger); err != nil {
 		return nil, setting.AboutFlag("data", err)
 	}
-	if err := b.enterCluster(ctx, endpoint); err != nil {
+	if err := b.founder.enterCluster(ctx, endpoint); err != nil {
 		return nil, err
 	}
 	lastGroup := -1

@@ -25,7 +25,8 @@ func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	b.SetReady()
-	api := httpserver.New(httpserver.Config{Source: b.Source(), Metrics: metrics.NewRegistry()})
+	source := b.Source()
+	api := httpserver.New(httpserver.Config{Source: source, ClusterAdmin: source.Admin, Metrics: metrics.NewRegistry()})
 	call := func(method, path string, body, result any) int {
 		status, _ := api.Call(t.Context(), users.Operator, method, path, body, result)
 		return status

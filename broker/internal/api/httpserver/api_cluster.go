@@ -16,10 +16,18 @@ import (
 type clusterHandlers struct {
 	*local
 	source clusterSource
+	admin  ClusterAdmin
 	peers  *peers
 }
 
 type clusterSource interface {
+	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
+	// much rebalancing is left. It asks the groups' leaders.
+	ClusterWithShares() apitypes.Cluster
+}
+
+// ClusterAdmin changes the members and sites of the cluster, and the places of its groups and queues.
+type ClusterAdmin interface {
 	standbySource
 	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
 	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
@@ -47,9 +55,6 @@ type clusterSource interface {
 	SpreadQueues(ctx context.Context) error
 	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o apitypes.Opening) error
-	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
-	// much rebalancing is left. It asks the groups' leaders.
-	ClusterWithShares() apitypes.Cluster
 }
 
 // transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
@@ -108,7 +113,7 @@ func (s *clusterHandlers) transfer(w http.ResponseWriter, r *http.Request, _ []s
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
+	s.writeClusterChange(w, r, s.admin.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
 }
 
 const (
@@ -158,7 +163,7 @@ func (s *clusterHandlers) resize(w http.ResponseWriter, r *http.Request, _ []str
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.Resize(ctx, settings.Replicas, settings.Groups), settings)
+	s.writeClusterChange(w, r, s.admin.Resize(ctx, settings.Replicas, settings.Groups), settings)
 }
 
 // place chooses the brokers of a queue group. It responds once the change is committed.
@@ -176,7 +181,7 @@ func (s *clusterHandlers) place(w http.ResponseWriter, r *http.Request, _ []stri
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
+	s.writeClusterChange(w, r, s.admin.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
 // relocateQueue relocates a queue to another group. It responds once clients use the new group.
@@ -191,7 +196,7 @@ func (s *clusterHandlers) relocateQueue(w http.ResponseWriter, r *http.Request, 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+	s.writeClusterChange(w, r, s.admin.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
 // onOrder returns a handler for a request without fields. It responds once the order is committed.
@@ -219,7 +224,7 @@ func (s *clusterHandlers) openCluster(w http.ResponseWriter, r *http.Request, _ 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	err := s.source.OpenCluster(ctx, o)
+	err := s.admin.OpenCluster(ctx, o)
 	o.Secret = ""
 	s.writeClusterChange(w, r, err, o)
 }
@@ -246,18 +251,18 @@ func (s *clusterHandlers) clusterRoutes() []route {
 	return []route{
 		{"cluster", monitoring, onGet(s.cluster)},
 		{"cluster/transfer", administrating, onPost(s.transfer)},
-		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.source.Replace))},
-		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.source.Drain))},
-		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.source.Undrain))},
-		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.source.Remove))},
+		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.admin.Replace))},
+		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.admin.Drain))},
+		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.admin.Undrain))},
+		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.admin.Remove))},
 		{"cluster/settings", administrating, onPost(s.resize)},
 		{"cluster/place", administrating, onPost(s.place)},
 		{"cluster/move", administrating, onPost(s.relocateQueue)},
-		{"cluster/spread", administrating, onPost(s.onOrder(s.source.SpreadQueues))},
+		{"cluster/spread", administrating, onPost(s.onOrder(s.admin.SpreadQueues))},
 		{"cluster/promote", administrating, onPost(s.promote)},
-		{"cluster/switch", administrating, onPost(s.onOrder(s.source.SwitchSites))},
+		{"cluster/switch", administrating, onPost(s.onOrder(s.admin.SwitchSites))},
 		{"cluster/standby-limit", administrating, onPost(s.limitStandbys)},
-		{"cluster/start-links", administrating, onPost(s.onOrder(s.source.StartLinks))},
+		{"cluster/start-links", administrating, onPost(s.onOrder(s.admin.StartLinks))},
 		{"cluster/open", administrating, onPost(s.openCluster)},
 	}
 }

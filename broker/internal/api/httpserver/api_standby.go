@@ -24,7 +24,7 @@ func (s *clusterHandlers) promote(w http.ResponseWriter, r *http.Request, _ []st
 	if !decode(w, r, &request) {
 		return
 	}
-	takeover, err := s.source.Promote(r.Context(), request)
+	takeover, err := s.admin.Promote(r.Context(), request)
 	if request.DryRun {
 		writeResult(w, err, takeover)
 	} else {
@@ -43,5 +43,5 @@ func (s *clusterHandlers) limitStandbys(w http.ResponseWriter, r *http.Request, 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.source.LimitStandbys(ctx, *request.Rate), request)
+	s.writeClusterChange(w, r, s.admin.LimitStandbys(ctx, *request.Rate), request)
 }

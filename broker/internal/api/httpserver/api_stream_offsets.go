@@ -21,15 +21,15 @@ import (
 type streamHandlers struct {
 	*local
 	source streamSource
+	stored Offsets
 	peers  *peers
 }
 
 type streamSource interface {
-	Offsets
 	StreamReaders(of apitypes.QueueName) []apitypes.StreamReader
 }
 
-// Offsets is the part of a Source that handles the stored offsets and the heads of streams. Its methods work on
+// Offsets handles the stored offsets and the heads of streams. Its methods work on
 // any broker, and wait for the stream's leader. The user is nil for the local operator.
 //
 // They return ErrNotFound, ErrForbidden, ErrInvalid, ErrRefused, or the context's error.
@@ -70,7 +70,7 @@ func (s *streamHandlers) withStream(w http.ResponseWriter, r *http.Request, args
 
 func (s *streamHandlers) findOffsets(w http.ResponseWriter, r *http.Request, args []string) (all apitypes.StoredOffsets, ok bool) {
 	ok = s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) (err error) {
-		all, err = s.source.StoredOffsets(ctx, viewerOf(r).id, stream)
+		all, err = s.stored.StoredOffsets(ctx, viewerOf(r).id, stream)
 		return err
 	})
 	return all, ok
@@ -126,7 +126,7 @@ func (s *streamHandlers) decodePosition(w http.ResponseWriter, r *http.Request, 
 		return to, false
 	}
 	ok = to.Offset != nil || s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
-		next, err := s.source.OffsetAt(ctx, viewerOf(r).id, stream, to.Time)
+		next, err := s.stored.OffsetAt(ctx, viewerOf(r).id, stream, to.Time)
 		to.Offset = new(int64(next) - 1)
 		return err
 	})
@@ -164,7 +164,7 @@ func (s *streamHandlers) changeOffset(w http.ResponseWriter, r *http.Request, ar
 		if running && !isSet(r, "force") {
 			return apitypes.Refused("the reader '%s' is connected, and would overwrite the change: stop it first", name)
 		}
-		existed, err := s.source.ChangeOffset(ctx, viewerOf(r).id, stream, name, to, !isSet(r, "force"))
+		existed, err := s.stored.ChangeOffset(ctx, viewerOf(r).id, stream, name, to, !isSet(r, "force"))
 		if err == nil {
 			created(w, existed)
 		}
@@ -193,7 +193,7 @@ func (s *streamHandlers) cutStream(w http.ResponseWriter, r *http.Request, args 
 	cut := describeCut(uint64(offset), stored, readers)
 	cut.Unanswered = unanswered
 	if !s.withStream(w, r, args, func(ctx context.Context, stream apitypes.QueueName) error {
-		return s.source.CutStream(ctx, viewerOf(r).id, stream, cmp.Or(request.StreamID, stored.StreamID), uint64(offset), preview)
+		return s.stored.CutStream(ctx, viewerOf(r).id, stream, cmp.Or(request.StreamID, stored.StreamID), uint64(offset), preview)
 	}) {
 		return
 	}

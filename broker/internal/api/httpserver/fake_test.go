@@ -258,7 +258,8 @@ func newFake() *fakeSource {
 
 func newServer(f *fakeSource) *Server {
 	return New(Config{
-		Source: f, Authenticator: guestOnly{f}, Jobs: f.jobs, Metrics: metrics.NewRegistry(), Version: "1.2.3",
+		Source: f, ClusterAdmin: f, Messages: f, Offsets: f,
+		Authenticator: guestOnly{f}, Jobs: f.jobs, Metrics: metrics.NewRegistry(), Version: "1.2.3",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }

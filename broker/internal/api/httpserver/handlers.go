@@ -32,8 +32,8 @@ type handlers struct {
 
 func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	h.backupAPI = &backupHandlers{local: l}
-	h.backlogAPI = &backlogHandlers{local: l, source: c.Source, peers: p}
-	h.clusterAPI = &clusterHandlers{local: l, source: c.Source, peers: p}
+	h.backlogAPI = &backlogHandlers{local: l, source: c.Messages, peers: p}
+	h.clusterAPI = &clusterHandlers{local: l, source: c.Source, admin: c.ClusterAdmin, peers: p}
 	h.clientAPI = &clientHandlers{local: l, source: c.Source, peers: p}
 	h.controlAPI = &controlHandlers{local: l, source: c.Source, peers: p, control: c.Control}
 	h.exchangeAPI = &exchangeHandlers{local: l, source: c.Source, peers: p}
@@ -57,7 +57,7 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	}
 	h.permissionAPI = &permissionHandlers{local: l}
 	h.streamClientAPI = &streamClientHandlers{local: l, source: c.Source, peers: p, clientAPI: h.clientAPI, declareAPI: h.declareAPI}
-	h.streamAPI = &streamHandlers{local: l, source: c.Source, peers: p}
+	h.streamAPI = &streamHandlers{local: l, source: c.Source, stored: c.Offsets, peers: p}
 	h.traceAPI = &traceHandlers{local: l}
 	h.userAPI = &userHandlers{local: l, limitsAPI: h.limitsAPI}
 	h.vhostAPI = &vhostHandlers{local: l, source: c.Source, defaultQueueType: c.DefaultQueueType}

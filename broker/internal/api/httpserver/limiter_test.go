@@ -134,7 +134,7 @@ func TestBlockedRequestsDoNotDelayOtherKinds(t *testing.T) {
 	}
 	ended := make(chan struct{})
 	source := &stuckSource{newFake(), make(chan struct{}, 2*maxConcurrentWaiting+maxConcurrentImports), ended}
-	s := New(Config{Source: source, Authenticator: guestOnly{source}, Metrics: metrics.NewRegistry()})
+	s := New(Config{Source: source, ClusterAdmin: source, Authenticator: guestOnly{source}, Metrics: metrics.NewRegistry()})
 	ask := func(method, path, body string) *httptest.ResponseRecorder {
 		r := request(method, path)
 		r.Body = io.NopCloser(strings.NewReader(body))

@@ -25,6 +25,9 @@ type Config struct {
 	Source        Source        // required
 	Authenticator Authenticator // required
 	Control       Control       // required
+	ClusterAdmin  ClusterAdmin  // required
+	Messages      Messages      // required
+	Offsets       Offsets       // required
 	// Jobs is required. It is called only after Authenticator.Opened has returned nil.
 	Jobs func() Jobs
 	// Metrics is required. The caller creates it, because other components start counting before the

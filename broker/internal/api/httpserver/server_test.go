@@ -123,7 +123,7 @@ func TestQueueSeriesAreBounded(t *testing.T) {
 		for i := range c.queues {
 			f.queueList = append(f.queueList, apitypes.Queue{Vhost: "/", Name: fmt.Sprintf("q%04d", c.queues-i), Node: "b1"})
 		}
-		s := New(Config{Source: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry()})
+		s := New(Config{Source: f, ClusterAdmin: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry()})
 		text := body(serve(s, request("GET", "/metrics")))
 		if got := strings.Count(text, "\nmirrormq_queue_messages_ready{"); got != c.shown {
 			t.Errorf("with %d queues, %d have series, want %d", c.queues, got, c.shown)
@@ -138,7 +138,7 @@ func TestQueueSeriesAreBounded(t *testing.T) {
 }
 
 func TestMetricsNeedNoPassword(t *testing.T) {
-	s := New(Config{Source: newFake(), Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
+	s := New(Config{Source: newFake(), ClusterAdmin: newFake(), Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 	r := request("GET", "/metrics")
 	r.Header.Del("Authorization")
 	if w := serve(s, r); w.Code != 200 {
@@ -155,7 +155,7 @@ func TestObservingAnFsyncAllocatesNothing(t *testing.T) {
 
 func TestServerServesUntilItIsClosed(t *testing.T) {
 	f := newFake()
-	s := New(Config{Source: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry(), SampleInterval: time.Millisecond})
+	s := New(Config{Source: f, ClusterAdmin: f, Authenticator: guestOnly{f}, Metrics: metrics.NewRegistry(), SampleInterval: time.Millisecond})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testsupport.Must(t, err)
 	s.Start(l)

@@ -37,7 +37,6 @@ type Source interface {
 	peerSource
 
 	// Each subject declares the part that its handlers use.
-	Messages
 	clientSource
 	clusterSource
 	controlSource
@@ -56,7 +55,7 @@ type Source interface {
 	vhostSource
 }
 
-// Messages is the part of a Source that handles individual messages. It works on queues that this
+// Messages handles individual messages. It works on queues that this
 // broker leads, with the permissions of the requesting user.
 //
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.

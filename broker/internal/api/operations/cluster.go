@@ -2,19 +2,13 @@ package operations
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/elect"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
@@ -153,74 +147,4 @@ func memberOf(members *memberlist.Members, name string) (number uint64, state st
 		return m.Number, string(m.State), m.Leaves
 	}
 	return 0, "", false
-}
-
-// A new leader refuses a transfer until the target has answered it once. So a refused transfer to a
-// reachable broker is repeated every transferPause, for up to transferPatience.
-const transferPause, transferPatience = 50 * time.Millisecond, 2 * time.Second
-
-// Transfer implements httpserver.Source. It works on every broker, because it sends the request to the
-// leader through the gateway.
-func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
-	if err := s.Serving(); err != nil {
-		return err
-	}
-	w := s.Gateways.Get(entry.GroupID(group))
-	switch {
-	case w == nil:
-		return apitypes.NotFound("no group %d", group)
-	case !slices.Contains(s.Layout.Names(), to):
-		return apitypes.Refused("no broker %q; the brokers are %q", to, s.Layout.Names())
-	case len(s.Layout.BrokersOf(w.Group)) == 1:
-		return apitypes.Refused("%w", gateway.ErrOneReplica)
-	case !s.Layout.HasReplica(to, w.Group):
-		return apitypes.Refused("%s has no replica of group %d; the replicas are on %s", to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
-	}
-	err := w.Transfer(ctx, to)
-	var refusal gateway.RemoteError
-	for deadline := time.Now().Add(transferPatience); errors.As(err, &refusal) && time.Now().Before(deadline); {
-		if !slices.Contains(s.Membership.Peers.Living(), to) || base.Sleep(ctx, transferPause) != nil {
-			break
-		}
-		err = w.Transfer(ctx, to)
-	}
-	switch {
-	case errors.As(err, &refusal):
-		return apitypes.Refused("%w", err)
-	case err != nil:
-		return fmt.Errorf("%s did not take over group %d in time (last known leader: %s): %w", to, group, w.Leader(), err)
-	}
-	return nil
-}
-
-// Replace implements httpserver.Source. It waits until the new broker has joined each of its groups,
-// except for groups that the local broker doesn't know. Replace does not wait for the data to be copied.
-func (s *Source) Replace(ctx context.Context, name string) error {
-	if err := s.Serving(); err != nil {
-		return err
-	}
-	if name == s.Name || !slices.Contains(s.Layout.Names(), name) {
-		return apitypes.NotFound("there is no other broker %q", name)
-	}
-	c := s.Membership
-	id := c.Peers.Incarnation(name)
-	switch {
-	case id == 0:
-		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory", name)
-	case !placement.IsReplacement(id) && c.Peers.Trusted(name):
-		return apitypes.Refused("%s still has its data and is an active member", name)
-	case !placement.IsReplacement(id):
-		return apitypes.Refused("%s has data of its own, or has only just started", name)
-	}
-	for g, w := range s.Gateways.All() {
-		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasReplica(name, g) {
-			return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas first; "+
-				`if most of its replicas are lost, continue from a survivor with mirrormq recover: see "A majority is lost for good" under "Troubleshooting" in the manual`, g, name)
-		}
-	}
-	c.Replacements.Replace(name, id)
-	if err := c.Elections.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
-		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
-	}
-	return nil
 }

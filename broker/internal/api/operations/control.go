@@ -84,7 +84,7 @@ func (s *Source) Stop() error {
 }
 
 func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
-	q, err := s.readable(ctx, nil, vhost, name)
+	q, err := s.access.readable(ctx, nil, vhost, name)
 	if err == nil {
 		_, err = s.Metadata.Contents.PurgeQueue(ctx, q)
 	}
@@ -92,7 +92,7 @@ func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
 }
 
 func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error {
-	q, err := s.readable(ctx, nil, vhost, name)
+	q, err := s.access.readable(ctx, nil, vhost, name)
 	if err == nil {
 		_, err = s.Metadata.Deleter.DeleteQueue(ctx, q, ifUnused, ifEmpty)
 	}

@@ -1,6 +1,12 @@
 // Package operations carries out the HTTP API's requests in a running broker. It knows the broker's
 // components, but nothing of HTTP: no paths, JSON bodies, status codes or user tags. Those belong to
-// package httpserver, whose interfaces Source implements.
+// package httpserver, whose interfaces these types implement:
+//
+//	Source        describes the broker, changes the topology, and creates the other types
+//	ClusterAdmin  changes the members, the sites, and the places of groups and queues
+//	Backlog       browses and moves messages
+//	Offsets       reads and changes the stored offsets of streams
+//	MQTTSessions  inspects and ends MQTT sessions
 //
 // Code belongs here if it needs more than the topology: each group's loop and leader, the connections,
 // or the other brokers. Package httpserver handles users, vhosts, policies and the like itself, and gets

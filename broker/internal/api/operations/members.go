@@ -7,75 +7,104 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Drain implements httpserver.Source. It returns once the change is committed. The method Groups shows
+// ClusterAdmin owns an operator's changes to the cluster: its members, its sites, and the places of groups and queues.
+type ClusterAdmin struct {
+	broker    brokerState
+	name      string // this broker's
+	life      *lifecycle.State
+	listeners *listeners.Set
+
+	// The method open sets these fields.
+	layout   *placement.Layout
+	gateways *base.Table[entry.GroupID, *gateway.Client]
+	metadata *metadata.Store
+	cluster  *cluster.Cluster
+	member   *membership.Member
+	site     *standby.Site
+}
+
+func (a *ClusterAdmin) open(c Components) {
+	a.layout, a.gateways, a.metadata = c.Layout, c.Gateways, c.Metadata
+	a.cluster, a.member, a.site = c.Membership, c.Member, c.Site
+}
+
+// Drain implements httpserver.ClusterAdmin. It returns once the change is committed. Source.Groups shows
 // the progress of the drain.
-func (s *Source) Drain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Drain(m, name, false) })
+func (a *ClusterAdmin) Drain(ctx context.Context, name string) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Drain(m, name, false) })
 }
 
-// Undrain implements httpserver.Source.
-func (s *Source) Undrain(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Undrain(m, name) })
+// Undrain implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) Undrain(ctx context.Context, name string) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) { return placement.Undrain(m, name) })
 }
 
-// Remove implements httpserver.Source.
-func (s *Source) Remove(ctx context.Context, name string) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
-		if err := s.checkRemovalLoss(m, name); err != nil {
+// Remove implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) Remove(ctx context.Context, name string) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+		if err := a.checkRemovalLoss(m, name); err != nil {
 			return nil, err
 		}
 		return placement.Drain(m, name, true)
 	})
 }
 
-// Resize implements httpserver.Source.
-func (s *Source) Resize(ctx context.Context, replicas, groups int) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
-		return placement.Resize(m, replicas, groups, s.reaches(m))
+// Resize implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) Resize(ctx context.Context, replicas, groups int) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+		return placement.Resize(m, replicas, groups, a.reaches(m))
 	})
 }
 
-// Place implements httpserver.Source.
-func (s *Source) Place(ctx context.Context, group uint32, brokers []string) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
-		return placement.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
+// Place implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) Place(ctx context.Context, group uint32, brokers []string) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+		return placement.Pin(m, entry.GroupID(group), brokers, a.reaches(m))
 	})
 }
 
-// SpreadQueues implements httpserver.Source.
-func (s *Source) SpreadQueues(ctx context.Context) error {
-	return s.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+// SpreadQueues implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) SpreadQueues(ctx context.Context) error {
+	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		next := m.NextVersion()
 		next.Spreading = true
 		return next, nil
 	})
 }
 
-// RelocateQueue implements httpserver.Source.
-func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group uint32) error {
-	if err := s.Serving(); err != nil {
+// RelocateQueue implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, group uint32) error {
+	if err := a.broker.Serving(); err != nil {
 		return err
 	}
-	if err := s.Metadata.Refresh(ctx); err != nil { // In a stale topology, the queue may seem to be there already.
+	if err := a.metadata.Refresh(ctx); err != nil { // In a stale topology, the queue may seem to be there already.
 		return fmt.Errorf("no majority of the brokers has told where the queue is: %w", err)
 	}
-	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
+	q, to := a.metadata.Queue(vhost, name), entry.GroupID(group)
 	switch {
 	case q == nil:
 		return apitypes.WithKind(amqp.KindNoQueue, apitypes.NotFound("no queue %q in vhost %q", name, vhost))
 	case q.Group >= entry.Volatile:
 		return apitypes.Refused("queue %q is in the memory of one broker", name)
-	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
+	case !slices.Contains(slices.Collect(a.layout.QueueGroups()), to):
 		return apitypes.NotFound("%w", placement.ErrNoGroup)
 	case q.Group == to && q.Next == 0:
 		return nil
@@ -86,7 +115,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	case !q.Home().IsSettled():
 		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", name, q.Former, q.Group)
 	}
-	moved, err := s.Metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
+	moved, err := a.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
 	case errors.Is(err, grouping.ErrNotNow):
 		return apitypes.Refused("%w", err)
@@ -96,38 +125,38 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	return err
 }
 
-// OpenCluster implements httpserver.Source.
-func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
-	if err := s.Serving(); err != nil {
+// OpenCluster implements httpserver.ClusterAdmin.
+func (a *ClusterAdmin) OpenCluster(ctx context.Context, o apitypes.Opening) error {
+	if err := a.broker.Serving(); err != nil {
 		return err
 	}
-	ctx, cancel := s.Life.CallContext(ctx)
+	ctx, cancel := a.life.CallContext(ctx)
 	defer cancel()
-	if err := s.Member.Open(ctx, o, s.Listeners.Advertised(o.Backbone)); err != nil {
+	if err := a.member.Open(ctx, o, a.listeners.Advertised(o.Backbone)); err != nil {
 		return apitypes.Refused("%w", err)
 	}
 	return nil
 }
 
 // reaches returns a function that reports whether the broker with a given number is reachable.
-func (s *Source) reaches(m *memberlist.Members) func(number uint64) bool {
+func (a *ClusterAdmin) reaches(m *memberlist.Members) func(number uint64) bool {
 	return func(number uint64) bool {
 		name := m.Member(number).Name
-		return name == s.Name || s.Membership.Peers.Trusted(name)
+		return name == a.name || a.cluster.Peers.Trusted(name)
 	}
 }
 
 // changeMembers commits an operator's change of the member list. It also commits a change that seems to
 // be needless, because this broker's list may be stale. The list's version reveals that, and the change
 // is then tried on the current list.
-func (s *Source) changeMembers(ctx context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {
-	if err := s.Serving(); err != nil {
+func (a *ClusterAdmin) changeMembers(ctx context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {
+	if err := a.broker.Serving(); err != nil {
 		return err
 	}
-	ctx, cancel := s.Life.CallContext(ctx)
+	ctx, cancel := a.life.CallContext(ctx)
 	defer cancel()
 	var refusal error
-	err := s.Metadata.ChangeMembers(ctx, func(m *memberlist.Members) (next *memberlist.Members, err error) {
+	err := a.metadata.ChangeMembers(ctx, func(m *memberlist.Members) (next *memberlist.Members, err error) {
 		next, refusal = change(m)
 		if next == nil {
 			next = m.NextVersion()
@@ -148,13 +177,13 @@ func (s *Source) changeMembers(ctx context.Context, change func(*memberlist.Memb
 // checkRemovalLoss returns an error if removing an unreachable broker would lose groups. Such a
 // removal loses each group that has a replica on that broker and lacks a majority: the group has no
 // leader, and only a leader can add new replicas.
-func (s *Source) checkRemovalLoss(m *memberlist.Members, name string) error {
-	if name == s.Name || s.Membership.Peers.Trusted(name) {
+func (a *ClusterAdmin) checkRemovalLoss(m *memberlist.Members, name string) error {
+	if name == a.name || a.cluster.Peers.Trusted(name) {
 		return nil
 	}
 	var groups []entry.GroupID
-	for group := range s.Layout.QueueGroups() {
-		if s.Layout.HasReplica(name, group) && s.Membership.Elections.LacksMajority(group) {
+	for group := range a.layout.QueueGroups() {
+		if a.layout.HasReplica(name, group) && a.cluster.Elections.LacksMajority(group) {
 			groups = append(groups, group)
 		}
 	}
@@ -162,7 +191,7 @@ func (s *Source) checkRemovalLoss(m *memberlist.Members, name string) error {
 		return nil
 	}
 	var queues []string
-	s.View(func(state *topology.State) {
+	a.broker.View(func(state *topology.State) {
 		for _, q := range state.Registry().All() {
 			if slices.Contains(groups, q.Group) {
 				queues = append(queues, fmt.Sprintf("%q in %q", q.Name, q.Vhost))
@@ -178,4 +207,36 @@ func (s *Source) checkRemovalLoss(m *memberlist.Members, name string) error {
 		would += fmt.Sprintf(" and %d more", len(queues)-shown)
 	}
 	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas", name, would)
+}
+
+// Replace implements httpserver.ClusterAdmin. It waits until the new broker has joined each of its groups,
+// except for groups that the local broker doesn't know. Replace does not wait for the data to be copied.
+func (a *ClusterAdmin) Replace(ctx context.Context, name string) error {
+	if err := a.broker.Serving(); err != nil {
+		return err
+	}
+	if name == a.name || !slices.Contains(a.layout.Names(), name) {
+		return apitypes.NotFound("there is no other broker %q", name)
+	}
+	c := a.cluster
+	id := c.Peers.Incarnation(name)
+	switch {
+	case id == 0:
+		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory", name)
+	case !placement.IsReplacement(id) && c.Peers.Trusted(name):
+		return apitypes.Refused("%s still has its data and is an active member", name)
+	case !placement.IsReplacement(id):
+		return apitypes.Refused("%s has data of its own, or has only just started", name)
+	}
+	for g, w := range a.gateways.All() {
+		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && a.layout.HasReplica(name, g) {
+			return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas first; "+
+				`if most of its replicas are lost, continue from a survivor with mirrormq recover: see "A majority is lost for good" under "Troubleshooting" in the manual`, g, name)
+		}
+	}
+	c.Replacements.Replace(name, id)
+	if err := c.Elections.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
+		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
+	}
+	return nil
 }

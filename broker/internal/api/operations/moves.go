@@ -15,13 +15,13 @@ import (
 )
 
 // StartMove implements httpserver.Messages.
-func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error) {
-	if err := cmp.Or(s.Opened(), s.checkMove(ctx, m)); err != nil {
+func (b *Backlog) StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error) {
+	if err := cmp.Or(b.broker.Opened(), b.checkMove(ctx, m)); err != nil {
 		return apitypes.Move{}, err
 	}
-	queue, last, err := s.Messages.Bounds(ctx, m)
+	queue, last, err := b.store.Bounds(ctx, m)
 	if err != nil {
-		return apitypes.Move{}, s.messagesError(err)
+		return apitypes.Move{}, b.access.messagesError(err)
 	}
 	if m.Until > 0 {
 		last = min(last, m.Until)
@@ -32,19 +32,19 @@ func (s *Source) StartMove(ctx context.Context, name, owner string, m backlog.Mo
 	for _, id := range m.IDs {
 		request.IDs = append(request.IDs, strconv.FormatUint(uint64(id), 10))
 	}
-	return links.StartMove(ctx, s.Metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
+	return links.StartMove(ctx, b.metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
 }
 
 // Moves implements httpserver.Messages.
-func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (moves []apitypes.Move, err error) {
-	if err = s.Opened(); err == nil && fresh {
-		err = s.Metadata.CatchUp(ctx)
+func (b *Backlog) Moves(ctx context.Context, user *login.Identity, fresh bool) (moves []apitypes.Move, err error) {
+	if err = b.broker.Opened(); err == nil && fresh {
+		err = b.metadata.CatchUp(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	var all []apitypes.Move
-	s.View(func(state *topology.State) { all = links.Moves(state) })
+	b.broker.View(func(state *topology.State) { all = links.Moves(state) })
 	for _, m := range all {
 		if err := checkRight(ctx, user, reading(m.Vhost, m.Queue)); err == nil {
 			moves = append(moves, m)
@@ -56,9 +56,9 @@ func (s *Source) Moves(ctx context.Context, user *login.Identity, fresh bool) (m
 }
 
 // StopMove implements httpserver.Messages.
-func (s *Source) StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error) {
-	if err := s.Serving(); err != nil {
+func (b *Backlog) StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error) {
+	if err := b.broker.Serving(); err != nil {
 		return apitypes.Move{}, err
 	}
-	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, users.Operator))
+	return links.StopMove(ctx, b.metadata, vhost, name, cmp.Or(user, users.Operator))
 }

@@ -102,6 +102,14 @@ type Components struct {
 type Source struct {
 	Config
 	Components
+
+	// These parts serve their own subjects of the HTTP API.
+	Admin   *ClusterAdmin
+	Backlog *Backlog
+	Offsets *Offsets
+	MQTT    *MQTTSessions
+
+	access    *queueAccess
 	isOpen    atomic.Bool
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
@@ -114,18 +122,38 @@ type Source struct {
 	}
 }
 
+// brokerState is all that the parts of a Source see of it. Source documents the methods.
+type brokerState interface {
+	Opened() error
+	Serving() error
+	View(func(*topology.State))
+}
+
 // New returns a source without components.
-func New(config Config) *Source { return &Source{Config: config} }
+func New(config Config) *Source {
+	s := &Source{Config: config}
+	s.access = &queueAccess{broker: s, life: config.Life}
+	s.Admin = &ClusterAdmin{broker: s, name: config.Name, life: config.Life, listeners: config.Listeners}
+	s.Backlog = &Backlog{broker: s, access: s.access}
+	s.Offsets = &Offsets{access: s.access}
+	s.MQTT = &MQTTSessions{name: config.Name}
+	return s
+}
 
 // Open gives the source its components. The components' loops must already be running.
 func (s *Source) Open(c Components) {
 	s.Components = c
+	s.Admin.open(c)
+	s.Backlog.store, s.Backlog.metadata = c.Messages, c.Metadata
+	s.Offsets.store = c.Messages
+	s.MQTT.metadata = c.Metadata
 	s.isOpen.Store(true)
 }
 
 // Serve gives the messaging service and the protocols' servers to the source. It is called before the broker is ready.
 func (s *Source) Serve(service *messaging.Service, all servers.All) {
 	s.messaging, s.servers = service, all
+	s.MQTT.server = all.MQTT
 	s.hasServer.Store(true)
 }
 
@@ -162,7 +190,7 @@ func (s *Source) Serving() error {
 	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
-// Healthy implements httpserver.Source, as do the methods below and those in the package's other files.
+// Healthy implements httpserver.Source, as do most of Source's other methods.
 func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {

@@ -18,23 +18,29 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// readableStream returns a stream that the user may read, and the way to its leader.
-func (s *Source) readableStream(ctx context.Context, user *login.Identity, name apitypes.QueueName) (*topology.Queue, *gateway.Client, error) {
-	q, err := s.readable(ctx, user, name.Vhost, name.Name)
+// Offsets owns the requests that read or change a stream's stored offsets, or remove its oldest messages.
+type Offsets struct {
+	access *queueAccess
+	store  *backlog.Store // set by Source.Open
+}
+
+// readableStream returns a stream that the user may read, and the gateway to its leader.
+func (o *Offsets) readableStream(ctx context.Context, user *login.Identity, name apitypes.QueueName) (*topology.Queue, *gateway.Client, error) {
+	q, err := o.access.readable(ctx, user, name.Vhost, name.Name)
 	if err != nil {
 		return nil, nil, err
 	}
 	if !q.IsStream() {
 		return nil, nil, apitypes.Invalid("queue '%s' in vhost '%s' is not a stream", q.Name, q.Vhost)
 	}
-	group := s.Messages.Gateways.Get(q.Group)
+	group := o.store.Gateways.Get(q.Group)
 	if group == nil {
-		return nil, nil, s.messagesError(backlog.ErrNotHere)
+		return nil, nil, o.access.messagesError(backlog.ErrNotHere)
 	}
 	return q, group, nil
 }
 
-// streamID is a text, because JavaScript would round a large number.
+// streamID returns a string, because JavaScript would round a large number.
 func streamID(q *topology.Queue) string { return fmt.Sprint(uint64(q.ID)) }
 
 // streamError turns a gateway's error into one of the API.
@@ -46,8 +52,8 @@ func streamError(err error) error {
 }
 
 // StoredOffsets implements httpserver.Offsets.
-func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error) {
-	q, group, err := s.readableStream(ctx, user, stream)
+func (o *Offsets) StoredOffsets(ctx context.Context, user *login.Identity, stream apitypes.QueueName) (apitypes.StoredOffsets, error) {
+	q, group, err := o.readableStream(ctx, user, stream)
 	if err != nil {
 		return apitypes.StoredOffsets{}, err
 	}
@@ -65,8 +71,8 @@ func (s *Source) StoredOffsets(ctx context.Context, user *login.Identity, stream
 }
 
 // OffsetAt implements httpserver.Offsets.
-func (s *Source) OffsetAt(ctx context.Context, user *login.Identity, stream apitypes.QueueName, at time.Time) (uint64, error) {
-	q, group, err := s.readableStream(ctx, user, stream)
+func (o *Offsets) OffsetAt(ctx context.Context, user *login.Identity, stream apitypes.QueueName, at time.Time) (uint64, error) {
+	q, group, err := o.readableStream(ctx, user, stream)
 	if err != nil {
 		return 0, err
 	}
@@ -76,7 +82,7 @@ func (s *Source) OffsetAt(ctx context.Context, user *login.Identity, stream apit
 	}
 	from, since, err := group.SearchStream(ctx, q.ID, max(at.UnixMilli(), 1))
 	from = max(from, info.First)
-	for reader := s.Messages.Bodies.StreamReader(q.Group, q.ID, from, since); err == nil && from < info.Next; from = max(from, reader.End()) {
+	for reader := o.store.Bodies.StreamReader(q.Group, q.ID, from, since); err == nil && from < info.Next; from = max(from, reader.End()) {
 		var run []byte
 		if err = reader.Await(ctx); err == nil {
 			run, err = reader.Read(ctx, nil)
@@ -96,8 +102,8 @@ type streamChange struct {
 }
 
 // beginChange describes a stream, and what it knows about a name. For id, see apitypes.OffsetRequest.
-func (s *Source) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id, name string) (streamChange, error) {
-	q, group, err := s.readableStream(ctx, user, stream)
+func (o *Offsets) beginChange(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id, name string) (streamChange, error) {
+	q, group, err := o.readableStream(ctx, user, stream)
 	switch {
 	case err != nil:
 		return streamChange{}, err
@@ -119,8 +125,8 @@ func (c *streamChange) submit(ctx context.Context, ops []byte) error {
 }
 
 // ChangeOffset implements httpserver.Offsets.
-func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, to apitypes.OffsetRequest, fence bool) (existed bool, _ error) {
-	c, err := s.beginChange(ctx, user, stream, to.StreamID, name)
+func (o *Offsets) ChangeOffset(ctx context.Context, user *login.Identity, stream apitypes.QueueName, name string, to apitypes.OffsetRequest, fence bool) (existed bool, _ error) {
+	c, err := o.beginChange(ctx, user, stream, to.StreamID, name)
 	offset, last := to.Offset, int64(c.Next)-1
 	if !fence {
 		last = max(last, 0) // RabbitMQ's reset_offset stores 0, even in an empty stream.
@@ -147,12 +153,12 @@ func (s *Source) ChangeOffset(ctx context.Context, user *login.Identity, stream 
 
 // CutStream implements httpserver.Offsets. Unlike a purge, it needs the right to configure: a stream's reader
 // can't take messages away from others in any other way.
-func (s *Source) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error {
+func (o *Offsets) CutStream(ctx context.Context, user *login.Identity, stream apitypes.QueueName, id string, offset uint64, preview bool) error {
 	question := login.Question{Vhost: stream.Vhost, Action: users.Configure, Kind: topology.QueueKind, Name: stream.Name}
 	if err := checkRight(ctx, user, question); err != nil {
 		return err
 	}
-	c, err := s.beginChange(ctx, user, stream, id, "")
+	c, err := o.beginChange(ctx, user, stream, id, "")
 	switch {
 	case err != nil:
 		return err
