@@ -53,6 +53,8 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 			return false, nil
 		}
 		n.started = true
+		// In the first Advance, a group's only member elects itself, unless it lacks entries that it once
+		// acknowledged.
 		if n.storage.members.sole(n.config.ID) && !n.LacksPromised() {
 			n.dirty = true
 			if err := n.raft.Campaign(); err != nil {
@@ -97,6 +99,8 @@ func (n *Node) Completed(c Completion) {
 	}
 }
 
+// handle processes one Ready. If the role or the leader has changed, it first resets the state that only a leader
+// uses.
 func (n *Node) handle(ready raft.Ready, apply Apply) error {
 	if s := ready.SoftState; s != nil {
 		if role := roleOf(s.RaftState); role != n.role || s.Lead != n.leader {

@@ -40,6 +40,8 @@ func (n *Node) check(m *raftpb.Message) error {
 	case raftpb.MsgHeartbeat:
 		return n.checkCommit(m)
 	case raftpb.MsgHeartbeatResp:
+		// A context is empty, or the 8-byte number of a ReadIndex request, or the mark of a response that AskLeader
+		// sent.
 		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != unsolicitedContext {
 			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", ErrMessage, size)
 		}

@@ -140,6 +140,7 @@ func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
 	}
 	m := box.message()
 	m.Context = context
+	// Each entry takes at least 3 bytes: its kind, term and length.
 	if count := r.Count(3); count > 0 {
 		m.Entries = parseEntries(&r, box.index, count)
 	}

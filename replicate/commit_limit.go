@@ -6,9 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A standby is a learner that stores its group's log, but must apply it only as far as its owner allows. Holding back the
-// committed entries would not be enough, because a restart replays the log up to the stored commit index. So the Node
-// lowers the commit index in each message before raft sees it. Neither a replay nor a checkpoint can then pass the limit.
+// A standby is a learner that stores its group's log, but must apply it only as far as its owner allows. Holding
+// back the committed entries would not be enough, because a restart replays the log up to the stored commit index.
+// So the Node lowers the commit index in each message before raft sees it. Neither a replay nor a checkpoint can
+// then pass the limit.
 
 // limitCommit lowers the commit index in a leader's message to Config.CommitLimit.
 func (n *Node) limitCommit(m *raftpb.Message) {
@@ -36,7 +37,8 @@ func (n *Node) CommitTo(committed entry.Position) {
 	n.appendNothing(committed, committed.Index)
 }
 
-// appendNothing passes raft an empty append after a committed position, as if the current leader had sent it.
+// appendNothing passes raft an empty append after a committed position, as if the current leader had sent it. raft
+// then raises its commit index to the given one, and acknowledges the position to the leader.
 func (n *Node) appendNothing(after entry.Position, commit uint64) {
 	status := n.raft.BasicStatus()
 	box := &messageBox{

@@ -15,9 +15,10 @@ import (
 // is delayed until the next call of SendCommits, the next tick, or the next append with entries.
 // An append with entries also carries the commit index.
 
-// delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each
-// outgoing append with the delayed append for the same mirror. A probe is never delayed, because
-// raft sends nothing else to the probed mirror until that mirror responds.
+// delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each outgoing
+// append with the delayed append for the same mirror. A probe is an append with which raft searches for the end of
+// a mirror's log. It is never delayed, because raft sends nothing else to the probed mirror until that mirror
+// responds.
 func (n *Node) delayAppends() {
 	n.holdForDistant()
 	if !n.config.PiggybackCommits || n.role != Leader {

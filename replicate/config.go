@@ -47,7 +47,7 @@ type Config struct {
 	// Members is the group's configuration at the position Config.Applied. The owner stores the
 	// configuration with the checkpoint. If this field is empty, Config.Voters is used.
 	Members Members
-	// History is the group's history at the position Config.Applied. It may be empty.
+	// History lists where the group's latest terms began, up to the position Config.Applied. It may be empty.
 	History History
 	// Promised is the position at which this member's earlier log ended, if that log was discarded.
 	// Until its new log reaches that position, the member does not lead and does not vote for a
@@ -74,9 +74,10 @@ type Config struct {
 	LazyAppends bool
 	// IsLandmark reports whether an entry is a landmark: see landmark.go. It may be nil if nobody calls Node.LastLandmark.
 	IsLandmark func(payload []byte) bool
-	// CommitLimit returns the highest commit index that this learner takes from its leader: see commit_limit.go. It may be nil.
+	// CommitLimit is for a standby, which must not apply all that is committed. It returns the highest commit index
+	// that this member accepts from its leader: see commit_limit.go. It may be nil.
 	CommitLimit func() uint64
-	// HasRoom reports whether the line to a distant member takes more entries now: see distant.go.
+	// HasRoom reports whether the connection to a member at another site takes more entries now: see distant.go.
 	HasRoom func(id uint64) bool
 	// Feeder reads entries for mirrors that are far behind. If it is nil, the Node reads their entries
 	// from the Log on the owner's loop, as for any other mirror.

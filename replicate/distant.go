@@ -10,9 +10,9 @@ import (
 // No commit waits for such a member, so its leader saves work and bytes:
 //
 //   - Its messages go out once a tick, with the entries in large pieces.
-//   - Entries wait while the line is full. A refused message would make raft send all unacknowledged entries again.
-//   - A probe has no entries, because raft repeats it many times within one round trip.
-//   - The log is retained for it as for an unreachable member.
+//   - Entries wait while the line is full. A message that the line drops would make raft send all unacknowledged entries again.
+//   - A probe, which searches for the end of the member's log, has no entries: raft repeats it often in one round trip.
+//   - The leader retains only as much log for a distant member as for an unreachable one.
 
 // distantPiece bounds the size of one message to a distant member. A larger entry is sent alone.
 const distantPiece = 256 << 10
@@ -21,7 +21,7 @@ const distantPiece = 256 << 10
 type distantMember struct {
 	id        uint64
 	heartbeat *raftpb.Message
-	append    *messageBox // its position precedes the entries; nil if no append waits
+	append    *messageBox // the header of the waiting append, with the position before its entries; or nil
 	entries   []*raftpb.Entry
 }
 
@@ -58,6 +58,9 @@ func (n *Node) holdForDistant() {
 	})
 }
 
+// take keeps a heartbeat or an append for the next tick, and returns false for any other message. A heartbeat
+// replaces the waiting heartbeat. An append extends the waiting append if it continues it, and otherwise replaces
+// it.
 func (d *distantMember) take(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
@@ -75,6 +78,7 @@ func (d *distantMember) take(m *raftpb.Message) bool {
 	return true
 }
 
+// isFollowedBy reports whether m begins where the waiting append ends, in the same term.
 func (d *distantMember) isFollowedBy(m *raftpb.Message) bool {
 	return d.append != nil && d.append.term == m.GetTerm() && d.append.index+uint64(len(d.entries)) == m.GetIndex()
 }
@@ -86,6 +90,7 @@ func (n *Node) sendToDistant() {
 			*d = distantMember{id: d.id}
 			continue
 		}
+		// While raft probes the member, the append goes without its entries.
 		if !n.isReplicating(d.id) {
 			d.entries = nil
 		}

@@ -14,8 +14,9 @@ type EarlyLog interface {
 // fsync. ConfirmedIndex covers the entry from then on, although a power failure may still lose it.
 // An entry without the mark is committed only when it and all earlier entries are durable.
 //
-// The mark has no effect unless this member is the only one, no change of members is pending, and
-// Config.Log is an EarlyLog. Otherwise a new member could get a committed entry that its leader then loses.
+// The mark has no effect unless this member is the only one, no change of members is pending, and Config.Log is an
+// EarlyLog. Without the first two conditions, another member could get a committed entry that its leader then
+// loses.
 //
 // REQUIRES: the call directly follows a successful Propose.
 func (n *Node) MarkEarly() { n.proposedEarly++ }

@@ -37,6 +37,7 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 	if term > maxNumber || n.raft.BasicStatus().HardState.GetTerm() >= term {
 		return nil
 	}
+	// raft has no call that sets the term. So pass it a made-up response with that term, from any other voter.
 	for _, id := range n.storage.members.Voters {
 		if id != n.config.ID {
 			defer n.recoverRaft(&err)
@@ -143,6 +144,7 @@ func (n *Node) Fence(term uint64) {
 
 // Fenced returns the term of the highest fence that is durable, 0 for none.
 func (n *Node) Fenced() uint64 {
+	// Writes are numbered. The fence is durable once all pending writes are newer than the fence's write.
 	if n.writes.oldest() > n.fenceWrite {
 		n.fenceDurable = n.fence
 	}
@@ -182,7 +184,8 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 // every member that should vote, and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
-// Tick advances raft's clock by one tick: 50 ms.
+// Tick advances raft's clock by one tick: 50 ms. It also releases the messages that were delayed until the next
+// tick.
 func (n *Node) Tick() {
 	if n.err != nil {
 		return
@@ -193,6 +196,7 @@ func (n *Node) Tick() {
 	n.releaseDue = true
 	n.chooseLazyMirrors()
 	n.sendToDistant()
+	// Without ticks, a follower's raft never reaches its election timeout.
 	if (n.noElectionTimeout || n.LacksPromised()) && n.role != Leader {
 		return
 	}

@@ -49,7 +49,8 @@ type Feeder interface {
 	Allow(bytes uint64) bool
 }
 
-// errNotYet is returned to raft while no entries may be sent to a mirror.
+// errNotYet is returned to raft while no entries may be sent to a mirror. It must be ErrCompacted, because raft
+// panics on other errors.
 var errNotYet = raft.ErrCompacted
 
 // feed holds entries that were read ahead for one mirror.

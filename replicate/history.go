@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// History lists the first applied entry of each of a group's latest terms, oldest first. It outlives the
-// entries, so a mirror can check that a snapshot includes the entries which the mirror has committed.
-// The first element may be any entry of its term. The Node's owner stores the history with each checkpoint.
+// History lists the first applied entry of each of a group's latest terms, oldest first. The history is kept after
+// the log has dropped those entries, so a mirror can check that a snapshot includes the entries which the mirror
+// has committed. As an exception, the first element may be a later entry of its term, because a history can begin
+// at a checkpoint. The Node's owner stores the history with each checkpoint.
 type History []entry.Position
 
 // maxHistory is the number of terms in a History.
@@ -54,6 +55,7 @@ func AppendHistory(dst []byte, h History) []byte {
 // ParseHistory decodes the output of AppendHistory and returns the remaining bytes.
 func ParseHistory(b []byte) (h History, rest []byte, err error) {
 	r := varint.NewReader(b)
+	// Each element takes at least 2 bytes.
 	for range r.Count(2) {
 		h = append(h, entry.Position{Term: r.Uvarint(), Index: r.Uvarint()})
 	}

@@ -32,7 +32,8 @@ func (n *Node) allHave(index uint64) bool {
 	return all
 }
 
-// InvalidateLease invalidates the lease: HoldsLease is false until a majority has responded again.
+// InvalidateLease ends the leader lease, the time in which recent responses prove that no other leader exists.
+// HoldsLease is then false until a majority has responded again.
 func (n *Node) InvalidateLease() {
 	for id := range n.contacts {
 		n.PeerDown(id)

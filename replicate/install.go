@@ -80,10 +80,12 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 		return true, nil
 	}
 	defer n.recoverRaft(&err)
+	// Make raft report its position. raft does that when it gets a snapshot that it doesn't need, but also commits
+	// up to that snapshot. A standby must stay within its commit limit, so its raft gets an empty append instead.
 	if n.config.CommitLimit == nil {
 		n.snapshot(at, n.storage.members)
 	} else {
-		n.appendNothing(at, 0) // The snapshot would commit its position.
+		n.appendNothing(at, 0)
 	}
 	return false, nil
 }
@@ -117,6 +119,7 @@ func (n *Node) Install(at entry.Position, members Members, history History) (ado
 		return false, err
 	}
 	defer n.recoverRaft(&err)
+	// raft's answer to the snapshot must not be dropped as a duplicate.
 	n.lastAck = ack{}
 	n.snapshot(at, members)
 	if !n.raft.HasReady() {
@@ -165,6 +168,8 @@ func (n *Node) adopt(s *raftpb.Snapshot) {
 	n.sizes = sizes{}
 	n.applied = at
 	n.assumeLandmark()
+	// An empty write stands for the checkpoint in the write queue, so that raft's responses wait for the
+	// checkpoint.
 	n.installing = n.writes.push(nil, nil)
 }
 
@@ -183,5 +188,7 @@ func (n *Node) Installed(err error) {
 		n.append(w)
 	}
 	n.queuedWrites = nil
+	// An empty Completion completes no further write. It only releases the responses of the write marked as done
+	// above.
 	n.Completed(Completion{})
 }

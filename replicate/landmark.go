@@ -14,12 +14,13 @@ import (
 //  2. It counts the voters whose answer is at most its own applied index.
 //  3. If they are a majority, it has applied every landmark that was committed before it asked.
 //
-// The reason: a majority has stored each committed landmark, and any two majorities share a voter. That voter would have
-// answered with a higher index.
+// The reason: a majority has stored each committed landmark, and any two majorities share a voter. If the member
+// had missed a landmark, that voter would have answered with an index above the member's applied index.
 //
-// The check also works if the member's list of voters is outdated. The first change of members that it has missed is a
-// landmark too. A majority of that list, or of the list one change earlier, has stored it. Both share a voter with the
-// majority of step 3, so the check fails, as it should.
+// The check also works if the member's list of voters is outdated. The member has then missed a change of members,
+// and the first such change is a landmark too. That landmark was committed by a majority of the outdated list, or
+// of the list just before it. Either majority shares a voter with the majority of step 3. That voter reports the
+// landmark, so the check fails, as it should.
 
 // LastLandmark returns the index of the last landmark in this member's log, or a higher index if the member is unsure.
 // The result covers a landmark before this member acknowledges it to the leader. Safe from any goroutine.

@@ -20,8 +20,9 @@ var (
 	ErrDiverged = errors.New("this broker has committed entries that its cluster has lost")
 )
 
-// checkCommit fails the Node if a heartbeat's commit index lies beyond the log's end. That index never
-// exceeds the one that this member has acknowledged.
+// checkCommit fails the Node if a heartbeat's commit index lies beyond the log's end. A leader's heartbeat never
+// carries a commit index above the last index that this member has acknowledged. So this member must have lost
+// entries.
 func (n *Node) checkCommit(m *raftpb.Message) error {
 	if last := n.storage.terms.last; m.GetTerm() >= n.hardState.Term && m.GetCommit() > last {
 		return n.fail(fmt.Errorf("%w: leader %x expects it to have entry %d, but the log ends at %d", ErrLostEntries, m.GetFrom(), m.GetCommit(), last))
@@ -61,7 +62,9 @@ func (n *Node) checkCommitted(m *raftpb.Message) error {
 	return nil
 }
 
-// checkSnapshot fails the Node if a snapshot would replace committed entries that it doesn't include.
+// checkSnapshot fails the Node if a snapshot would replace committed entries that it doesn't include. The
+// snapshot's history says where each of the leader's terms began. So it shows which term the leader has at this
+// member's commit index, and that term must match the local entry.
 func (n *Node) checkSnapshot(at entry.Position, history History) error {
 	commit := min(n.hardState.Commit, n.storage.terms.last, at.Index)
 	if commit < n.storage.terms.floor().Index {

@@ -116,10 +116,13 @@ func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 // restart with the old configuration and need the removed member's vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
-// mayLoseSecondVoter reports whether this leader has one other voter, and may have an unapplied
-// change of the members. It then proposes nothing. Otherwise the other voter could apply its own
-// removal, and store a later entry that the leader loses in a crash. That voter could then neither
-// campaign nor give its vote, which the restarted leader needs.
+// mayLoseSecondVoter reports whether the group has two voters, and this leader may have an unapplied change of the
+// members. The leader then proposes nothing, because the group could end up without a leader for ever:
+//
+//  1. The other voter applies its own removal, and stores a later entry.
+//  2. The leader crashes, loses that later entry, and restarts with both voters in its configuration.
+//  3. The former leader needs the other vote, but doesn't get it, because its log is shorter. The removed voter
+//     can't campaign itself.
 func (n *Node) mayLoseSecondVoter() bool {
 	end := n.storage.terms.last + n.proposed
 	return len(n.storage.members.Voters) == 2 && n.applied.Index < min(n.membersChangedAt, end)

@@ -65,7 +65,7 @@ type Node struct {
 
 	writes  writeQueue
 	outbox  []*raftpb.Message
-	lastAck ack
+	lastAck ack // the last response to an append that was sent: see dedup_acks.go
 	// delayedAppends holds the delayed append of each mirror. released holds the appends that
 	// are no longer delayed and go out with the next send. See commit_piggyback.go and lazy_append.go.
 	delayedAppends map[uint64]*raftpb.Message
@@ -78,7 +78,7 @@ type Node struct {
 	suspendedUntil uint64
 	releaseDue     bool   // the next send includes delayedAppends
 	lastTickCommit uint64 // the commit index at the last tick
-	sizes          sizes
+	sizes          sizes  // estimates how many bytes of the log follow an index
 
 	// installing is the number of the write that replaces the log with a checkpoint, or 0.
 	// queuedWrites holds later writes, which go to the log once that write is durable.
@@ -108,9 +108,9 @@ type Node struct {
 	readConfirmed, readAsked uint64
 	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
-	landmark    atomic.Uint64 // see LastLandmark
-	sharing     []sharedSync  // see shared_sync.go
-	distant     []*distantMember
+	landmark    atomic.Uint64    // see LastLandmark
+	sharing     []sharedSync     // see shared_sync.go
+	distant     []*distantMember // the learners at another site: see distant.go
 	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
 	// n.collect.
 	mirrors []Mirror
@@ -159,6 +159,7 @@ func New(config Config) (node *Node, err error) {
 		commitSentAt:   make(map[uint64]uint64),
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
+	// New doesn't search the log for its last landmark, so the last entry counts as one.
 	n.assumeLandmark()
 	n.fence = handed.Term // The stored term may be a fence that was set before the restart.
 	defer n.recoverRaft(&err)
@@ -230,6 +231,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.err != nil {
 		return n.err
 	}
+	// A member that has discarded its log ignores some messages until it has caught up: see Config.Promised.
 	if message != nil && n.breaksPromise(message) {
 		return nil
 	}
@@ -242,6 +244,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	n.limitCommit(message)
 	n.noteContact(message)
 	n.noteAckWanted(message)
+	// This context marks a response that a mirror has sent without a heartbeat: see AskLeader.
 	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == unsolicitedContext {
 		message.Context = nil // raft would parse any context as a read number.
 	}

@@ -16,15 +16,15 @@ import (
 //  2. The mirror accepts the append only if it holds the entry and is still in the leader's term.
 //  3. The mirror applies the entry after its own fsync.
 //
-// The danger is that the mirror acts on an entry which a later leader lacks. That can't happen, because the mirror neither
-// applies the entry nor votes before its fsync. After that fsync, a majority has the entry, and so has every later leader.
-// If the mirror crashes before it, nobody has acted on the entry.
+// The danger is that the mirror acts on an entry which a later leader lacks. That can't happen, because the mirror
+// neither applies the entry nor votes before its fsync. After that fsync, a majority has the entry, and so has
+// every later leader. If the mirror crashes before its fsync, nobody has acted on the entry.
 
 // sharedSync is a mirror that learns of the leader's fsyncs.
 type sharedSync struct {
 	id    uint64
-	until uint64 // the last tick at which the leader tells it
-	told  uint64 // the last index that it has learned of
+	until uint64 // the last tick at which the leader reports its fsyncs to this mirror
+	told  uint64 // the last synced index that the leader has reported to this mirror
 }
 
 // ShareSyncs lets a mirror commit entries before the leader does, for the next second. That costs one more message for
@@ -35,9 +35,10 @@ func (n *Node) ShareSyncs(id uint64) {
 		at = len(n.sharing)
 		n.sharing = append(n.sharing, sharedSync{id: id})
 	}
+	// suspendTicks is one second. The condition holds at most once per tick.
 	if until := n.ticks + suspendTicks; n.sharing[at].until != until {
 		n.sharing[at].until = until
-		n.SendCommits(func(other uint64) bool { return other == id }) // This also stops delaying its entries.
+		n.SendCommits(func(other uint64) bool { return other == id }) // The mirror's entries are no longer delayed either.
 	}
 }
 
@@ -60,7 +61,8 @@ func (n *Node) shareSyncs() {
 			continue // The entry is not on its way.
 		}
 		s.told = synced
-		// Send it alone. Coalesce would pass the commit index on to other members, for which it doesn't hold.
+		// Send this append in a call of its own. Otherwise Coalesce could combine it with the appends to other
+		// members, and they would get a commit index that is valid only for this mirror.
 		box := &messageBox{kind: raftpb.MsgApp, to: s.id, from: n.config.ID, term: term, logTerm: term, index: synced, commit: synced}
 		n.config.Transport.Send([]*raftpb.Message{box.message()})
 	}

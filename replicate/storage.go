@@ -101,9 +101,9 @@ func take(entry func(uint64) *raftpb.Entry, lo, hi, maxSize uint64) (entries []*
 	return entries, size
 }
 
-// toRaft converts entries that the log returned from index lo on, after checking that they are the
-// expected ones. If a checkpoint was made during the read, toRaft adopts the checkpoint's position
-// as the new floor.
+// toRaft converts entries that the log returned from index lo on, after checking that they are the expected ones.
+// If a checkpoint was made during the read, toRaft adopts the checkpoint's position as the new floor, the index up
+// to which the log has dropped its entries. The argument err is the error of that read.
 func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, error) {
 	if err != nil {
 		if floor, _ := s.log.Bounds(s.group); floor.Index > s.terms.floor().Index {

@@ -61,8 +61,8 @@ func (t *terms) at(index uint64) uint64 {
 	return t.runs[i].Term
 }
 
-// contradicts reports whether the log has another entry at the position's index. Below the floor, only a
-// term above the floor's proves that.
+// contradicts reports whether the log has an entry of a different term at p's index. The terms below the floor are
+// unknown, but none exceeds the floor's term. So for such an index, only a higher term is a contradiction.
 //
 // REQUIRES: p.Index <= last.
 func (t *terms) contradicts(p entry.Position) bool {

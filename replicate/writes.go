@@ -23,12 +23,15 @@ type write struct {
 	bytes   uint64
 	// responses are sent, or passed to the local raft, once this write and all earlier writes are durable.
 	responses []*raftpb.Message
-	// write.done is set if this write became durable before an earlier write.
+	// write.done is set if this write became durable before an earlier write. Only the write that installs a
+	// checkpoint can do so.
 	done bool
 }
 
 func (q *writeQueue) len() int { return len(q.queue) - q.head }
 
+// push adds a write, and returns its number. It first reuses the space of popped writes, if the queue is empty or
+// if they take more than half of a full slice.
 func (q *writeQueue) push(entries []Entry, responses []*raftpb.Message) (number uint64) {
 	if q.head == len(q.queue) {
 		q.queue, q.head = q.queue[:0], 0

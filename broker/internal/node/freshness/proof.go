@@ -13,12 +13,13 @@ type Proof struct {
 	done      chan struct{}
 	kept      uint64 // the admission when done was closed
 
-	round  uint64    // the number of the round of questions for this proof
+	round  uint64    // the number of the round in which the Prover asks the voters for this proof
 	began  time.Time // when that round began
-	pauses uint32    // Config.Pauses when the proof was created
+	pauses uint32    // how many pauses this process had noticed when the proof was created
 }
 
-// Admission returns the token of the admission that this broker had when the proof began.
+// Admission returns the token of the admission that this broker had when the proof began. A token is a number that
+// differs for each admission.
 //
 // If it is not 0, the caller may route a publish at once, and must check Kept before it confirms the publish.
 // If it is 0, this broker is not admitted or may have been skipped. The caller must then wait for Done before it routes.

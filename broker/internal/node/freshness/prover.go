@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// roundGap is how long a new round waits after the start of a round that is still incomplete. Without a gap, each
-	// publish would cost a round of packets. Waiting for the earlier round's end would instead delay a publish by
-	// half a round trip on average.
+	// roundGap is how long a new round waits after the start of a round that is still incomplete. Without a gap,
+	// each publish would cost a round of packets. The alternative, to wait for the earlier round's end, would delay
+	// a publish by half a round trip on average.
 	roundGap = time.Millisecond
 	// patience is how long a proof waits for the voters. A question may have been lost, so a refresh then takes over.
 	patience = 500 * time.Millisecond
@@ -89,9 +89,10 @@ func (p *Prover) Begin() *Proof {
 	defer p.mu.Unlock()
 	if p.mu.next == nil {
 		next := &Proof{done: make(chan struct{}), pauses: p.config.Pauses()}
-		// After doubts, a pause or a network partition, this broker has probably been skipped. A publish that it
-		// routed at once might then fail. So the proof gets no admission, and the publish waits for it.
-		// Safety doesn't depend on this guess, because Proof.Kept detects every skip.
+		// This broker has probably been skipped if the voters have failed to vouch, if the process was paused since
+		// the last proof, or if no majority is reachable. A publish that was routed at once might then fail. So the
+		// proof gets no admission in these cases, and the publish waits for the proof. Safety doesn't depend on
+		// this guess, because Proof.Kept detects every skip.
 		if !p.mu.doubts && next.pauses == p.mu.pauses && p.isMajority(p.config.Voters.ReachesVoter) {
 			next.admission = p.mu.view.Admission
 		}
@@ -131,7 +132,8 @@ func (p *Prover) isMajority(holds func(id uint64) bool) bool {
 	return count > len(p.mu.view.Voters)/2
 }
 
-// complete ends the proofs up to a round. REQUIRES: mu held.
+// complete ends the proofs up to a round, and records in each the admission that this broker has now. REQUIRES: mu
+// held.
 func (p *Prover) complete(round, admission uint64) {
 	for len(p.mu.asked) > 0 && p.mu.asked[0].round <= round {
 		proof := p.mu.asked[0]
@@ -145,6 +147,7 @@ func (p *Prover) complete(round, admission uint64) {
 	}
 }
 
+// signal wakes the goroutine that executes run.
 func (p *Prover) signal() {
 	select {
 	case p.wake <- struct{}{}:
@@ -204,7 +207,8 @@ func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, vot
 	return p.mu.round, p.mu.view.Voters
 }
 
-// needsRefresh reports whether the voters fail to complete the oldest proof.
+// needsRefresh reports whether the voters have failed to complete the oldest proof. It sets mu.doubts if this
+// broker has no admission, or if that proof has waited for longer than patience.
 func (p *Prover) needsRefresh(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

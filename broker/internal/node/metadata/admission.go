@@ -41,7 +41,8 @@ func (a *admissions) own() (token uint64) {
 	return token
 }
 
-// seek asks the topology for an admission, in the background. It doesn't retry, because the next proof calls it again.
+// seek asks the topology for an admission, in the background. It doesn't retry, because the next proof that finds
+// no admission calls seek again.
 func (a *admissions) seek() {
 	if !a.seeking.CompareAndSwap(false, true) {
 		return
@@ -82,8 +83,9 @@ func (a *admissions) admittedBelow(index uint64) (brokers []string) {
 // EnforceRoutes returns once no broker can confirm a publish by older routes than this broker's. It usually
 // returns at once.
 //
-// Call it before you tell a client that a binding exists, if you have only found that binding in the local topology.
-// Other brokers may still lack it: the request that made it may still be waiting for them, or may have failed.
+// Call it before you tell a client that a binding exists, if you have only found that binding in the local
+// topology. Other brokers may still lack the binding: the request that created the binding may still be waiting for
+// them, or may have failed.
 func (m *Store) EnforceRoutes(ctx context.Context) error {
 	var index uint64
 	m.View(func(*topology.State) { index = m.replica.mu.routesChangedAt })

@@ -31,13 +31,14 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	return o.Topology, nil
 }
 
-// Add is like Change, for ops that create objects. It fails if the topology has reached
-// MaxTopology, or if a memory alarm doesn't end in time.
+// Add is like Change, for ops that create objects. It fails if the topology has reached MaxTopology, or if a memory
+// alarm doesn't end in time. The ops must also keep to this broker's limits on MQTT's sessions and retained
+// messages.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	return m.AddWithin(ctx, m.MQTTLimits(), ops)
 }
 
-// AddWithin is like Add, with other limits on MQTT's state than this broker's.
+// AddWithin is like Add, but the caller chooses the limits on MQTT's sessions and retained messages.
 func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if err := m.Limits.awaitRoom(ctx, topology.Growth{}); err != nil {
 		raftgroup.GiveOps(ops)
@@ -46,14 +47,19 @@ func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []by
 	return m.Change(ctx, withLimits(ops, limits))
 }
 
-// Commit is like Change, but does not wait for other brokers to apply the ops, and their results may be lost.
+// Commit is like Change, but does not wait for other brokers to apply the ops. The ops' results are in
+// Outcome.Topology. In rare cases they are lost in a change of the leader, and that field is nil without an error.
 func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
-	if len(ops) > 0 && m.FormatLevel() < topology.LowestLevel { // For example, a queue expires while this broker starts.
+	// This release writes no format below LowestLevel, and a starting broker raises the cluster to that level. Ops
+	// that come earlier must wait, for example if a queue expires during the start.
+	if len(ops) > 0 && m.FormatLevel() < topology.LowestLevel {
 		if err := m.AwaitFormatLevel(ctx, topology.LowestLevel); err != nil {
 			return raftgroup.Outcome{}, err
 		}
 	}
 	g, r := m.Gateways.Get(entry.Topology), &m.replica
+	// A new leader answers a repeated submission without results. So the local replica keeps the results when it
+	// applies the entry, and Commit prefers those results to the leader's answer.
 	done := r.results.expect(g.Session)
 	defer done()
 	submission := &gateway.Submission{Ops: m.Journal.withAuthor(ctx, ops)}
@@ -68,7 +74,7 @@ func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 	return o, err
 }
 
-// Record is like Change, but does not wait for the other brokers. Without ops, it is like CatchUp.
+// Record is like Commit, but returns only the error. Without ops, it is like CatchUp.
 func (m *Store) Record(ctx context.Context, ops []byte) error {
 	_, err := m.Commit(ctx, ops)
 	return err

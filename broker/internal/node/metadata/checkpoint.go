@@ -10,13 +10,14 @@ import (
 
 // The methods in this file write the replica's checkpoints, and adopt a checkpoint from another broker.
 
-// Snapshot needs no lock, because only the loop's goroutine changes the state.
+// Snapshot captures the state, and returns a function that writes it as a checkpoint. Snapshot needs no lock,
+// because only the loop's goroutine changes the state.
 func (r *replica) Snapshot() func(io.Writer) error { return r.mu.state.Snapshot() }
 
-// Weight counts only the queues, at about 100 bytes each.
+// Weight estimates the size of a checkpoint in bytes. It counts only the queues, at about 100 bytes each.
 func (r *replica) Weight() int64 { return 100 * int64(r.mu.state.Registry().Len()) }
 
-// Restore reads a state that another broker has sent.
+// Restore reads a state that another broker has sent. The returned function makes the replica switch to that state.
 func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err error) {
 	state, err := topology.Restore(in)
 	if err != nil {
@@ -28,7 +29,8 @@ func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err er
 	return func() { r.adopt(state) }, nil
 }
 
-// Installed is called once the adopted checkpoint is written to the log.
+// Installed is called once the adopted checkpoint is written to the log. It releases the log's entries below that
+// checkpoint.
 func (r *replica) Installed() {
 	if r.entries != nil {
 		r.trim()
@@ -52,20 +54,23 @@ func (r *replica) adopt(state *topology.State) {
 	r.applied.Notify()
 	r.mu.Unlock()
 	r.quorums.change(added, deleted)
+	// outdateRoutes has raised the version under the lock. Raise it a second time, as Apply does.
 	r.version.Add(1)
 	r.relocated(state.Applied(), differences(old, state))
 	if r.isCurrent() {
 		r.jobs.policies.Apply(state.Registry().All())
 	}
+	// Two empty lists mean that any user or vhost may have been deleted.
 	r.observer.OnDeleted(nil, nil)
 	r.observer.OnQueuesDeleted(deleted)
+	// The argument true means that any MQTT connection may have lost its session.
 	r.mqttChanged(nil, true)
 	r.tracesChanged()
 	r.cluster.Statuses.AnnounceSoon() // The limits may have changed.
 }
 
-// emptiedVhosts returns the vhosts of the old state that have kept none of their queues. A checkpoint
-// doesn't tell such a vhost from one that was deleted and created again.
+// emptiedVhosts returns the vhosts of the old state that have kept none of their queues. The caller treats these
+// vhosts as deleted, because a checkpoint doesn't show whether a vhost was deleted and created again.
 func emptiedVhosts(old, state *topology.State) (names []string) {
 	kept := make(map[string]bool)
 	for _, q := range old.Registry().All() {
@@ -89,7 +94,9 @@ func missing(from, in *topology.State) (queues []*topology.Queue) {
 	return queues
 }
 
-// differences returns the queues whose Home or epoch differs between two states.
+// differences returns the queues for which a relocation has taken a step between two states. Either the queue's
+// Home has changed, which names its groups, or its Epoch, which identifies its latest relocation. The first loop
+// finds the queues that are still being relocated, and the second loop those whose relocation has ended.
 func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
 	for _, q := range now.Registry().Relocating() {
 		if old := before.QueueByID(q.ID); old != nil && (old.Home() != q.Home() || old.Epoch != q.Epoch) {

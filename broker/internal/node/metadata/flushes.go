@@ -36,8 +36,8 @@ type Flushes struct {
 	flushed   base.Signal // an index has left that list
 }
 
-// Relocations returns a counter that changes with every step of a queue's relocation to another group.
-// It also changes when an exchange with a history gets a binding.
+// Relocations returns the number of flushes that this broker has started. Every step of a queue's relocation starts
+// a flush. So does a new binding of an exchange that keeps its recent messages: see Histories.
 func (m *Store) Relocations() uint64 { return m.Flushes.count.Load() }
 
 // NextRelocation returns a channel that is closed when that counter changes.
@@ -60,8 +60,8 @@ func (f *Flushes) start(index uint64, flush func(count uint64)) {
 	})
 }
 
-// flushedUpTo returns an index up to the applied one. If a queue was relocated at or before that index,
-// no publish from this broker is still in flight to the queue's old group.
+// flushedUpTo returns the highest applied index up to which all flushes have ended. If a queue was relocated at or
+// before that index, no publish from this broker is still in flight to the queue's old group.
 func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 	if len(f.unflushed) > 0 {
 		return f.unflushed[0] - 1
@@ -70,7 +70,11 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 }
 
 // flush waits until local clients' publishes to the relocated queues have reached the old groups.
+//
+// q.Before and q.Now are a queue's records before and after one step of its relocation. A record's Next is the
+// destination while the publishers wait for the change of groups, and 0 otherwise.
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
+	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
 	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from
 	// group A to B, and now returns to A. The first relocation may still have messages in flight to B, and
@@ -87,11 +91,12 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 		}
 	}
 	for _, g := range slices.Compact(groups) {
-		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every replica must have those publishes. The reason: if one of them is resent after the relocation,
-		// the duplicate is confirmed like the original, whatever quorum it asks for. A replica may be down for
-		// a long time, so the wait times out and starts again. Without the timeout, the wait would keep all
-		// later submissions in memory.
+		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes. AwaitAll waits
+		// until every replica has them. That is needed because a publish may be resent after the relocation: the
+		// duplicate is confirmed on the strength of the original, whatever ack quorum the duplicate asks for.
+		//
+		// A replica may be down for a long time, so the wait times out and starts again. Without the timeout, the
+		// wait would keep all later submissions in memory.
 		for f.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(f.Context, grouping.ReleaseAfter)
 			err := f.gateways.Get(g).AwaitAll(ctx)

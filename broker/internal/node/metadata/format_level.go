@@ -12,12 +12,17 @@ import (
 // write: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
-// ReachLowestLevel raises the cluster to at least topology.LowestLevel, and waits until it has a member list. A
-// starting broker does that itself, because a leader of the last release would wait for absent brokers.
+// ReachLowestLevel raises the cluster to at least topology.LowestLevel, the lowest format level that this release
+// writes. It then waits until the topology has that level and a member list.
+//
+// Normally the topology's leader raises the level. But that leader may run the previous release, and would then
+// wait until all absent brokers are back. So a starting broker proposes the level itself.
 //
 // REQUIRES: the topology has caught up.
 func (m *Store) ReachLowestLevel(ctx context.Context) error {
 	if m.FormatLevel() < topology.LowestLevel {
+		// Wait for the other brokers to announce a release that reads the level. After a timeout, a majority is
+		// enough.
 		absent, err := m.Cluster.Compatibility.AwaitReleases(ctx)
 		if err != nil {
 			return err

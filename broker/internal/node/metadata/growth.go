@@ -16,7 +16,8 @@ const alarmTimeout = 3 * time.Second
 // Limits owns the decision whether the topology may grow. It is safe for concurrent use.
 type Limits struct {
 	state *lockedState
-	// The limits are in bytes. If maxTopology is 0, neither applies.
+	// maxSessionQueues bounds the bytes that the queues of MQTT's sessions take in the topology. maxTopology bounds
+	// the bytes that topology.State.Size counts. If maxTopology is 0, neither limit applies.
 	maxTopology, maxSessionQueues int64
 	alarm                         memoryAlarm
 }
@@ -52,8 +53,9 @@ func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error 
 	return s.MQTT().CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
 }
 
-// awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.
-// Growth is limited because every broker keeps the whole topology in memory.
+// awaitRoom waits until the topology may grow by the given number of bytes, or returns an error. Growth is limited
+// because every broker keeps the whole topology in memory. A size limit refuses at once, so only a memory alarm
+// causes a wait.
 func (l *Limits) awaitRoom(ctx context.Context, more topology.Growth) error {
 	var refusal *amqp.Error
 	if l.maxTopology > 0 {

@@ -28,11 +28,14 @@ type Histories struct {
 	contents *registry.Contents
 }
 
-// bound is called when the entry at index has added bindings to the exchanges of these histories.
+// bound starts the flush for a bind. It is called when the entry at index has added bindings to the exchanges of
+// these histories.
 func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 	h.flushes.start(index, func(count uint64) {
 		ctx, cancel := context.WithTimeout(h.Context, historyFlushTime)
 		defer cancel()
+		// No queue is relocated here. The call only waits until the connections have submitted the publishes that
+		// they had already routed.
 		h.observer.OnRelocated(ctx, count, nil)
 		for _, q := range histories {
 			// Only the wait matters: the group answers after all earlier submissions of this broker.
@@ -41,10 +44,12 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 	})
 }
 
-// AwaitHistory waits until one group has a whole history, and returns the history's record with that group.
-// During a relocation, the messages must first arrive from the former group. Reading them there could fail,
-// because that group releases each message that it has passed on. Another relocation may begin at any
-// time, so the caller must call Contents.HasRelocated after it has read the messages.
+// AwaitHistory waits until the history q is complete in a single group. It returns the queue's current record,
+// which names that group.
+//
+// If the history is being relocated, its messages must first arrive in the new group. Reading them in the former
+// group could fail, because that group releases each message that it has passed on. Another relocation may begin at
+// any time, so the caller must call Contents.HasRelocated after it has read the messages.
 func (h *Histories) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	h.awaitHistoryFlush(ctx)
 	return h.contents.AwaitCarried(ctx, q)

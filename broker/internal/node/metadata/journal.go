@@ -21,6 +21,9 @@ const maxRecording = 1024
 
 // Journal owns this broker's contributions to the cluster's journal, which shows who has changed what. It adds the
 // author to each change of the topology, records other changes, and writes the audit lines to the broker's log.
+//
+// A request's context carries a requester, which names the author. The journal keeps its entries in separate lists,
+// called shelves, so that the many entries of short-lived queues can't push out the important ones.
 type Journal struct {
 	base.Runtime
 	layout       *placement.Layout
@@ -29,15 +32,16 @@ type Journal struct {
 	recording    atomic.Int64   // see maxRecording
 }
 
-// WatchEvents sets the function that gets the changes which one session has submitted. It runs on the topology's loop.
-// Each broker watches only its own session. So the cluster reports each change once, and a replay of the log
-// reports nothing. REQUIRES: the loop does not run yet.
+// WatchEvents sets the function that gets the changes which one gateway session has submitted. It runs on the
+// topology's loop. Each broker watches only its own session. So the cluster reports each change once, and a replay
+// of the log reports nothing. REQUIRES: the loop does not run yet.
 func (m *Store) WatchEvents(session entry.SessionID, f func([]topology.Event)) {
 	m.replica.effects.Watched = session
 	m.replica.onEvents = f
 }
 
-// Audit is like WatchEvents, but logs the journal's entries.
+// Audit makes this broker write an audit line for each journal entry that the given gateway session causes. As with
+// WatchEvents, each broker passes its own session, before the loop runs.
 func (m *Store) Audit(session entry.SessionID) { m.replica.effects.Audited = session }
 
 // audit logs entries. It runs on the topology's loop, which must not wait long. So another goroutine logs the many
@@ -59,7 +63,7 @@ func (j *Journal) logEntries(entries []journal.Entry) {
 	}
 }
 
-// authorOf returns false if the context has no author.
+// authorOf returns the context's author, with this broker's name added. It returns false if there is no author.
 func (j *Journal) authorOf(ctx context.Context) (author journal.Author, has bool) {
 	r := journal.RequesterOf(ctx)
 	if r == nil {
@@ -88,8 +92,9 @@ func tellJournaled(ctx context.Context, results []topology.OpResult) {
 	}
 }
 
-// Record enters a change outside the topology into the journal, with the context's author. It doesn't wait for
-// the entry: the change is made already, and must not fail because the topology lacks a majority.
+// Record adds a journal entry for a change that doesn't touch the topology, such as a purge. It does nothing if the
+// context has no author. It doesn't wait for the entry: the change is made already, and must not fail because the
+// topology lacks a majority.
 func (j *Journal) Record(ctx context.Context, e journal.Entry) {
 	author, has := j.authorOf(ctx)
 	if !has {

@@ -15,8 +15,10 @@ import (
 func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
 
 // noteLinks checks whether the links or their assignments have changed. If so, it signals LinksChanged, and tells
-// the observer which vhosts have their firehose on. REQUIRES: mu held.
+// the observer which vhosts have their firehose on, RabbitMQ's tracing of messages. That setting is stored among
+// the parameters, like the links' definitions. REQUIRES: mu held.
 func (r *replica) noteLinks() {
+	// Both versions only rise, so their sum changes whenever one of them does.
 	if version := r.mu.state.LinksVersion() + r.mu.state.Links().Version(); version != r.linksVersion {
 		r.linksVersion = version
 		r.observer.OnTracing(r.mu.state.Parameters().TracingVhosts())

@@ -58,6 +58,8 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
 		defer cancel()
 		err := m.ChangeMembers(ctx, func(known *memberlist.Members) (*memberlist.Members, error) {
+			// Before lists the group's previous brokers until the rebalancing has ended. Change nothing if that end
+			// is already recorded, or if the group was assigned to other brokers meanwhile.
 			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
 				return nil, nil
 			}

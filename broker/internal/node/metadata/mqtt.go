@@ -8,16 +8,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// The methods in this file serve the state of package mqttstate.
+// The methods in this file serve MQTT's sessions and retained messages, which are stored in the topology. Package
+// mqttstate defines that state.
 
-// MQTTLimits returns this broker's limits on MQTT's state. Don't raise the defaults. A single client that keeps
-// changing its id can reach all three limits, and their sum only just fits below the memory watermark.
+// MQTTLimits returns this broker's limits, in bytes, on retained messages, on sessions, and on the sessions'
+// queues.
+//
+// Don't raise the defaults. A single client that keeps changing its client id can reach all three limits. Their sum
+// only just fits below the memory watermark, at which the broker raises a memory alarm.
 func (m *Store) MQTTLimits() mqttstate.Limits {
 	half := m.MaxTopology / 2
 	return mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
 }
 
-// withLimits adds limits to a submission, unless it is empty.
+// withLimits appends the limits to ops, unless ops is empty. The topology refuses the first op that would exceed a
+// limit, and skips the rest.
 func withLimits(ops []byte, limits mqttstate.Limits) []byte {
 	if len(ops) == 0 {
 		return ops
@@ -25,8 +30,8 @@ func withLimits(ops []byte, limits mqttstate.Limits) []byte {
 	return topology.AppendMQTTLimits(ops, limits)
 }
 
-// RecordWithin is like Record, for ops that must keep to limits: see topology.AppendMQTTLimits. It returns
-// their results, or none if no limit could apply.
+// RecordWithin commits ops under the given limits, and returns the ops' results. Like Record, it doesn't wait for
+// the other brokers. It returns no results if there are no ops or if all limits are zero.
 func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if len(ops) == 0 || limits == (mqttstate.Limits{}) {
 		return nil, m.Record(ctx, ops)
@@ -38,8 +43,10 @@ func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops [
 	return o.Topology, err
 }
 
-// MQTTWatcher learns of changes to sessions and retained messages. It gets the holders that have lost
-// their sessions; if unknown is set, any holder may have. It runs on the topology's loop, and must not block.
+// MQTTWatcher learns of changes to sessions and retained messages. A session's holder, usually a connection, has
+// the right to change the session. The argument formerHolders lists the ids of the holders that have lost their
+// sessions. If the argument unknown is true, any holder may have lost its session. The watcher runs on the
+// topology's loop, and must not block.
 type MQTTWatcher = func(formerHolders []uint64, unknown bool)
 
 // WatchMQTT sets the only watcher.

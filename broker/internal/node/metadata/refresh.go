@@ -29,7 +29,7 @@ type refreshes struct {
 	next      chan struct{} // nil if nobody has asked since the latest refresh began
 }
 
-// MayLag reports whether other brokers can change the topology.
+// MayLag reports whether the local topology can be outdated. That is possible unless this broker is the only one.
 func (m *Store) MayLag() bool { return !m.Cluster.Alone() }
 
 // BeginRefresh returns a channel that is closed once the local topology has all changes that were committed
@@ -78,7 +78,8 @@ func (r *refreshes) run() {
 	}
 }
 
-// take returns the channel of the next refresh. If there is none, the caller must stop running them.
+// take returns the channel of the next refresh. If there is none, take returns nil and clears isRunning, so run
+// must end.
 func (r *refreshes) take() chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +88,8 @@ func (r *refreshes) take() chan struct{} {
 	return next
 }
 
-// readIndexes is the gateway.Handler of the topology's leader. It runs on the topology's loop.
+// readIndexes is the leader's side of a refresh. It answers with the applied index, once a majority has confirmed
+// that this broker still leads. It is a gateway.Handler, and runs on the topology's loop.
 type readIndexes struct {
 	gateway.NoHandler
 	local *lockedState

@@ -20,8 +20,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Entries is the interface for releasing the topology's log entries. The state never refers back to an
-// applied entry, and a restart replays only the entries above the checkpoint.
+// Entries releases the topology's log entries, which tells the log that it may reclaim their space. Every applied
+// entry can be released. The state never refers back to an applied entry, and a restart replays only the entries
+// above the checkpoint.
 type Entries interface {
 	// Release releases entries. They stay readable until a checkpoint covers them.
 	Release(g entry.GroupID, indexes ...uint64)
@@ -55,6 +56,7 @@ type replica struct {
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
 	// members is the list last passed to OnMembers.
 	members *memberlist.Members
+	// version rises with each change of the topology. Connections compare it to notice outdated routes.
 	version atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
@@ -124,6 +126,8 @@ func (r *replica) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, op
 	return topology.AppendSubmission(dst, s, seq, ops)
 }
 
+// Apply applies a committed entry to the state, and passes the entry's effects to the jobs and the observer. It
+// then completes the entry's submissions.
 func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.checkpoints.EntryApplied(term, index, len(payload))
 	fx := &r.effects
@@ -188,14 +192,16 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 // the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
 // older route.
 //
-// The caller raises the version once more after Store.Relocations has changed, because connections expect that order.
-// REQUIRES: mu held.
+// Apply raises the version a second time, after it has started the entry's flushes. Those flushes change the
+// counter Store.Relocations, and connections expect a new version after each change of that counter. REQUIRES: mu
+// held.
 func (r *replica) outdateRoutes() {
 	r.mu.routesChangedAt = r.mu.state.Applied()
 	r.version.Add(1)
 }
 
-// relocated is called when the entry at index has changed the groups of queues.
+// relocated is called when the entry at index has changed the groups of queues. It starts a flush, which waits for
+// the publishes that are still in flight to the old groups.
 func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
 		return
@@ -204,17 +210,20 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	for _, q := range queues {
 		before, now = append(before, q.Before), append(now, q.Now)
 	}
+	// Count the ack quorums of the new records instead of those of the old records.
 	r.quorums.change(now, before)
 	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
 	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })
 }
 
+// AfterRound runs after each round of the loop. It announces the applied index, and runs the leader's jobs.
 func (r *replica) AfterRound() {
 	if applied := r.mu.state.Applied(); applied != r.announced {
 		r.announce()
 	}
 	if r.node != nil && !r.quorums.known.Load() {
-		// Applying an entry of the leader's term proves that this replica has caught up.
+		// Applying an entry of the leader's term proves that this replica has caught up. quorums.known records
+		// that. Apply has left out the policies so far (see isCurrent), so they are applied to all queues now.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
 			queues := r.mu.state.Registry().All()
@@ -278,12 +287,14 @@ func (r *replica) Lead(term uint64) {
 
 func (r *replica) Follow() { r.server.Follow() }
 
-// NextDue sets no deadline. The leader's work on the member list and the format level is not urgent,
-// so that work can wait for the occasional tick that even a quiescent loop gets.
+// NextDue sets no deadline. The leader's work on the member list and the format level is not urgent, so that work
+// can wait for the occasional tick that even a quiescent loop gets. The replica is idle if its gateway server is
+// idle. A leader, whose Term is not 0, must also have no proposal of its own in flight, and no relocation to watch.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.jobs.upkeep.proposing.Load() && len(r.mu.state.Registry().Relocating()) == 0))
 }
 
+// LoopEnded wakes the goroutines that wait for an entry or a flush, so that they notice the loop's end.
 func (r *replica) LoopEnded(error) {
 	r.applied.Notify()
 	r.jobs.flushes.flushed.Notify()

@@ -14,9 +14,10 @@ import (
 // Callers treat it like a timeout, which leaves the outcome open too.
 var errResultsLost = fmt.Errorf("%w: the leader's answer was lost", raftgroup.ErrPublishTimeout)
 
-// ownResults keeps the results of this broker's submissions until their callers take them. A leader's
-// answer is not enough: if the gateway repeats a submission that an earlier leader had logged, the new
-// leader answers without results. But this replica applies the earlier entry too.
+// ownResults keeps the results of this broker's submissions until their callers take them. A leader's answer is not
+// enough: if the gateway repeats a submission that an earlier leader had logged, the new leader answers without
+// results. This replica computes the same results when it applies the earlier leader's entry, so ownResults
+// collects them there.
 type ownResults struct {
 	mu         sync.Mutex
 	session    entry.SessionID
@@ -43,6 +44,8 @@ func (o *ownResults) expect(session entry.SessionID) (done func()) {
 	}
 }
 
+// keep stores those results of an applied entry that belong to this broker's session, if any caller expects
+// results.
 func (o *ownResults) keep(index uint64, results []topology.Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

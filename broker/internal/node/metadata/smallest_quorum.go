@@ -33,6 +33,7 @@ func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
 	changed := false
 	count := func(q *topology.Queue, by int) {
 		n, err := strconv.Atoi(q.AckQuorum)
+		// Skip a quorum that is no number above 1, and a queue in memory, whose group has no elections.
 		if err != nil || n <= 1 || q.Group >= entry.Volatile {
 			return
 		}

@@ -25,7 +25,7 @@ import (
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
-	// Room says whether a queue may begin to move. It may be nil.
+	// Room says whether the brokers of a relocation's destination have room for the queue. It may be nil.
 	Room *room.Gate
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
@@ -66,14 +66,15 @@ type Observer interface {
 	OnQueuesDeleted([]*topology.Queue)
 	// OnPolicies is called on the topology's loop with the queues whose policies have changed.
 	OnPolicies([]*topology.Queue)
-	// OnTracing is called with the vhosts whose firehose is on, whenever they may have changed.
-	// It must not read the topology.
+	// OnTracing is called with the vhosts whose firehose (RabbitMQ's tracing of messages) is on, whenever that list
+	// may have changed. It must not read the topology.
 	OnTracing(vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's
 	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
 	// The argument "relocations" is the value of Store.Relocations after the change.
 	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
-	// OnRevived is called when a broker that this one has given up has a new in-memory queue. It must not read the topology.
+	// OnRevived is called when a broker that counted as lost registers a new in-memory queue, and so proves to be
+	// alive. OnRevived must not read the topology.
 	OnRevived(broker string, group entry.GroupID)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
@@ -131,7 +132,8 @@ func (m *Store) QueueByID(id entry.QueueID) (q *topology.Queue) {
 	return q
 }
 
-// Holds reports whether a fence holds in the local topology.
+// Holds reports whether a fence holds in the local topology. A fence is a condition that precedes a submission's
+// ops. The topology skips those ops if the condition no longer holds.
 func (m *Store) Holds(f topology.Fence) (holds bool) {
 	m.View(func(s *topology.State) { holds = s.Holds(f) })
 	return holds
@@ -148,6 +150,7 @@ func (m *Store) MemoryGroup() entry.GroupID { return m.Layout.VolatileGroup(m.La
 // Leads reports whether this broker leads q's group or holds q in memory. If so, this broker counts q
 // in its metrics.
 func (m *Store) Leads(q *topology.Queue) bool {
+	// Only a queue in memory names a broker.
 	if q.Broker != "" {
 		return q.Broker == m.Layout.Self()
 	}

@@ -8,19 +8,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ForgetTransient deletes the non-durable exchanges and their bindings after a restart of the whole
-// cluster. It is called before clients are served. This broker announces PhaseServes only after the
-// deletion is committed, so exchanges that are declared after the announcement are kept.
+// ForgetTransient deletes the non-durable exchanges and their bindings after a restart of the whole cluster. It is
+// called before clients are served. This broker tells the others that it serves clients (PhaseServes) only after
+// the deletion is committed, so exchanges that are declared after the announcement are kept.
+//
+// Several starting brokers may propose the deletion. Each passes the topology's count of restarts, and only the
+// first op with that count takes effect.
 func (m *Store) ForgetTransient(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		_, err := m.Change(ctx, topology.AppendDeleteTransient(raftgroup.TakeOps()))
 		return err
 	}
 	var index, restarts uint64
-	var has bool
-	m.View(func(s *topology.State) { index, restarts, has = s.Applied(), s.Restarts(), s.HasTransient() })
+	var hasTransient bool
+	m.View(func(s *topology.State) { index, restarts, hasTransient = s.Applied(), s.Restarts(), s.HasTransient() })
 	switch {
-	case !has:
+	case !hasTransient:
 	case m.Cluster.Applied.AllRestarting(ctx, index):
 		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
 			return err

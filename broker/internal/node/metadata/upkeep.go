@@ -20,7 +20,7 @@ import (
 const alignInterval = time.Second
 
 // upkeep owns the changes that the topology's leader proposes by itself: the next member list, and the next format
-// level. The topology's loop calls its methods.
+// level. The topology's loop calls its methods on every broker; loop.Term is 0 unless this broker leads.
 type upkeep struct {
 	loop     *raftgroup.Loop
 	cluster  *cluster.Cluster
@@ -56,14 +56,19 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 		told = c.Announced()
 	}
 	known := s.Members()
+	// Align updates the list to match raft's configuration and the brokers' announcements. It returns nil if the
+	// list matches both already.
 	next := u.layout.Align(known, raft, told)
 	if next != nil {
+		// Record whether the operator or the cluster chooses the number of groups.
 		next.GroupsBy = u.layout.GroupsChooser(known, next)
 	}
+	// Rebalance only if the list is up to date, and every removed broker has left the topology's raft group.
 	if next == nil && !u.cluster.Alone() && !placement.HasRemovedMember(known, raft) {
 		next = placement.Rebalance(known, u.cluster.Peers.Reaches, u.cluster.Peers.Lost)
 	}
 	if next != nil {
+		// appendKeptName preserves a federating cluster's name, if the new list would change that name.
 		u.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), s, next), next), func() {
 			u.logger.Debug("the members have changed in the topology", "version", next.Version)
 		})
@@ -73,6 +78,7 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 // raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
 // this broker leads the topology.
 func (u *upkeep) raiseFormatLevel(s *topology.State) {
+	// This release writes the levels from topology.LowestLevel up to topology.FormatLevel.
 	if u.loop.Term() == 0 || s.FormatLevel() >= topology.FormatLevel || u.proposing.Load() {
 		return
 	}

@@ -43,7 +43,8 @@ func (m *Store) AwaitFormatLevel(ctx context.Context, level uint64) error {
 	return m.Await(ctx, func(s *topology.State) bool { return s.FormatLevel() >= level })
 }
 
-// AwaitUnheld waits until a queue's publishers no longer wait for it to change groups.
+// AwaitUnheld waits until a queue is not held, or is deleted. A relocation holds a queue, which pauses its
+// publishers, until the new group is ready. Meanwhile the queue's field Next names that group.
 func (m *Store) AwaitUnheld(ctx context.Context, id entry.QueueID) error {
 	return m.Await(ctx, func(s *topology.State) bool {
 		q := s.QueueByID(id)
@@ -51,20 +52,25 @@ func (m *Store) AwaitUnheld(ctx context.Context, id entry.QueueID) error {
 	})
 }
 
-// AwaitDemand is like gateway.Requests.AwaitDemand, but follows the queue to another group. If the queue
-// does not exist, the demand is reported as false.
-func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, known bool) (bool, error) {
+// AwaitDemand waits until a queue's demand changes, and returns the demand. A queue has demand while its consumers
+// wait for messages. The argument lastDemand is the value that the caller already has. AwaitDemand may also return
+// that same value, so callers call it in a loop.
+//
+// Each call looks up the queue's group, and so follows a relocation. A queue that doesn't exist has no demand.
+func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, lastDemand bool) (bool, error) {
 	var q *topology.Queue
 	var applied uint64
 	m.View(func(s *topology.State) { q, applied = s.Queue(vhost, name), s.Applied() })
 	if q != nil {
 		if group := m.Gateways.Get(q.Group); group != nil {
-			if demand, err := group.Requests.AwaitDemand(ctx, q.ID, known); !errors.Is(err, queue.ErrNoQueue) {
+			if demand, err := group.Requests.AwaitDemand(ctx, q.ID, lastDemand); !errors.Is(err, queue.ErrNoQueue) {
 				return demand, err
 			}
 		}
 	}
-	if known {
+	// The queue is missing. Report that at once if the queue had demand before. Otherwise wait for the topology's
+	// next entry, which may create or relocate the queue.
+	if lastDemand {
 		return false, nil
 	}
 	return false, m.AwaitNext(ctx, applied)

@@ -44,7 +44,8 @@ func (m *Store) openRegistry(runtime base.Runtime) {
 	})
 }
 
-// openRelocations creates the jobs that take queues to other groups, or wait for that.
+// openRelocations creates the jobs that take queues to other groups, and the jobs that wait for publishes in
+// flight.
 func (m *Store) openRelocations(runtime base.Runtime) {
 	r := &m.replica
 	m.Flushes = &Flushes{Runtime: runtime, loop: r.loop, cluster: m.Cluster, gateways: m.Gateways, observer: m.Observer, announce: r.announce}

@@ -29,7 +29,8 @@ type Seeder struct {
 type Config struct {
 	User       *users.User // nil for none
 	Permission users.Permission
-	// KeepGuest keeps the user guest, and KeepRoot keeps the vhost "/".
+	// KeepGuest keeps the user guest, because a definitions file that the broker imports at its start defines that
+	// user. KeepRoot keeps the vhost "/".
 	KeepGuest, KeepRoot bool
 }
 
@@ -48,7 +49,7 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 		all := t.Users().All()
 		untouched = len(all) == 1 && all[0].SameHash(topology.New().Users().Named(users.Guest))
 		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
-			untouched = false // The definitions have given guest the same password again.
+			untouched = false // An earlier start has imported definitions, so guest comes from them.
 		}
 		_, hasVhost = t.Vhost(vhost)
 		s.KeepRoot = s.KeepRoot || vhost == "/" || rootIsUsed(t)
@@ -64,6 +65,8 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 		ops = topology.AppendPutPermission(topology.AppendPutUser(ops, *s.User), s.Permission)
 	}
 	if !s.KeepGuest && (s.User == nil || s.User.Name != users.Guest) {
+		// The topology refuses to delete its last administrator. So first lock guest, with a hash that matches no
+		// password. If the deletion is refused, nobody can log in as guest, and DropLockedGuest tries again.
 		ops = topology.AppendDeleteUser(topology.AppendPutUser(ops, users.LockedGuest()), users.Guest)
 	}
 	if !s.KeepRoot {
@@ -98,10 +101,10 @@ func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
 	return err
 }
 
-// MakeFirstUser replaces the user "guest" with an administrator. It does nothing if another user
-// exists or if the given name is empty.
-// Several brokers of a cluster may call it at the same time.
-// REQUIRES: the local topology is up to date.
+// MakeFirstUser replaces the user "guest" with an administrator. The broker calls it instead of Seed if the
+// settings give no more than that administrator's name and password. It does nothing if another user exists or if
+// the given name is empty. Several brokers of a cluster may call it at the same time. REQUIRES: the local topology
+// is up to date.
 func (sd *Seeder) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
 	count := 0
 	if name == "" {

@@ -11,12 +11,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// In a catch-up, a leader transfers a checkpoint that takes one group beyond the standby's cut. A promotion needs
+// all groups at the cut. So the standby saves the group's state in a file before the transfer changes anything.
+
 var errOver = errors.New("this standby is changing its role")
 
-// HasSaved implements queuegroup.Config.KeepsFormerState.
+// HasSaved reports whether a group's state at the cut is saved in a file. The group must then keep the message
+// bodies of that state. HasSaved implements queuegroup.Config.KeepsFormerState.
 func (s *Site) HasSaved(g entry.GroupID) bool { return slices.Contains(s.record.Load().Saved, g) }
 
-// BeginCatchUp implements snapshot.Standby.
+// BeginCatchUp prepares for a transfer to a group, and saves the group's state if the cut includes the group. It
+// returns the log index up to which interrupted transfers have already brought the bodies. It implements
+// snapshot.Standby.
 func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -31,7 +37,8 @@ func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint
 	return s.Log.LastRefilled(g), nil
 }
 
-// EndCatchUp implements snapshot.Standby.
+// EndCatchUp notes the end of a transfer. It drops the cuts that were requested so far, because they may include
+// messages that the transfer has skipped. It implements snapshot.Standby.
 func (s *Site) EndCatchUp() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,7 +46,8 @@ func (s *Site) EndCatchUp() {
 	s.forgetCuts()
 }
 
-// save keeps a group's state at the cut, unless an earlier transfer has. REQUIRES: mu held.
+// save waits until a group has applied the cut. It then writes the group's state to a file, and lists the group in
+// the record. It writes nothing if the state was saved before an earlier transfer. REQUIRES: mu held.
 func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
 	l, k := s.cluster.Replica(g)
 	if l == nil || s.mu.isOver {
@@ -60,7 +68,8 @@ func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
 	return s.store(r)
 }
 
-// captureAt returns nil until the group has applied a position. It runs on the group's loop.
+// captureAt lets a group apply its log up to a position. It returns nil until the group has done so, and then a
+// function that writes the group's state. It runs on the group's loop.
 func captureAt(k *raftgroup.Checkpointer, at entry.Position) (write func(io.Writer) error) {
 	k.Node().CommitTo(at)
 	if k.Node().Status().Applied.Index < at.Index {

@@ -17,14 +17,24 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// This file makes cuts at the active site. The topology's leader asks all leaders three times where their logs end.
+// Each such request is called a reading.
+//
+//  1. A trial reading shows that all leaders answer, and how long that takes. It suspends nothing.
+//  2. The first real reading makes each leader suspend its proposals, so that its log stops growing.
+//  3. The second real reading lets the leaders resume. Each answers once its log's end is committed.
+//
+// If both real readings return the same positions, those positions are a cut.
+
 const (
-	// Cuts are cutInterval apart. After a slow one the pause is longer, up to maxCutInterval, so that proposals are
-	// suspended for one part in suspendedShare of the time.
+	// Cuts are cutInterval apart. After a slow cut the pause is longer, up to maxCutInterval, so that proposals are
+	// suspended for only 1/suspendedShare of the time.
 	cutInterval    = 200 * time.Millisecond
 	maxCutInterval = 5 * time.Second
 	suspendedShare = 25
-	// A leader that gets no second reading resumes by itself. It waits three times as long as a trial has taken, plus
-	// leastSuspension. So only the loss of a broker in the middle of a cut costs that time.
+	// A leader that gets no second reading resumes by itself. It waits three times as long as the trial reading has
+	// taken, plus leastSuspension, and at most maxSuspension. Normally the second reading comes sooner, unless a
+	// broker is lost in the middle of a cut.
 	leastSuspension = 50 * time.Millisecond
 	maxSuspension   = 500 * time.Millisecond
 	// readingTime bounds a reading.
@@ -33,8 +43,9 @@ const (
 
 // cutRequest is a standby's request for a cut.
 type cutRequest struct {
-	// Version is the version of the standby's member list. A standby can't wait for its own topology, because the cut that adds a
-	// group is complete only once the standby has that group.
+	// Version is the version of the standby's member list. If the leader has a newer list, the answer includes it.
+	// The standby could not learn of a new group from the topology's log: it applies that entry only with a
+	// complete cut, and that cut already needs the new group's log.
 	Version uint64 `json:"version"`
 }
 
@@ -56,7 +67,7 @@ type cutter struct {
 	next  time.Time
 }
 
-// nameCut answers with a cut that begins after the request.
+// nameCut answers a standby's request with a cut whose readings begin after that request.
 func (s *Site) nameCut(ctx context.Context, asker string, r cutRequest) (a answer, err error) {
 	if err = s.checkLearner(ctx, asker); err == nil {
 		a.Cut, err = s.nextCut(ctx)
@@ -67,7 +78,8 @@ func (s *Site) nameCut(ctx context.Context, asker string, r cutRequest) (a answe
 	return a, err
 }
 
-// checkLearner refuses a broker that still has its vote after a switch. A voter must apply all that is committed.
+// checkLearner returns an error unless the named broker is a learner of the topology. After a planned switch, a new
+// standby may still be a voter. It must get no cut yet, because a voter must apply all committed entries.
 func (s *Site) checkLearner(ctx context.Context, name string) error {
 	members, err := raftgroup.AskReadOnly(ctx, s.metadata.Loop(), s.metadata.Node().Members)
 	if b := s.Layout.Members().Named(name); err == nil && (b == nil || !slices.Contains(members.Learners, b.RaftID())) {
@@ -76,6 +88,8 @@ func (s *Site) checkLearner(ctx context.Context, name string) error {
 	return err
 }
 
+// nextCut returns the result of an attempt that began after the call. If another caller has begun an attempt while
+// this caller waited for the lock, both share the result.
 func (s *Site) nextCut(ctx context.Context) (*entry.Cut, error) {
 	c := &s.cutter
 	before := c.begun.Load()
@@ -121,7 +135,8 @@ func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Dura
 	return &entry.Cut{At: at.UTC(), Positions: second}, suspended, nil
 }
 
-// readAll asks all leaders at once. Both slices are indexed by group.
+// readAll sends a reading to all leaders at once, and returns the ends of their logs. The leaders and the result
+// are indexed by group.
 func (s *Site) readAll(ctx context.Context, leaders []string, r reading) ([]entry.Position, error) {
 	ctx, cancel := context.WithTimeout(ctx, readingTime)
 	defer cancel()
@@ -170,8 +185,11 @@ func (s *Site) readEnds(ctx context.Context, r reading) (map[entry.GroupID]entry
 	return ends, nil
 }
 
-// readEnd runs on a group's loop. Unless this broker leads, it closes the channel, or never answers.
+// readEnd sends the end of one group's log to the channel. It runs on the group's loop. It closes the channel
+// without a result if this broker doesn't lead, or if a change of the group's members is not durable yet. If this
+// broker loses the lead meanwhile, the channel may also stay open.
 func readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, result chan<- entry.Position) {
+	// A duration of 0 ends the suspension of an earlier reading.
 	l.SuspendProposals(min(r.Suspend, maxSuspension))
 	term, end := l.Term(), node.Status().Last
 	switch {
@@ -180,6 +198,7 @@ func readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, result chan<- e
 	case !r.Proves:
 		result <- end
 	default:
+		// Wake the loop if it is quiescent, and let a majority confirm this leader.
 		l.Rouse()
 		l.AfterReadIndex(func() {
 			if now := node.Status(); l.Term() == term && l.Err() == nil && now.Term == term && now.Commit >= end.Index {

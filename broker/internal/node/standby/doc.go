@@ -15,18 +15,22 @@
 //
 // # Catch-ups
 //
-// A checkpoint takes one group beyond the cut. So the standby first saves that group's state, and releases none of its
-// bodies until it has a newer cut (catch_up.go). That cut must be named after the transfer's end, because a transfer
-// skips the messages that leave meanwhile.
+// If a standby is too far behind in a group, the group's leader transfers a checkpoint and the message bodies. That
+// takes this one group beyond the cut. So the standby first saves the group's state at the cut, and keeps all the
+// group's bodies until it has a newer cut (catch_up.go). The standby must ask for that cut once the transfer has
+// ended, because a transfer skips the messages that leave their queues while it runs.
 //
-// A transfer pins no log at its leader, so another one may have to follow. Each brings only the bodies that the former
-// ones haven't. So they get shorter, as long as the line carries more than the publishers send.
+// The leader may truncate its log during a transfer, so another transfer may have to follow. Each transfer brings
+// only the bodies that are still missing. So the transfers get shorter, as long as the network between the sites
+// carries more than the publishers send.
 //
 // # Promotion
 //
-// The standby records the decision, and starts again (promote.go). Package survivor then makes a new cluster of the
-// cut. The other standbys set their data aside, and join it. A broker of the former site records the takeover, and
-// never serves again.
+// If the active site is lost, an operator promotes one standby. That standby records the decision, and restarts
+// (promote.go). Package survivor then makes a new cluster of the cut. The other standbys set their data aside, and
+// join it. A broker of the former site records the takeover, and never serves again.
+//
+// While both sites are alive, a planned switch exchanges their roles instead, and loses nothing (switch.go).
 //
 // # Files
 //

@@ -12,16 +12,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// This file is the standby's side of cuts. One goroutine keeps asking the active site for cuts. A cut is pending
+// until the local disk has all its entries. A second goroutine then stores the cut in the record, and lets the
+// groups apply their logs up to it.
+
 const (
-	// maxPending bounds the cuts that wait for their entries. At the bound, every second one goes.
+	// maxPending bounds the cuts that wait for their entries. At the bound, every second pending cut is dropped.
 	maxPending = 64
 	// restingWrite is how often the record is written while only the cut's time changes.
 	restingWrite = 10 * time.Second
-	// listeningTime is how long the brokers of a living active site may need to connect.
+	// listeningTime is how long the brokers of a living active site may need to connect. A standby refuses its
+	// promotion until it has run for that long.
 	listeningTime = 3 * time.Second
 )
 
-// CommitLimit implements replicate.Config.CommitLimit.
+// CommitLimit returns the highest index that a group may apply. It implements replicate.Config.CommitLimit.
 func (s *Site) CommitLimit(g entry.GroupID) uint64 {
 	if !s.isLimited.Load() {
 		return math.MaxUint64
@@ -40,6 +45,8 @@ func (s *Site) StandBy(ctx context.Context) error {
 	workers.Go(func() { s.hasListened.Store(base.Sleep(following, listeningTime) == nil) })
 	err := base.Await(ctx, s.cluster.NextChange, func() bool {
 		self := s.Layout.Members().Named(s.Layout.Self())
+		// Switches marks a broker whose role a planned switch will change. Serves means that the role is already
+		// active.
 		return self != nil && (self.Switches || self.Serves())
 	})
 	stop()
@@ -50,7 +57,7 @@ func (s *Site) StandBy(ctx context.Context) error {
 	return s.joinActiveSite(ctx)
 }
 
-// askForCuts runs until ctx ends. The topology's leader sets the pace.
+// askForCuts runs until ctx ends. It needs no pause after a cut, because the topology's leader delays its answers.
 func (s *Site) askForCuts(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
@@ -69,6 +76,8 @@ func (s *Site) askForCuts(ctx context.Context) {
 	}
 }
 
+// addPending adds a cut to the pending ones. The argument round is mu.round at the time of the request. The cut is
+// dropped if forgetCuts was called since, or if a checkpoint is being transferred.
 func (s *Site) addPending(cut *entry.Cut, round uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +100,7 @@ func (s *Site) forgetCuts() {
 	s.mu.pending = nil
 }
 
-// completeCuts runs until ctx ends.
+// completeCuts calls advance whenever a cut arrives or a replica makes progress, until ctx ends.
 func (s *Site) completeCuts(ctx context.Context) {
 	for {
 		named, progress := s.named.Next(), s.cluster.NextProgress()
@@ -117,10 +126,12 @@ func (s *Site) advance(ctx context.Context) {
 	switch {
 	case cut == nil || s.mu.isOver:
 	case !s.isLimited.Load():
-		// A new standby had nothing to protect, and has applied all that came. Only a later cut includes that.
+		// A new standby has no cut to stay at, so its groups have applied all committed entries, perhaps beyond
+		// this cut. Stop them now, and wait for a later cut, which includes all that they have applied.
 		s.isLimited.Store(true)
 		s.forgetCuts()
 	case former.isAt(cut) && time.Since(s.mu.written) < restingWrite:
+		// Only the cut's time has changed, so update the record in memory alone.
 		s.record.Store(&Record{Cut: cut})
 	case s.store(Record{Cut: cut}) == nil:
 		s.applyUpTo(cut)
@@ -130,6 +141,7 @@ func (s *Site) advance(ctx context.Context) {
 	}
 }
 
+// isAt reports whether the record already has a cut's positions, and no catch-up has taken a group beyond them.
 func (r *Record) isAt(cut *entry.Cut) bool {
 	return r.Cut != nil && len(r.Saved) == 0 && slices.Equal(r.Cut.Positions, cut.Positions)
 }

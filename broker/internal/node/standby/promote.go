@@ -19,7 +19,7 @@ type NewRole string
 
 func (why NewRole) Error() string { return string(why) }
 
-// Unwrap returns the error after which a broker's owner starts it again.
+// Unwrap returns cluster.ErrDataLost, but only because the program restarts a broker that ends with that error.
 func (NewRole) Unwrap() error { return cluster.ErrDataLost }
 
 // Superseded is the error of a broker whose site a promoted standby has replaced.
@@ -33,16 +33,18 @@ func (e Superseded) Error() string {
 // Unwrap returns the error of any broker whose cluster has gone on without it.
 func (Superseded) Unwrap() error { return placement.ErrLost }
 
-// maxArrears is how much older than another standby's cut the promoted one may be.
+// maxArrears is how far a standby's cut may lag behind another standby's cut. Beyond it, the promotion is refused.
 const maxArrears = 5 * time.Second
 
 var errPromoting = errors.New("its own promotion has begun")
 
-// Promote makes this standby a cluster of its own. The broker then ends with NewRole. A dry run only checks.
+// Promote makes this standby a cluster of its own. It only stores the new member list in the record, and ends the
+// broker with NewRole. The next start rewrites the data. A dry run only checks.
 func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
 	if err := s.checkPromotion(request.Force); err != nil {
 		return nil, err
 	}
+	// The new list marks all other brokers as lost. With "", this broker keeps its address.
 	members, err := s.Layout.Survivor("")
 	cut := s.record.Load().Cut
 	if err != nil || cut == nil {
@@ -58,6 +60,7 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 	}
 	members.Takeover, members.LinksStopped = takeover, true
 	err = s.conclude(func(r Record) Record {
+		// The cut may have advanced since it was read above.
 		takeover.Cut = *r.Cut
 		r.Promoted = members
 		return r
@@ -68,8 +71,10 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 	return takeover, err
 }
 
-// excludeRivals keeps two operators from promoting two standbys at once. Each standby marks itself before it asks the
-// others, so at least one of two rivals sees the other's mark, however long either is paused.
+// excludeRivals keeps two operators from promoting two standbys at once. Each standby marks itself before it asks
+// the others, so at least one of two rivals sees the other's mark, however long either is paused. The mark is
+// isPromoting, and a marked standby refuses the question Yield. A forced promotion skips the standbys that it can't
+// reach.
 func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 	if !s.isPromoting.CompareAndSwap(false, true) {
 		return errOver
@@ -86,6 +91,7 @@ func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 	return nil
 }
 
+// checkPromotion returns the reason why this broker must not be promoted now, or nil.
 func (s *Site) checkPromotion(isForced bool) error {
 	own := s.describe(s.Layout.Self())
 	switch {
@@ -113,7 +119,8 @@ func (s *Site) checkPromotion(isForced bool) error {
 	return nil
 }
 
-// conclude stores a standby's last record. Only one of a promotion, a switch and a rejoin can succeed.
+// conclude stores the record with which this broker stops being a standby. That happens by its own promotion, by a
+// planned switch, or by joining another promoted standby. Only the first call succeeds.
 func (s *Site) conclude(change func(Record) Record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,14 +131,18 @@ func (s *Site) conclude(change func(Record) Record) error {
 	return s.store(change(*s.record.Load()))
 }
 
-// OnTakeover implements membership.Config.OnTakeover.
+// OnTakeover stops this broker, because another broker was promoted. The argument is the new cluster's member list.
+// A broker of the former active site stops for good. A standby restarts, and joins the new cluster. OnTakeover
+// implements membership.Config.OnTakeover.
 func (s *Site) OnTakeover(successor *memberlist.Members) {
+	// Find the takeover that has ended this broker's cluster. If it is not the latest takeover, yet another site
+	// has become active since, and even a standby stops for good.
 	takeover := successor.Takeover.Of(s.Layout.Members().Cluster)
-	if !s.Layout.StandsBy() || takeover != successor.Takeover { // After a later promotion, another site is the active one.
+	if !s.Layout.StandsBy() || takeover != successor.Takeover {
 		s.Life.Fail(Superseded{takeover})
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		_ = s.store(Record{Takeover: takeover}) // Without the record, the next start asks again.
+		_ = s.store(Record{Takeover: takeover}) // If this write fails, the next start asks the other brokers again.
 		return
 	}
 	rejoin := &Rejoin{Backbone: s.cluster.Address(s.Layout.Self())}
@@ -140,6 +151,6 @@ func (s *Site) OnTakeover(successor *memberlist.Members) {
 			rejoin.At = append(rejoin.At, b.Backbone)
 		}
 	}
-	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} }) // The same holds here.
+	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} }) // This write may fail too.
 	s.Life.Fail(NewRole("the standby " + takeover.Broker + " was promoted, and this broker joins it"))
 }

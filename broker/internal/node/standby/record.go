@@ -22,14 +22,16 @@ const recordFile = "record"
 
 // Record is what a broker remembers of its role among two sites. It is zero for most brokers.
 type Record struct {
-	// Cut is what a standby could promote. Invariant: no group has applied more, unless Saved lists it.
+	// Cut is the newest cut that the standby's disk has in full. A promotion would begin there. Saved lists the
+	// groups whose state at that cut is saved in a file, because of a catch-up. Invariant: no other group has
+	// applied entries beyond the cut.
 	Cut   *entry.Cut      `json:"cut,omitempty"`
 	Saved []entry.GroupID `json:"saved,omitempty"`
 	// Promoted holds the members of the cluster that this standby begins at its next start.
 	Promoted *memberlist.Members `json:"promoted,omitempty"`
 	// Takeover is set if another broker was promoted.
 	Takeover *entry.Takeover `json:"takeover,omitempty"`
-	// Rejoin is set too if this broker was a standby then.
+	// Rejoin is set together with Takeover if this broker was a standby at the time of that promotion.
 	Rejoin *Rejoin `json:"rejoin,omitempty"`
 }
 
@@ -38,7 +40,7 @@ type Rejoin struct {
 	// At holds that cluster's backbone addresses, and Backbone this broker's.
 	At       []string `json:"at"`
 	Backbone string   `json:"backbone"`
-	// IsSetAside is true once the former data are out of the way.
+	// IsSetAside is true once SetAside has moved this broker's former data into a subdirectory.
 	IsSetAside bool `json:"set_aside"`
 }
 
@@ -57,7 +59,7 @@ func ReadRecord(data datadir.Directory) (r Record, err error) {
 	return r, err
 }
 
-// Write stores the record durably, and removes the saved states that it doesn't list.
+// Write stores the record durably. If the record lists no saved state, Write removes the files of all saved states.
 func (r Record) Write(data datadir.Directory) error {
 	if err := writeFile(data, recordFile, func(out io.Writer) error { return json.NewEncoder(out).Encode(r) }); err != nil {
 		return err

@@ -15,7 +15,8 @@ import (
 // reportInterval is how often a standby tells all other brokers of its state.
 const reportInterval = 250 * time.Millisecond
 
-// sendReports runs until ctx ends. It needs no answer, because the next report replaces a lost one.
+// sendReports sends this standby's state to all reachable brokers of both sites, until ctx ends. It waits for no
+// answer, because the next report replaces a lost one.
 func (s *Site) sendReports(ctx context.Context) {
 	for base.Sleep(ctx, reportInterval) == nil {
 		own := s.ownReport()
@@ -28,6 +29,8 @@ func (s *Site) sendReports(ctx context.Context) {
 	}
 }
 
+// ownReport returns this standby's state. The standby is catching up until its first cut, during the transfer of a
+// checkpoint, and while such a transfer has left a group beyond the cut (Record.Saved).
 func (s *Site) ownReport() apitypes.Standby {
 	r := s.record.Load()
 	own := apitypes.Standby{
@@ -59,6 +62,8 @@ func (s *Site) Describe() apitypes.Sites {
 	return v
 }
 
+// describe returns the named standby's latest report, and adds whether the standby is reachable and how far it
+// lags.
 func (s *Site) describe(name string) (v apitypes.Standby) {
 	isSelf := name == s.Layout.Self()
 	if isSelf {
@@ -67,6 +72,8 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 		v = *last
 	}
 	v.Name, v.Running = name, isSelf || s.cluster.Trusted(name)
+	// A standby holds back the format level if the cluster is below this release's highest level, and the standby
+	// is not known to read that level. Only an active broker reports that.
 	v.HoldsBackLevel = !s.Layout.StandsBy() && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
 	if !v.CompleteUpTo.IsZero() {
 		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()

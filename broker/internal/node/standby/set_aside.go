@@ -11,9 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 )
 
-// SetAside moves a standby's data into a subdirectory, so that it can join the promoted broker as a new member. Its
-// cut may be newer than the promoted one, so its logs can't go on. They are kept, because the promoted broker has
-// the only other replica for a while. An interrupted call must be repeated. REQUIRES: r.Rejoin is set.
+// SetAside moves a standby's data into a subdirectory after another standby was promoted. This broker can then join
+// the promoted broker as a new, empty member.
+//
+// The old logs can't be continued, because this standby's cut may be newer than the promoted broker's cut. SetAside
+// doesn't delete them, because for a while the promoted broker has the only other replica.
+//
+// An interrupted call must be repeated. REQUIRES: r.Rejoin is set.
 func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 	if r.Rejoin.IsSetAside {
 		return nil

@@ -65,7 +65,8 @@ type topologyStore interface {
 	ChangeMembers(context.Context, func(*memberlist.Members) (*memberlist.Members, error)) error
 }
 
-// Site is one broker's part in keeping a standby site, at either of the two. It is safe for concurrent use.
+// Site holds one broker's state for this package. On a standby, it follows the cuts and handles a promotion. On a
+// broker of the active site, it makes the cuts and collects the standbys' reports. It is safe for concurrent use.
 type Site struct {
 	Config
 	cluster  brokers
@@ -73,7 +74,7 @@ type Site struct {
 	leaderOf func(entry.GroupID) string // "" if the group has no known leader
 
 	cutter  cutter
-	reports base.Table[string, *apitypes.Standby] // the latest of each other standby
+	reports base.Table[string, *apitypes.Standby] // the latest report of each other standby
 	// isPromoting is true from the beginning of a promotion, until another standby refuses it.
 	isPromoting atomic.Bool
 	// hasListened is true once the active site has had the time to connect to this standby.
@@ -81,16 +82,16 @@ type Site struct {
 
 	// The groups' loops read these fields. They change only while mu is held.
 	record    atomic.Pointer[Record]
-	isLimited atomic.Bool // the groups apply nothing beyond the record's cut, and nothing at all without a cut
-	transfers atomic.Int32
+	isLimited atomic.Bool  // the groups apply nothing beyond the record's cut, and nothing at all without a cut
+	transfers atomic.Int32 // the number of checkpoints that are being received
 
 	named base.Signal // a cut was added to mu.pending
 	mu    struct {
 		longlock.Mutex
-		pending []*entry.Cut // named but not complete, the oldest first
+		pending []*entry.Cut // the cuts whose entries are not all on disk yet, the oldest first
 		round   uint64       // rises whenever the cuts that were asked for so far become useless
-		written time.Time
-		isOver  bool // the record is final for this process's time as a standby
+		written time.Time    // when the record was last written to disk
+		isOver  bool         // this broker is leaving the role of a standby, and stores no more cuts
 	}
 }
 
@@ -112,7 +113,7 @@ type clusterParts struct {
 	*cluster.Sites
 }
 
-// Connect adds the parts that need the site when they are made.
+// Connect gives the Site its cluster and its topology. New can't take them, because creating them needs the Site.
 func (s *Site) Connect(c *cluster.Cluster, m *metadata.Store) {
 	s.cluster = clusterParts{c.Peers, c.Health, c.Statuses, c.Elections, c.Roster, c.Sites}
 	s.metadata = m
@@ -133,7 +134,12 @@ func (s *Site) store(r Record) error {
 	return nil
 }
 
-// question is the payload of a peermsg.SiteQuestion, as JSON. It has one field.
+// question is a request from another broker's Site. It is the payload of a peermsg.SiteQuestion, as JSON. Exactly
+// one field is set:
+//   - Cut asks the topology's leader for a new cut.
+//   - Reading asks a leader where its logs end.
+//   - Report carries a standby's state.
+//   - Yield asks a standby to agree to the sender's promotion.
 type question struct {
 	Cut     *cutRequest       `json:"cut,omitempty"`
 	Reading *reading          `json:"reading,omitempty"`
@@ -141,6 +147,8 @@ type question struct {
 	Yield   bool              `json:"yield,omitempty"`
 }
 
+// answer is the reply to a question. Refusal is the text of an error. Ends answers a Reading. Cut answers a request
+// for a cut, with Members if the standby's member list is outdated.
 type answer struct {
 	Refusal string                           `json:"refusal,omitempty"`
 	Cut     *entry.Cut                       `json:"cut,omitempty"`
@@ -148,7 +156,8 @@ type answer struct {
 	Ends    map[entry.GroupID]entry.Position `json:"ends,omitempty"`
 }
 
-// ask returns the answer even if it has a refusal.
+// ask sends a question to a broker, and waits for the answer. If the broker refuses, ask returns the refusal as an
+// error, together with the answer's other fields.
 func (s *Site) ask(ctx context.Context, to string, q question) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
@@ -163,7 +172,7 @@ func (s *Site) ask(ctx context.Context, to string, q question) (a answer, err er
 	return a, err
 }
 
-// Answer implements cluster.Config.AnswerSite.
+// Answer decodes a broker's question, and returns the encoded answer. It implements cluster.Config.AnswerSite.
 func (s *Site) Answer(from string, request []byte) []byte {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()

@@ -12,7 +12,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// maxSwitchLag bounds a standby's lag at the beginning of a planned switch, because confirms then wait for it.
+// In a planned switch, the two sites exchange their roles while both are alive. The standbys become voters and
+// serve the clients, and the active brokers become standbys.
+
+// maxSwitchLag bounds a standby's lag at the beginning of a planned switch, because confirms have to wait for that
+// standby to catch up once it is a voter.
 const maxSwitchLag = 10 * time.Second
 
 // CheckSwitch returns an error unless both sites are ready for a planned switch.
@@ -35,7 +39,9 @@ func (s *Site) CheckSwitch() error {
 	return nil
 }
 
-// joinActiveSite is a standby's step in a planned switch. The cut must be gone before this broker can get a vote.
+// joinActiveSite makes this standby an active broker. A voter must apply all committed entries. So the standby
+// first erases the cut from its record, and lets its groups apply without a limit. Only then does it change its
+// role in the member list, which leads to its vote.
 func (s *Site) joinActiveSite(ctx context.Context) error {
 	if err := s.conclude(func(Record) Record { return Record{} }); err != nil {
 		return err

@@ -17,8 +17,12 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// promotion rewrites a standby's data. Each group gets a checkpoint with its state at the cut, in which this broker is
-// the only voter. The checkpoint lies beyond the log's end, so it replaces the entries that had arrived after the cut.
+// promotion rewrites a standby's data. Each group gets a checkpoint with its state at the cut, in which this broker
+// is the only voter. The checkpoint lies beyond the log's end, so it replaces the entries that had arrived after
+// the cut.
+//
+// The standby's record supplies the cut, and the new cluster's member list (Promoted). It also lists the groups
+// that a leader's checkpoint has taken beyond the cut (Saved). Their states at the cut are saved in separate files.
 type promotion struct {
 	data   datadir.Directory
 	log    *log.Log
@@ -37,6 +41,7 @@ func Promote(data datadir.Directory, l *log.Log, r standby.Record) error {
 	if err := p.rewriteTopology(); err != nil {
 		return fmt.Errorf("the topology: %w", err)
 	}
+	// A promise records how far a dropped replica had acknowledged its log. The new cluster relies on no such ack.
 	promises, err := datadir.OpenPromises(data)
 	if err != nil {
 		return err
@@ -44,6 +49,7 @@ func Promote(data datadir.Directory, l *log.Log, r standby.Record) error {
 	if err := errors.Join(promises.Void(), datadir.KeepPromoted(data, r.Promoted)); err != nil {
 		return err
 	}
+	// The empty record marks the promotion as complete.
 	return standby.Record{}.Write(data)
 }
 
@@ -59,6 +65,7 @@ func restore[T any](p promotion, g entry.GroupID, fresh func() T, decode func(io
 	return state, err
 }
 
+// rewriteQueues brings a queue group and its streams' files to the cut, and writes the group's new checkpoint.
 func (p promotion) rewriteQueues(g entry.GroupID) error {
 	state, err := restore(p, g, queue.NewMachine, queue.Restore)
 	if err != nil {
@@ -66,6 +73,7 @@ func (p promotion) rewriteQueues(g entry.GroupID) error {
 	}
 	config := streamsConfig(p.data, g)
 	if slices.Contains(p.record.Saved, g) {
+		// The saved state may list segments of streams whose files a catch-up has removed since.
 		forgetSegments(state, streamfiles.Absent(config, state.Streams()))
 	}
 	streams, err := openStreams(config, state)
@@ -80,9 +88,11 @@ func (p promotion) rewriteQueues(g entry.GroupID) error {
 	if err := p.replaceLog(g, at, state.Checkpoint); err != nil {
 		return err
 	}
+	// End any interrupted catch-up of the streams, so that the next start doesn't trust its files.
 	return streams.DropTarget()
 }
 
+// rewriteTopology brings the topology to the cut, gives it the new member list, and writes its new checkpoint.
 func (p promotion) rewriteTopology() error {
 	state, err := restore(p, entry.Topology, topology.New, topology.Restore)
 	if err != nil {
@@ -96,7 +106,9 @@ func (p promotion) rewriteTopology() error {
 	return p.replaceLog(entry.Topology, at, state.Checkpoint)
 }
 
-// replay applies the entries up to the cut, and then an empty one beyond all that the log has. It returns that position.
+// replay applies the entries up to the cut. It then applies an empty entry, and returns that entry's position for
+// the new checkpoint. The position has a new term. Its index follows the log's last entry, and also the entries
+// that an interrupted catch-up has brought (LastRefilled).
 func (p promotion) replay(g entry.GroupID, applied uint64, apply replicate.Apply) (entry.Position, error) {
 	_, last, _ := p.log.Bounds(g)
 	hard, _ := p.log.HardState(g)
@@ -107,7 +119,8 @@ func (p promotion) replay(g entry.GroupID, applied uint64, apply replicate.Apply
 	return at, apply(at.Term, at.Index, nil)
 }
 
-// replaceLog first raises the log's commit index to the cut, because the log keeps only the bodies up to that index.
+// replaceLog replaces a group's log by a checkpoint at the given position. The log then keeps only the message
+// bodies up to its commit index, so replaceLog first raises that index to the cut.
 func (p promotion) replaceLog(g entry.GroupID, at entry.Position, state func(io.Writer) error) error {
 	hard, _ := p.log.HardState(g)
 	hard = entry.HardState{Term: at.Term, Commit: max(hard.Commit, p.record.Cut.Of(g).Index)}

@@ -15,6 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// The functions in this file rebuild a group's state from its log, without raft and without other brokers. A
+// recovery, a promotion and a salvage all begin that way.
+
 // replayRange applies a group's entries above one index, and up to another.
 func replayRange(l *log.Log, g entry.GroupID, after, upto uint64, apply replicate.Apply) error {
 	if upto <= after {
@@ -44,6 +47,7 @@ func applyToQueues(state *queue.Machine, streams *streamfiles.Copy) replicate.Ap
 	}
 }
 
+// streamsConfig returns the configuration for a group's stream files. It has no other replica to repair them from.
 func streamsConfig(data datadir.Directory, g entry.GroupID) streamfiles.Config {
 	return streamfiles.Config{
 		Files: data.Files, Data: data.Path, Group: g, Logger: slog.New(slog.DiscardHandler), OnFailure: func(error) {},
@@ -53,15 +57,16 @@ func streamsConfig(data datadir.Directory, g entry.GroupID) streamfiles.Config {
 	}
 }
 
-// openStreams opens the streams' files for a replay. The new checkpoint replaces the entries, so their messages must
-// be in the files first.
+// openStreams opens the streams' files, so that a replay can append the entries' messages to them. Those messages
+// must be in the files before a new checkpoint replaces the entries.
 func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.Copy, error) {
 	forgetSegments(state, streamfiles.Dropped(config, state.Streams(), state.Applied()))
 	return streamfiles.OpenAlone(config, state.Streams(), state.Applied())
 }
 
-// forgetSegments takes the segments that retention had ended at the leader. If they stayed listed, no other broker
-// could copy the group.
+// forgetSegments removes the given number of oldest segments from each stream's state. The leader's retention had
+// ended these segments, so a catch-up with that leader has deleted their local files. If the state still listed the
+// segments, no other broker could copy the group.
 func forgetSegments(state *queue.Machine, dropped map[entry.QueueID]int) {
 	for q, n := range dropped {
 		state.ForgetSegments(q, n)

@@ -20,12 +20,16 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A promoted standby has the messages only up to its cut. The lost site may have confirmed later messages. If its
+// data directories can still be read, Salvage writes those messages into a backup, which an operator can restore at
+// the promoted site.
+
 // Salvaged describes a backup of the messages that never reached a promoted standby.
 type Salvaged struct {
 	Messages uint64 `json:"messages"`
 	Queues   int    `json:"queues"`
-	// Streams lists the streams in the backup, as "NAME in VHOST". The promoted site has reused their offsets, so they
-	// have new names.
+	// Streams lists the streams in the backup, as "NAME in VHOST". The promoted site has reused their offsets, so
+	// the backup gives the streams new names.
 	Streams []string `json:"streams"`
 	// Unread lists the groups of which no directory has a replica.
 	Unread []uint32 `json:"groups_left_out"`
@@ -40,7 +44,8 @@ func (s *Survivor) Takeover() (*apitypes.Takeover, error) {
 	return standby.DescribeTakeover(r.Takeover), nil
 }
 
-// remnant is the most complete replica of a queue group.
+// remnant is the most complete replica of a queue group. The field cut is the last index of the group's log that
+// the promoted standby had.
 type remnant struct {
 	id      entry.GroupID
 	log     *log.Log
@@ -50,7 +55,7 @@ type remnant struct {
 }
 
 // Salvage writes a backup of the messages that wait in the queues of a lost site, and were stored after the cut. It
-// takes each group from the survivor that has most of it.
+// takes each group from the survivor whose log of that group ends latest.
 func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.Writer) (Salvaged, error) {
 	found := Salvaged{Streams: []string{}, Unread: []uint32{}}
 	for _, s := range survivors {
@@ -135,7 +140,9 @@ func writeRemnants(out *backupfile.Writer, remnants []remnant, known *topology.S
 	return nil
 }
 
-// later yields the messages after the cut. Their times to live count from the group's last entry.
+// later yields the queued messages that were stored after the cut. It skips the queues that the given topology
+// lacks, and the internal queues with an exchange's recent messages (histories). Each remaining TTL is measured
+// from the time of the group's last entry.
 func (r remnant) later(known *topology.State) iter.Seq[*queue.Backlogged] {
 	return func(yield func(*queue.Backlogged) bool) {
 		backlog := r.state.Snapshot().Backlog(0, nil)
@@ -159,6 +166,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 			if m.Delayed || m.Retry.Pause > 0 {
 				head.Delayed++
 			}
+			// Acquired counts how often the message was requeued.
 			if m.Retry.Acquired > 0 {
 				head.Returned++
 			}
@@ -167,6 +175,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 	return slices.DeleteFunc(known.Registry().All(), func(q *topology.Queue) bool { return !has[q.ID] })
 }
 
+// write reads the bodies of the messages after the cut from the log, and adds the messages to the backup.
 func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error) {
 	var content, buffer, encoded []byte
 	for m := range r.later(known) {

@@ -36,7 +36,7 @@ type Survivor struct {
 	data     string
 	log      *log.Log
 	layout   *placement.Layout
-	promises *datadir.Promises
+	promises *datadir.Promises // the last log positions of the replicas that this broker has dropped
 	topology *topology.State
 }
 
@@ -82,6 +82,7 @@ func Open(data, name string) (*Survivor, error) {
 // Close unlocks the directory. It is idempotent.
 func (s *Survivor) Close() error { return s.log.Close() }
 
+// readGroups rebuilds the topology from the log, and fills s.Groups.
 func (s *Survivor) readGroups() error {
 	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
 	if err == nil {
@@ -144,6 +145,7 @@ func (s *Survivor) Begin(backbone string) error {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
 	}
+	// No other broker relies on this broker's earlier acks any more. Forget them, and any record of a standby site.
 	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(datadir.RealDirectory(s.data))); err != nil {
 		return err
 	}
@@ -193,9 +195,11 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
 		return err
 	}
+	// End any interrupted catch-up of the streams, so that the next start doesn't trust its files.
 	return streams.DropTarget()
 }
 
+// writeCheckpoint stores a group's state in a checkpoint that names this broker as the only voter.
 func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state func(io.Writer) error) error {
 	return s.log.Checkpoint(id, at, raftgroup.WithHead(raftgroup.Head{Members: replicate.Members{Voters: []uint64{s.layout.ID()}}}, state))
 }
@@ -214,7 +218,8 @@ func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 	return slices.Clip(groups), nil
 }
 
-// checkRole refuses a standby with a cut. The ends of its logs don't fit together.
+// checkRole returns an error if the data belong to a standby that has a cut. Begin would replay each log to its
+// end. But a standby gets each log at a different pace, so its groups are consistent only at the cut.
 func (s *Survivor) checkRole() error {
 	r, err := standby.ReadRecord(datadir.RealDirectory(s.data))
 	if r.Cut != nil {

@@ -36,9 +36,9 @@ func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client
 	return &Assigner{topology: t, gateways: gateways, layout: layout, declaring: make(map[entry.QueueID]assigned)}
 }
 
-// Assign chooses the group of a new queue. The caller must call the returned function once the queue is
-// registered or the declare has failed. A queue that is not stored goes to this broker's
-// in-memory group. For other queues, the queue's leader locator decides:
+// Assign chooses the group of a new queue. The caller must call the returned function once the queue is registered
+// or the declare has failed. A queue that is not stored goes to this broker's in-memory group. For other queues,
+// the queue's leader locator (a setting known from RabbitMQ) decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
 //   - no locator: like "client-local", unless that group has too many more queues than the emptiest group
@@ -48,7 +48,8 @@ func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client
 // single connection, one broker should not become the leader of all those queues.
 //
 // Unless a stream is "client-local", only the brokers that lead the fewest streams are considered. A stream never
-// changes its group, and a super stream exists to spread its load.
+// changes its group, so a bad choice would last. Besides, the partitions of a super stream are meant to spread its
+// load over the brokers.
 //
 // Two brokers that declare at the same time may choose the same group. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
@@ -77,6 +78,7 @@ func (a *Assigner) AssignAll(queues []*topology.Queue) {
 // eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: mu held.
 func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
+	// The map "led" marks the groups that have ever had a leader. The map "has" counts each group's queues.
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range a.layout.QueueGroups() {
 		_, term := a.gateways.Get(id).Known()
@@ -102,7 +104,9 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 	for _, q := range queues {
 		locator, suits := queueargs.LeaderLocator(q), led
 		if q.IsStream() && locator != "client-local" {
-			if a.hasDrainedBroker() { // Its groups will return to it, so today's leaders would mislead.
+			// A drained broker has handed its groups to other leaders, and will get them back. The streams per
+			// broker would mislead meanwhile, so first keep only the groups with the fewest streams.
+			if a.hasDrainedBroker() {
 				suits = emptiestOf(led, func(id entry.GroupID) int { return streams[id] })
 			}
 			suits = a.withFewestStreams(suits, streams)

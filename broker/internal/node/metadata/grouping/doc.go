@@ -12,6 +12,10 @@
 //  4. The topology records the new group. Publishers and consumers switch to it.
 //  5. The existing messages are carried to the new group.
 //
+// A queue's record in the topology shows the progress in three fields, together called its Home. Group is the
+// present group. Next is the destination while the queue is held. Former is the old group during step 5. A Home
+// with neither Next nor Former is settled.
+//
 // If the broker that relocates the queue fails, the topology's leader undoes step 1: see OverdueHolds.
 //
 // That broker may only have been slow, and may go on with its steps later. So each hold has an epoch, and every

@@ -25,6 +25,7 @@ type hold struct {
 	epoch    uint64 // the index of the topology's entry that holds the queues
 }
 
+// home returns the Home that the queues have while they are held.
 func (h hold) home() topology.Home { return topology.Home{Group: h.from, Next: h.to} }
 
 // ops returns a submission with one step of this hold for each of its queues.
@@ -32,14 +33,15 @@ func (h hold) ops(appendStep func([]byte, entry.QueueID, uint64) []byte) []byte 
 	return opsFor(h.queues, func(ops []byte, id entry.QueueID) []byte { return appendStep(ops, id, h.epoch) })
 }
 
-// relocate takes steps 1 to 4, and returns the queues that have switched groups.
+// relocate takes steps 1 to 4, and returns the queues that have switched groups. It cancels the hold of the other
+// queues.
 func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (relocated []entry.QueueID, err error) {
 	h, err := r.hold(ctx, ids, from, to)
 	if err == nil && len(h.queues) > 0 {
 		relocated, err = r.handOver(ctx, h)
 	}
 	h.queues = without(h.queues, relocated)
-	_ = r.cancelHold(h) // After an error, the topology's leader cancels the hold.
+	_ = r.cancelHold(h) // If this call fails, the topology's leader cancels the hold later.
 	// A switch may have been applied although its result was lost.
 	for _, id := range h.queues {
 		if q := r.Topology.QueueByID(id); q != nil && q.Group == to {
@@ -56,6 +58,7 @@ func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to 
 func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (h hold, err error) {
 	h = hold{from: from, to: to}
 	h.queues, h.epoch, err = r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
+		// The op must name the epoch of the queue's previous hold.
 		var last uint64
 		if q := r.Topology.QueueByID(id); q != nil {
 			last = q.Epoch
@@ -74,12 +77,15 @@ func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, erro
 	if _, err := former.SubmitAndWait(ctx, h.ops(queue.AppendSeal)); err != nil {
 		return nil, err
 	}
+	// The old group encodes the sealed queues' state as ops for the new group. It lists the queues that it can't
+	// hand over as missing.
 	ops, missing, err := former.Requests.TakeOver(ctx, h.queues, h.epoch)
 	adopted := without(h.queues, missing)
 	if err != nil || len(adopted) == 0 {
 		return nil, cmp.Or(err, errKept)
 	}
 	o, err := r.Gateways.Get(h.to).SubmitAndWait(ctx, append(raftgroup.TakeOps(), ops...))
+	// These ops have a result only if the new group refuses a queue.
 	if err != nil || len(o.Ops) > 0 {
 		return nil, cmp.Or(err, errTakenOver)
 	}
@@ -87,8 +93,8 @@ func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, erro
 	return relocated, err
 }
 
-// cancelHold lets the publishers of a hold's queues continue in the present group. It skips the queues
-// that have switched groups, or that a later hold has.
+// cancelHold lets the publishers of a hold's queues continue in the present group. It skips the queues that have
+// switched groups, or that a later relocation holds.
 //
 // A slow broker may still be relocating the queues. It must not switch their group after they are unsealed. So:
 //
@@ -105,7 +111,7 @@ func (r *Relocator) cancelHold(h hold) (err error) {
 	if _, err := r.Gateways.Get(h.from).SubmitAndWait(ctx, h.ops(queue.AppendUnseal)); err != nil {
 		return err
 	}
-	r.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, the destination's next sweeps repeat it.
+	r.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, registry.Reconciler drops the queues later.
 	_, _, err = r.step(ctx, h.queues, h.epoch, h.home(), topology.Home{Group: h.from})
 	return err
 }

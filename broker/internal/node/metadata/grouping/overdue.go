@@ -58,8 +58,9 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 		}
 		key := heldQueue{q.ID, q.Epoch}
 		held[key] = cmp.Or(o.held[key], now)
-		// Either of two times makes a hold overdue. q.Stepped is in the topology, so a new leader doesn't restart the
-		// wait. But it may come from a clock that is ahead, so this leader also measures the wait itself.
+		// Either of two times makes a hold overdue. q.Stepped, the time of the relocation's latest step, is stored
+		// in the topology, so a new leader doesn't restart the wait. But q.Stepped may come from a clock that is
+		// ahead, so this leader also measures the wait itself.
 		if now.Sub(held[key]) >= ReleaseAfter || (q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= ReleaseAfter) {
 			overdue = append(overdue, q)
 		}
@@ -74,7 +75,8 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 	})
 }
 
-// cancelOverdue cancels the holds of the given queues. The next round of the topology's leader retries.
+// cancelOverdue cancels the holds of the given queues, one hold at a time. If that fails, the hold stays overdue,
+// and a later call of Release tries again.
 func (o *OverdueHolds) cancelOverdue(queues []*topology.Queue) {
 	for len(queues) > 0 {
 		h := hold{from: queues[0].Group, to: queues[0].Next, epoch: queues[0].Epoch}

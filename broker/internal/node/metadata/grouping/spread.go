@@ -34,8 +34,9 @@ type Spreader struct {
 	Relocator *Relocator
 }
 
-// Spread evens out the groups' queue counts after an operator has added groups or asked for it, while this broker
-// leads the topology. At other times it moves nothing, however uneven the groups become.
+// Spread runs until the broker stops. It evens out the groups' queue counts while this broker leads the topology
+// and the member list has the flag Spreading. That flag is set when an operator adds groups or asks for even
+// groups. Without the flag, Spread moves nothing, however uneven the groups become.
 func (sp *Spreader) Spread() {
 	pause := spreadInterval
 	isSpreading := func(s *topology.State) bool { return s.Members() != nil && s.Members().Spreading }
@@ -56,6 +57,7 @@ func (sp *Spreader) SpreadSome() bool {
 	}
 	var queues []entry.QueueID
 	var to entry.GroupID
+	// members.Groups includes the topology, which has no queues.
 	sp.Topology.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
 	ctx, cancel := context.WithTimeout(sp.Context, 2*holdTime)
 	defer cancel()
@@ -85,8 +87,8 @@ func (sp *Spreader) endSpreading(ctx context.Context, known *memberlist.Members)
 	return err
 }
 
-// QueuesToSpread returns how many queues must change groups to make the groups even. Unless they are being
-// spread, it returns 0 if that would gain little. It takes O(queues) time for uneven groups.
+// QueuesToSpread returns how many queues must change groups to make the groups even. While no spreading is under
+// way, it returns 0 if the counts differ too little to advise one. It takes O(queues) time for uneven groups.
 func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 	sp.Topology.View(func(s *topology.State) {
 		counts := queueCounts(s, len(members.Groups)-1)
@@ -102,6 +104,7 @@ func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 				fullest = max(fullest, counts[i])
 			}
 		}
+		// Check again with the fullest group that can give queues away. A fuller group may have no movable queue.
 		if matters(fullest) {
 			n = moves
 		}
@@ -147,31 +150,32 @@ func movableQueues(all []*topology.Queue, groups int) [][]*topology.Queue {
 	return movable
 }
 
-// surpluses returns how many queues each group must give away to make the groups even. The number is negative
-// for a group that gets queues. Planning to the end keeps a queue from moving twice. O(moves · groups).
+// surpluses returns how many queues each group must give away to make the groups even. The number is negative for a
+// group that gets queues. The function simulates all moves, each from the fullest group with a movable queue to the
+// emptiest group. Planning all moves at once keeps a queue from moving twice. It takes O(moves · groups) time.
 func surpluses(counts []int, movable [][]*topology.Queue) []int {
-	surplus, then := make([]int, len(counts)), slices.Clone(counts)
+	surplus, planned := make([]int, len(counts)), slices.Clone(counts)
 	for {
-		to := slices.Index(then, slices.Min(then))
+		to := slices.Index(planned, slices.Min(planned))
 		from := to
-		for i := range then {
-			if then[i] > then[from] && surplus[i] < len(movable[i]) {
+		for i := range planned {
+			if planned[i] > planned[from] && surplus[i] < len(movable[i]) {
 				from = i
 			}
 		}
-		if then[from] <= then[to]+1 {
+		if planned[from] <= planned[to]+1 {
 			return surplus
 		}
-		then[from]--
-		then[to]++
+		planned[from]--
+		planned[to]++
 		surplus[from]++
 		surplus[to]--
 	}
 }
 
-// staysInItsGroup reports whether spreading leaves a queue alone. A queue that is ordered by key delivers nothing
-// during a relocation, until its slowest consumer has acked. One that deduplicates without a window can move
-// only while it is empty.
+// staysInItsGroup reports whether spreading leaves a queue alone. A queue that is ordered by key (it has a
+// GroupHeader) delivers nothing during a relocation, until its slowest consumer has acked. A queue that
+// deduplicates without a time window can move only while it is empty.
 func staysInItsGroup(q *topology.Queue) bool {
 	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
 		return true

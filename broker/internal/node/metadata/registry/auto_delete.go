@@ -24,8 +24,9 @@ const maxAbandoned = 4096
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
 // when the queue is deleted, or after autoDeleteTimeout.
 //
-// For a stored queue it sends no deletion to the group. That request could reach a later leader, which may be
-// waiting for a consumer to return. The group deletes such a queue itself, and this method only unregisters it.
+// The method deletes only a queue in memory itself. A stored queue is deleted by its group, and the method only
+// unregisters it. A request to delete a stored queue could reach a later leader of the group, which may be keeping
+// the queue so that a consumer can reconnect.
 func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := e.Spawn(func() {
@@ -36,6 +37,8 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 		}
 		ctx, cancel := context.WithCancel(because(e.Context, journal.ViaAutoDelete))
 		defer cancel()
+		// After the timeout the consumer stops waiting. The deletion goes on, and counts as abandoned until it
+		// ends.
 		timeout := time.AfterFunc(autoDeleteTimeout, func() {
 			then()
 			if e.abandoned.Add(1) > maxAbandoned {
@@ -46,6 +49,7 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 		defer timeout.Stop()
 		var err error
 		if q.InMemory() {
+			// Delete the queue only if it is unused, but even if it has messages.
 			_, err = e.deleter.deleteQueue(ctx, q, true, false)
 		} else {
 			err = e.removals.unregisterMissing(ctx, q)

@@ -57,8 +57,9 @@ func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gate
 	return left, err
 }
 
-// QueueCounts returns the numbers of q's ready messages and consumers. The error is queue.ErrNoQueue if q's
-// group does not have the queue.
+// QueueCounts returns the numbers of q's ready messages and consumers. The error is queue.ErrNoQueue if q's group
+// does not have the queue. The argument r selects how the group's leader counts; use gateway.Strict if the answer
+// may lead to a deletion.
 func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error) {
 	counts, err := c.countedAs(ctx, q, r)
 	return counts.Ready, counts.Consumers, err
@@ -81,6 +82,7 @@ func (c *Contents) counted(ctx context.Context, q *topology.Queue) (gateway.Queu
 	return c.countedAs(ctx, q, gateway.Strict)
 }
 
+// countedAs returns the counts of q's present group, plus the ready messages that are left in its former group.
 func (c *Contents) countedAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	q = current(c.topology, q)
 	g := c.gateways.Get(q.Group)
@@ -114,9 +116,11 @@ func (c *Contents) AwaitCarried(ctx context.Context, q *topology.Queue) (*topolo
 	}
 }
 
-// HasRelocated reports whether a queue has changed its group since q was its record, even if it has come back.
-// It costs one entry in the topology's log, because the old group may learn of the change before this
-// broker does.
+// HasRelocated reports whether a queue has changed its group since the caller read the record q, even if the queue
+// has come back. It compares Arrival, the index of the entry that last changed the group.
+//
+// The old group may learn of a relocation before this broker does. So HasRelocated first catches up with the
+// topology, which costs one entry in the topology's log.
 func (c *Contents) HasRelocated(ctx context.Context, q *topology.Queue) (bool, error) {
 	if err := c.topology.CatchUp(ctx); err != nil {
 		return false, err
@@ -130,6 +134,7 @@ func (c *Contents) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
 	if _, err := c.gateways.Get(q.Former).Requests.Count(ctx, q.ID); err != nil {
 		return false
 	}
+	// After another relocation, the group's answer could be about a newer copy of the queue.
 	moved, err := c.HasRelocated(ctx, q)
 	return err == nil && !moved
 }

@@ -31,17 +31,18 @@ type Declarer struct {
 	counters   *counting.Counters
 }
 
-// DeclareQueue registers a queue that does not exist yet.
+// DeclareQueue creates a queue, unless its name is taken. It returns the queue with that name, and whether this
+// call has created it.
 //
-// The queue is created in its group before it is registered; otherwise an early publish would be
-// dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
-// queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
-// of those runs have found it. A fence keeps a late registration from following that removal.
+// The queue is created in its group before it is registered; otherwise an early publish would be dropped. A crash
+// in between leaves an unregistered queue in the group. Reconcile removes that queue when a standalone broker
+// starts. It also runs once a minute, and removes the queue once two of those runs have found it. If this broker
+// was only slow, a fence makes its registration fail after that removal, and the declare begins again.
 func (d *Declarer) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	return d.DeclareQueueWithin(ctx, d.mqttLimits, wanted)
 }
 
-// DeclareQueueWithin is like DeclareQueue, with other limits on MQTT's state than this broker's.
+// DeclareQueueWithin is like DeclareQueue, but the caller chooses the limits that apply to queues of MQTT sessions.
 func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limits, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := d.topology.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
@@ -57,6 +58,7 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 	group, assigned := d.assigner.Assign(&wanted)
 	defer assigned()
 	wanted.Group = group
+	// A queue in memory belongs to this process of this broker.
 	if wanted.Group >= entry.Volatile {
 		wanted.Broker, wanted.Boot = d.layout.Self(), d.boot
 	}
@@ -85,7 +87,8 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 	return result.Queue, false, nil
 }
 
-// register enters a queue into the topology.
+// register enters a queue into the topology. The result's Queue is the queue that has the name afterwards, or nil.
+// A failed fence is reported as Exists, so that the caller either finds another client's queue or tries again.
 func (d *Declarer) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits mqttstate.Limits) (topology.OpResult, error) {
 	ops, err := topology.AppendDeclareQueue(fencedOps(fence), wanted)
 	if err != nil {

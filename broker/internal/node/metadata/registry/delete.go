@@ -37,6 +37,8 @@ func (d *Deleter) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 	return ready, err
 }
 
+// deleteQueue takes both steps of a deletion, and returns the number of deleted messages. It begins again if a
+// relocation or a repair has come between.
 func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
 	for {
 		q = current(d.topology, q)
@@ -53,7 +55,7 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
 		ready += n
 		if _, isRefusal := errors.AsType[*amqp.Error](err); isRefusal && current(d.topology, q).Epoch != q.Epoch {
-			continue // A relocation has begun since, and a group refuses any condition for a queue that it has sealed.
+			continue // A relocation has begun since, and a sealed queue fails every if-unused or if-empty check.
 		}
 		if err != nil {
 			return 0, err
@@ -64,8 +66,9 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		if err := d.removals.unregister(ctx, q, fence); err != nil || d.topology.QueueByID(q.ID) == nil {
 			return ready, err
 		}
-		// The group's leader took the deletion for unfinished, and has recreated the queue. Clients may have
-		// used the queue since, and the request did not cover their messages.
+		// The queue is still registered: the Reconciler has assumed a crash between the two steps, and has
+		// recreated the queue. Clients may have used the queue since, and the request did not cover their messages.
+		// So delete the queue again only if it is unused and empty.
 		ifUnused, ifEmpty = true, true
 	}
 }
@@ -76,9 +79,11 @@ func (d *Deleter) isHeld(q *topology.Queue) bool {
 	return now != nil && now.Next != 0
 }
 
-// deleteFrom deletes a queue from its group. The former group is asked first. A consumer or a message leaves
-// that group only after it has reached the new one, so neither is missed.
+// deleteFrom deletes a queue from its group. During a relocation, it first checks the conditions in the former
+// group. A consumer or a message leaves the former group only after it has reached the new one, so this order
+// misses neither.
 func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
+	// OfClients leaves out the internal consumer that carries the messages to the new group.
 	left, err := d.contents.formerCountsAs(ctx, q, gateway.OfClients)
 	switch {
 	case err != nil:

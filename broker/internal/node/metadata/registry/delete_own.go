@@ -27,6 +27,7 @@ func (d *Deleter) DeleteOwnQueue(ctx context.Context, q *topology.Queue, stored 
 		d.removals.unregisterLater(q)
 		return err
 	}
+	// A queue that is still registered was kept by its group, because it has received more messages.
 	if d.topology.QueueByID(q.ID) != nil {
 		return topology.QueueNotEmpty(q.Vhost, q.Name)
 	}

@@ -39,7 +39,8 @@ func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, 
 	return existed, err
 }
 
-// tryDeleteVhost returns topology.ErrFenced if a queue was declared, moved or recreated between the two steps.
+// tryDeleteVhost takes both steps once. It returns topology.ErrFenced if a queue was declared, moved or recreated
+// between the two steps.
 func (d *Deleter) tryDeleteVhost(ctx context.Context, vhost string) (existed bool, err error) {
 	unrepaired := repairFence(d.topology)
 	queues, unchanged := d.queuesOnDisk(vhost)
@@ -64,6 +65,8 @@ func (d *Deleter) forbidNewQueues(ctx context.Context, vhost string) error {
 	return err
 }
 
+// queuesOnDisk returns the vhost's stored queues, and a fence. The fence holds while the vhost has exactly these
+// stored queues, and no relocation of them has begun.
 func (d *Deleter) queuesOnDisk(vhost string) (queues []*topology.Queue, unchanged topology.Fence) {
 	d.topology.View(func(s *topology.State) { queues, unchanged = s.QueuesOnDisk(vhost) })
 	return queues, unchanged

@@ -9,17 +9,21 @@
 //	declare  1. create it in its group   2. register it
 //	delete   1. delete it in its group   2. unregister it
 //
-// In this order, a new queue exists in its group before any publish can be routed to it. The Reconciler
-// repairs the effects of a crash between the two steps. It runs when a standalone broker starts,
-// and once a minute on each group's leader. A fence keeps a slow broker's step 2 from following such a
-// repair: see fence.go.
+// In this order, a new queue exists in its group before any publish can be routed to it. The Reconciler repairs the
+// effects of a crash between the two steps. It runs when a standalone broker starts, and once a minute on each
+// group's leader. A broker may only have been slow, and its step 2 must fail after such a repair. So step 2 carries
+// a fence, which is the condition that no repair has happened since before step 1: see fence.go.
 //
 // If a broker can't unregister a queue because the topology has no majority, the broker retries
 // later. Each retry first checks that the queue is still absent from its group: see Removals.
 //
-// A queue that is deleted along with its vhost, connection or broker is unregistered first. Every
-// broker then deletes the queue from the groups that the broker leads: see Discarder. A group finishes the
-// queue's dead letters before it deletes the queue, unless the vhost is gone.
+// A queue that is deleted along with its vhost, connection or broker is unregistered first. Every broker then
+// deletes the queue from the groups that the broker leads: see Discarder. A group passes the queue's pending dead
+// letters to their targets before it deletes the queue, unless the vhost is gone.
+//
+// During a relocation, a queue's record names a second group besides Group. At first Next is the destination, and
+// the queue is held: its publishers wait. After the switch, Former is the old group, which still passes on its
+// messages. Both fields are 0 otherwise. The record's Epoch changes with each new hold. See package grouping.
 //
 // # How does a policy change a queue?
 //
@@ -27,6 +31,6 @@
 //  2. The topology's replica passes them to Policies.Apply.
 //  3. queueargs.Settings merges each queue's arguments with its policies.
 //  4. The leader of the queue's group proposes the merged settings if they differ from the current
-//     ones (ApplyPolicies in package queuegroup). Each new leader repeats that check, and so
+//     ones (Policies.Apply in package queuegroup). Each new leader repeats that check, and so
 //     does the Reconciler.
 package registry

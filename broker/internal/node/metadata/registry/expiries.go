@@ -32,7 +32,7 @@ type Expiries struct {
 func (e *Expiries) Expired(id entry.QueueID) {
 	e.Spawn(func() {
 		q := e.topology.QueueByID(id)
-		if q == nil { // Its declare may still be registering it.
+		if q == nil { // The queue's declare may still be registering it. Deleted looks again after a delay.
 			e.Deleted(id)
 			return
 		}
@@ -47,9 +47,9 @@ func (e *Expiries) Expired(id entry.QueueID) {
 	})
 }
 
-// Deleted is called when a group led by this broker has deleted a queue for a client. Normally the
-// client's broker unregisters the queue. Deleted does so too, in case the client's broker was partitioned.
-// If the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
+// Deleted is called when a group led by this broker has deleted a queue for a client. Normally the client's broker
+// unregisters the queue. Deleted does so too after removalTimeout, in case the client's broker was partitioned. If
+// the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
 func (e *Expiries) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {
 		q := e.topology.QueueByID(id)

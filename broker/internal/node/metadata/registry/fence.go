@@ -30,18 +30,18 @@ func repairFence(t Topology) (f topology.Fence) {
 	return f
 }
 
-// raiseRepairEpoch stops the late second steps of all declares and deletions that have begun.
+// raiseRepairEpoch makes the second step fail for all declares and deletions that have already begun.
 func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
 	return r.topology.Record(ctx, topology.AppendRaiseRepairEpoch(raftgroup.TakeOps()))
 }
 
 // repair deletes a group's unregistered queues, and recreates its missing ones.
 //
-//  1. It raises the epoch. From then on, none of the unregistered queues can be registered, so step 2 is safe
+//  1. It raises the epoch. From then on, none of the unregistered queues can be registered, so their deletion is safe
 //     however late it reaches the group.
 //  2. It deletes and recreates the queues, except those whose declare or deletion has finished meanwhile.
 //  3. If queues were missing, it raises the epoch again. Another broker may have found one of them missing
-//     between steps 1 and 2, and must not unregister it now.
+//     just before it was recreated, and must not unregister it now.
 func (r *Reconciler) repair(ctx context.Context, g entry.GroupID, unregistered, missing []entry.QueueID, now time.Time) error {
 	if len(unregistered)+len(missing) == 0 {
 		return nil

@@ -21,8 +21,8 @@ const maxMade = 1000
 // creates the queues in their groups before it submits the ops. The size argument is an estimate of
 // the memory that the new objects need.
 //
-// The results are the same as for Change. If ctx ends or the broker stops, Import may return an
-// error although the ops took effect.
+// Import returns the ops' results. If ctx ends or the broker stops, Import may return an error although the ops
+// took effect.
 func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size topology.Growth, ops func() ([]byte, error)) ([]topology.OpResult, error) {
 	if err := d.awaitRoom(ctx, size); err != nil {
 		return nil, err
@@ -58,7 +58,9 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 	d.counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
 	d.dropMade(unregistered)
 	fenced := len(results) > 0 && results[0].Code == topology.Fenced
-	if fenced && !d.topology.Holds(fence) { // Otherwise the caller's own fence has failed.
+	// If a repair has come between the two steps, begin again. The caller's ops may contain a fence of their own.
+	// If only that fence has failed, the caller gets the result Fenced.
+	if fenced && !d.topology.Holds(fence) {
 		return d.Import(ctx, queues, size, ops)
 	}
 	return results, nil
@@ -66,16 +68,16 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 
 // assignAll gives queues their ids and groups.
 func (d *Declarer) assignAll(queues []*topology.Queue) {
-	var logged []*topology.Queue
+	var stored []*topology.Queue
 	for _, q := range queues {
 		q.ID = entry.QueueID(base.RandomID())
 		if !q.WantsStorage() {
 			q.Group, q.Broker, q.Boot = d.layout.VolatileGroup(d.layout.Self()), d.layout.Self(), d.boot
 		} else {
-			logged = append(logged, q)
+			stored = append(stored, q)
 		}
 	}
-	d.assigner.AssignAll(logged)
+	d.assigner.AssignAll(stored)
 }
 
 // makeAll creates the queues in their groups.

@@ -27,12 +27,15 @@ func (m *MemoryQueues) DeleteMemoryQueues(ctx context.Context, broker string, bo
 	return m.deleteMemoryQueues(ctx, m.layout.VolatileGroup(broker), boot, topology.Fence{})
 }
 
-// DeleteLostQueues unregisters all in-memory queues of a broker that the topology's leader of the given
-// term can't reach. It has no effect in a later term, because the broker may have reached that term's leader.
+// DeleteLostQueues unregisters all queues of a lost broker's in-memory group. The topology's leader calls it with
+// its own raft term when it can't reach that broker. The ops have no effect in a later term, because the broker may
+// have reached that term's leader.
 func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID, term uint64) error {
 	return m.deleteMemoryQueues(ctx, group, 0, topology.TermFence(term))
 }
 
+// deleteMemoryQueues unregisters a group's queues while the fence holds. It keeps the queues with the given boot
+// id, so 0 keeps none.
 func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boot uint64, fence topology.Fence) error {
 	var gone []*topology.Queue
 	m.topology.View(func(s *topology.State) {
@@ -60,14 +63,17 @@ func (m *MemoryQueues) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
 	m.topology.View(func(s *topology.State) {
 		isEmpty = s.Registry().QueuesIn(group) == 0
 		if isEmpty {
+			// Mark the group under the topology's lock, so that no queue can be registered after the check.
 			client.MarkGone()
 		}
 	})
+	// If the group is marked, this call completes its requests as if their queues were deleted.
 	client.EndGone()
 	return isEmpty
 }
 
-// Revive undoes GiveUpIfEmpty for the groups of new queues. REQUIRES: the topology's write lock is held.
+// Revive undoes GiveUpIfEmpty for the groups of newly registered queues. Such a queue shows that the lost broker is
+// back, so requests must wait for its group again. REQUIRES: the topology's write lock is held.
 func (m *MemoryQueues) Revive(added []*topology.Queue) {
 	for _, q := range added {
 		if client := m.gateways.Get(q.Group); client != nil && client.Revive() {

@@ -14,8 +14,8 @@ import (
 
 // Policies owns the updates that the groups need after a policy has changed. It also warns of risky settings.
 //
-// Some settings of a queue come from policies, and the queue's group must know them. The group's leader
-// updates those settings when the topology changes. The Reconciler repeats that after an election, and at each sweep.
+// Some settings of a queue come from policies, and the queue's group must know them. The group's leader updates
+// those settings when the topology changes. The Reconciler repeats that after an election, and once a minute.
 type Policies struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	defaults queueargs.Defaults
@@ -31,6 +31,7 @@ func (p *Policies) Apply(queues []*topology.Queue) {
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
+			// An unused Next or Former is 0, which is also the id of the topology's group.
 			if id != entry.Topology {
 				byGroup[id] = append(byGroup[id], q)
 			}

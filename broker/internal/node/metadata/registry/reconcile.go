@@ -30,16 +30,15 @@ type Reconciler struct {
 }
 
 // Reconcile makes a group's queues and the registry agree after a crash:
-//   - A queue that only the group has comes from an unfinished declare. The queue is removed if the
-//     set removable is nil or contains the queue. Otherwise the declare may still be running, so the
-//     queue is kept and added to the result set, left. The same applies to the remnant of a queue
-//     that is registered in another group.
+//   - A queue that only the group has comes from an unfinished declare. It is removed.
+//   - A queue that the registry assigns to another group is the remnant of a relocation. It is removed if it is
+//     empty.
 //   - A queue whose settings differ from its policies is updated.
-//   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
-//     recreated, empty.
+//   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is recreated, empty.
 //
-// If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
-// the caller can pass it to the next attempt.
+// A declare or a relocation may still be running. So Reconcile removes only the queues in the set "removable". It
+// returns the other candidates in the set "left", which the caller passes to the next run. A nil set allows all
+// removals at once. If the registry can't be brought up to date, Reconcile returns the given set unchanged.
 func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	var now time.Time
 	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info {
@@ -99,6 +98,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			left[id] = true
 		}
 	}
+	// The map "registered" now holds only the queues that the group lacks.
 	if err := r.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered)), now); err != nil {
 		return left, err
 	}
@@ -113,12 +113,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
 	ops = queue.AppendRecreate(ops, q.ID, r.defaults.Settings(q), now)
 	if q.Epoch != 0 {
-		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // The new queue then refuses late steps of earlier relocations.
+		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This op sets the epoch, so late steps of earlier relocations fail.
 	}
 	return ops
 }
 
-// appendRemoveRemnant appends the op that removes a group's replica of a queue that lives in another group.
+// appendRemoveRemnant appends the op that removes a group's replica of a queue that lives in another group. If that
+// remnant still has messages, it only logs a warning.
 func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
 	if n := remnant.Messages + remnant.Delayed; n > 0 {
 		r.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)

@@ -23,9 +23,9 @@ const (
 	// maxQueryTime limits the time spent asking a group which queues it still has. Queues that the
 	// group lacks must be unregistered soon afterwards, because its answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners limits how many closed connections are remembered. It applies only to connections that
-	// own no queue in the local topology. Such a connection may still own a queue that was registered
-	// while this broker was partitioned.
+	// maxOwners limits how many closed connections wait for the deletion of their exclusive queues. The limit
+	// applies only to connections that own no queue in the local topology. Such a connection may still own a queue
+	// that was registered while this broker was partitioned.
 	maxOwners = 1 << 16
 )
 
@@ -48,6 +48,7 @@ type Removals struct {
 	// The queues map cannot outgrow the queue registry. Each queue in the map was still registered
 	// when it was added, or during the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
+	// owners holds the ids of the closed connections.
 	owners map[string]struct{}
 	// running is true while finishRemovals runs.
 	running bool
@@ -67,8 +68,8 @@ func (r *Removals) unregister(ctx context.Context, q *topology.Queue, fence topo
 	return err
 }
 
-// UnregisterMissing removes a queue from the registry if its group no longer has it. The caller has only found
-// the queue missing, so the journal doesn't name it as the author.
+// UnregisterMissing removes a queue from the registry if its group no longer has it. The requesting client has not
+// deleted the queue, so the journal names the broker as the author.
 func (r *Removals) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
 	return r.unregisterMissing(because(ctx, journal.ViaBroker), q)
 }
@@ -162,6 +163,7 @@ func (r *Removals) finishRemovals() {
 
 // tryRemovals makes one attempt and reports whether removals remain, including newly added ones.
 func (r *Removals) tryRemovals() bool {
+	// An empty change tests whether the topology has a majority, and brings the local replica up to date.
 	if r.tryChange(r.Context, raftgroup.TakeOps()) != nil {
 		return true // The topology is unavailable; answers from the groups would go stale.
 	}

@@ -21,10 +21,13 @@ type sweptState struct{ version, applied uint64 }
 
 // Sweep periodically reconciles the groups that this broker leads, until the broker stops.
 func (r *Reconciler) Sweep() {
+	// For each group, the map "unregistered" holds the queues that the last sweep found only in the group. The next
+	// sweep may remove them. The map "clean" holds the state at the last sweep that left nothing to do.
 	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
 	clean := make(map[entry.GroupID]sweptState)
 	for base.Sleep(r.Context, sweepInterval) == nil {
 		for id, g := range r.groups.All() {
+			// Skip a group that has no raft node, or that this broker doesn't lead.
 			if led, _ := raftgroup.AskReadOnly(r.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
 				delete(unregistered, id)
 				continue
