@@ -13,6 +13,7 @@ import (
 // upstreamPrefix begins the name of the queue in which an exchange's messages wait at the upstream.
 const upstreamPrefix = "federation: "
 
+// downstream returns the API's path of the line's object in a collection, such as "queues", of the downstream vhost.
 func (l line) downstream(collection string) string { return collection + "/" + l.name + "/" + l.name }
 
 func (l line) federateQueue() []request {
@@ -36,6 +37,8 @@ func (l line) openDownstream() []request {
 	}
 }
 
+// federate defines an upstream in the vhost "/", and a policy that applies it. "objects" is "queues" or "exchanges",
+// and "source" names the upstream's queue or exchange.
 func (l line) federate(objects, source string) []request {
 	upstream := stage.Object{"uri": l.anyEnd("%2F"), l.federation: source, "prefetch-count": l.prefetch(), "reconnect-delay": 1}
 	policy := stage.Object{"pattern": "^" + l.name + "$", "apply-to": objects, "definition": stage.Object{"federation-upstream": l.name}}

@@ -17,7 +17,9 @@ import (
 const quietTime = 2 * time.Second
 
 // keeper plays the operator of one line: a source, a destination, and the links between them. It disturbs the links
-// through the HTTP API, and checks their status.
+// through the HTTP API, and checks their status. One disturbance is an obstacle: a change that stops a link until it
+// is removed, such as a full destination. Reach counts an event that the run has covered, and Progress records that
+// the cluster has served the keeper.
 type keeper struct {
 	line
 	route *ledger.Route
@@ -63,7 +65,7 @@ func (k *keeper) keepLinks() {
 		k.askUntilAgreed(o.remove(k.line)...)
 	}
 	k.obstructed = false
-	if k.finite {
+	if k.finite { // The shovel may have deleted itself. From the phase Calm on, a definition has no such limit.
 		k.askUntilAgreed(k.define(k.definition()))
 	}
 	for !k.publishersHaveEnded() {
@@ -209,14 +211,15 @@ func (k *keeper) publishersHaveEnded() bool {
 	return k.Context().Err() != nil || (k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther))
 }
 
-// hasPassedAll reports whether the destination has all messages.
+// hasPassedAll reports whether the destination has all messages. A federated line also has a downstream queue, which
+// has the line's name, as its vhost does.
 func (k *keeper) hasPassedAll() bool {
 	switch {
 	case k.isStream():
 		return k.isQuiet()
 	case k.federation == "":
 		return k.isEmpty("%2F", k.from())
-	case k.source == nil:
+	case k.source == nil: // A federated exchange: its messages wait in the link's queue at the upstream.
 		return k.isEmpty("%2F", upstreamPrefix) && k.isEmpty(k.name, k.name)
 	default:
 		return k.isEmpty("%2F", k.from()) && k.isEmpty(k.name, k.name)

@@ -10,7 +10,8 @@ import (
 // kind describes a line.
 type kind struct {
 	name string
-	// source holds the arguments of the source. A line without them takes its messages from amq.topic.
+	// source holds the arguments of the source queue. If it is nil, the line has no such queue, and takes its
+	// messages from amq.topic.
 	source stage.Object
 	// repeats, unless it is nil, is the reason why the link may pass a message twice.
 	repeats *losses.Excuse
@@ -28,11 +29,12 @@ type kind struct {
 
 // obstacle keeps a link from passing messages, until it is removed.
 type obstacle struct {
-	event       stage.Event // counted if the link's status gives a reason meanwhile
+	event       stage.Event // counted if the link's status gives a reason for waiting while the obstacle is in place
 	put, remove func(line) []request
 }
 
 var (
+	// classic, strict and stream are arguments of source queues.
 	classic = stage.Object{}
 	// strict drops a message at its first failed delivery. A message that a link requeues must not count as failed, and
 	// this queue turns such a bug into a loss, which the ledger finds.

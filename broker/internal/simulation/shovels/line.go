@@ -55,6 +55,8 @@ func (l line) lay() error {
 	return l.start()
 }
 
+// start creates the line's links. A line without a source queue is a federated exchange, and start waits until its
+// links run.
 func (l line) start() error {
 	var requests []request
 	if l.before != nil {

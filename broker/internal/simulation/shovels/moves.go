@@ -24,7 +24,7 @@ func (k *keeper) move() {
 	began := k.World.Now()
 	path := fmt.Sprintf("moves/%%2F/%s-%d", k.name, k.moves)
 	k.askUntilAgreed(put(path, stage.Object{"queue": k.from(), "to": k.to()}))
-	if k.Misbehaves(5) {
+	if k.Misbehaves(5) { // one time in 5, in the phase Stormy
 		k.ask(remove(path))
 	}
 	var move apitypes.Move
@@ -46,6 +46,7 @@ func (k *keeper) move() {
 	if move.Interrupted {
 		k.Reach(moveRepeated)
 	}
+	// The ledger lets a link reorder messages while it is in trouble. Only a fault justifies that for a move.
 	if move.Interrupted && k.Faults() > 0 {
 		k.record.Troubled(began)
 		k.steadySince = k.World.Now()

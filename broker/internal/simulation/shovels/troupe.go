@@ -1,9 +1,13 @@
-// Package shovels runs real shovels, federation links and moves in the simulated cluster. It speaks no
-// protocol. Each line has a source, to which all troupes publish, and a destination, from which all troupes
-// consume. So the ledger judges the links like any other way from a publisher to a queue.
+// Package shovels runs real shovels, federation links and moves in the simulated cluster. A troupe is one kind of
+// simulated clients, and an actor is one such client. The ledger records their messages, and finds those that are
+// lost, repeated or out of order. This troupe uses only the HTTP API.
 //
-// A run has a few kinds of lines (kinds.go). Each line has a keeper, which watches and disturbs it through the
-// HTTP API (keeper.go).
+// The troupe sets up lines. A line's links connect a source, to which all troupes publish, and a destination, from
+// which all troupes consume. So the ledger judges the links like any other way from a publisher to a queue.
+//
+// A run has a few kinds of lines (kinds.go). Each line has a keeper, which watches and disturbs it through the HTTP
+// API (keeper.go). Faults happen in the run's phase Stormy. In the later phase Calm the brokers are healthy, and in
+// the phase Ending the publishers stop.
 package shovels
 
 import (
@@ -46,6 +50,7 @@ func obstacleEvents() (events []stage.Event) {
 	return events
 }
 
+// prepare sets up linesPerRun lines of different, random kinds.
 func prepare(a *stage.Actor) error {
 	left := slices.Clone(kinds)
 	for range linesPerRun {
@@ -60,6 +65,7 @@ func prepare(a *stage.Actor) error {
 	return nil
 }
 
+// cast starts a keeper for each line that prepare has set up.
 func cast(a *stage.Actor) {
 	for _, k := range kinds {
 		i := slices.IndexFunc(a.Routes, func(r *ledger.Route) bool { return r.Key == k.key() })

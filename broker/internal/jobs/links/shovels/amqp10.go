@@ -9,12 +9,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
-// rewriter10 returns a function that changes each AMQP 1.0 message as the shovel's "dest-" keys say.
+// rewriter10 returns a function that changes each AMQP 1.0 message as the shovel's "dest-" keys say. s.sections10
+// holds the values that those keys set in three sections of the message.
 func (s *shovel) rewriter10(a *link.Attempt) func(*amqp10.Message) {
-	hop := s.hop(a)
+	hop := s.hop(a) // the fields that name this shovel and its cluster
 	return func(m *amqp10.Message) {
 		for name, text := range s.sections10.properties {
-			pumps.Properties10[name](m.Properties, text)
+			pumps.Properties10[name](m.Properties, text) // The map holds a setter for each property.
 		}
 		for name, text := range s.sections10.application {
 			m.ApplicationProperties[name] = text

@@ -62,12 +62,13 @@ func parseDeclaration(k *linkkeys.Reader) *declaration {
 		d.exchange, d.ifUnused = text("exchange"), k.Flag("if_unused")
 	default:
 		k.Fail("method should be one for queues or exchanges, such as queue.declare or queue.bind")
-		clear(k.Object) // Unknown fields would hide the problem.
+		clear(k.Object) // Otherwise the reader would report the unread keys instead of the wrong method.
 	}
 	return d
 }
 
-// send sends any method but queue.declare. An empty queue name stands for the channel's last declared queue.
+// send sends any method but queue.declare. The argument false in each call is no-wait. An empty queue name stands
+// for the channel's last declared queue.
 func (d *declaration) send(ch *amqp091.Channel) (err error) {
 	switch d.method {
 	case "exchange.declare":
@@ -113,8 +114,9 @@ func (names declaredQueues) declare(at *pumps.End, declarations []*declaration) 
 	return queue, nil
 }
 
-// declareQueue uses the server-named queue of an earlier attempt, if that still exists. Otherwise each
-// attempt would leave a queue behind, with its messages.
+// declareQueue sends a queue.declare, and notes the queue's name. If the declaration lets the server choose the
+// name, declareQueue reuses the queue of an earlier attempt, if that queue still exists. Otherwise each attempt
+// would leave a queue behind, with its messages.
 func (names declaredQueues) declareQueue(at *pumps.End, d *declaration) error {
 	if d.queue == "" && !d.exclusive && names[d] != "" {
 		if found, err := at.FindQueue(names[d]); found != nil || err != nil {
@@ -141,7 +143,8 @@ func (e *shovelEnd) ownDeclaration() (own *declaration) {
 	return own
 }
 
-// isTemporary reports whether a source's queue only collects messages while the shovel runs.
+// isTemporary reports whether a source's queue only collects messages while the shovel runs. That holds if the
+// source is an exchange, or if the shovel declares the queue as server-named, exclusive or auto-delete.
 func (e *shovelEnd) isTemporary() bool {
 	d := e.ownDeclaration()
 	return e.exchange != nil || (d != nil && (d.queue == "" || d.exclusive || d.autoDelete))

@@ -13,6 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 )
 
+// This file parses a shovel's definition. A linkkeys.Reader takes the keys out of the JSON object one by one, and
+// remembers the first problem. Its method Finish also refuses the keys that nobody has taken. So the parser takes
+// even the keys that have no effect here.
+
 // The values of src-protocol and dest-protocol.
 const (
 	protocol091   = "amqp091"
@@ -39,16 +43,17 @@ type shovel struct {
 	ackMode        pumps.AckMode
 	reconnectDelay time.Duration
 	prefetch       int
-	deleteAfter    int
+	deleteAfter    int           // the number of messages after which the shovel deletes itself, or a constant above
 	lifetime       time.Duration // after which the shovel deletes itself; 0 for never
 	consumerName   string
 	consumerArgs   amqp091.Table
 	revision       uint64 // of the parameter; see parameters.State.Revision
-	static         bool   // see static.go
+	static         bool   // defined in a broker's configuration: see static.go
 
 	addForwardHeaders, addTimestamp bool
 	overwrites                      []func(*amqp091.Publishing) // dest-publish-properties
-	sections10                      struct{ properties, application, annotations map[string]string }
+	// sections10 holds the values that the shovel sets in each message for a destination of AMQP 1.0.
+	sections10 struct{ properties, application, annotations map[string]string }
 }
 
 // shovelEnd holds the keys that the source and the destination have in common.
@@ -58,13 +63,13 @@ type shovelEnd struct {
 	queue         string
 	exchange, key *string // nil if absent; "" is the default exchange, and a valid routing key
 	queueArgs     amqp091.Table
-	predeclared   bool
+	predeclared   bool           // the shovel must not declare a missing queue
 	address       string         // AMQP 1.0 only
 	declarations  []*declaration // static shovels only
 }
 
-// parseShovel accepts RabbitMQ's keys, under both their current and their older names. The returned
-// shovel is never nil.
+// parseShovel accepts RabbitMQ's keys, under both their current and their older names. Only an administrator may use
+// URIs that name files. The returned shovel is never nil.
 func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {
 	s = &shovel{}
 	return s, s.parse(value, isAdministrator)
@@ -89,7 +94,8 @@ func (s *shovel) parse(value string, isAdministrator bool) (problem string) {
 	s.ackMode = pumps.AckModes[k.Choice("ack-mode", "on-confirm", "on-publish", "no-ack")]
 	s.parseReconnectDelay(k)
 	s.parseSource(k)
-	k.Flag("internal") // RabbitMQ protects such a shovel from deletion. Here the two keys have no effect.
+	// RabbitMQ protects an internal shovel from deletion. Here the next two keys have no effect.
+	k.Flag("internal")
 	k.Nested("internal_owner")
 	s.addForwardHeaders = k.Flag("dest-add-forward-headers", "add-forward-headers")
 	s.addTimestamp = k.Flag("dest-add-timestamp-header", "add-timestamp-header")

@@ -28,7 +28,7 @@ import (
 // can't skip any.
 
 const (
-	// PositionPrefix begins the names of the positions, which are hidden parameters beside the moves.
+	// PositionPrefix begins the names of the positions, which the topology stores as hidden parameters.
 	PositionPrefix = "mirrormq-position-"
 	// positionInterval is the shortest time between two commits of one shovel.
 	positionInterval = time.Second
@@ -40,11 +40,13 @@ const (
 
 // position says where a shovel goes on in a stream. Its JSON is a stored format. The zero value means none.
 type position struct {
-	// Stream names the vhost, the stream and the shovel's x-stream-offset. A position holds for no other.
+	// Stream names the vhost, the stream and the shovel's x-stream-offset. The position is valid only while all
+	// three stay the same.
 	Stream string `json:"stream"`
 	// Revision is the revision of the shovel's parameter.
 	Revision uint64 `json:"revision"`
-	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP can't ask for the next offset.
+	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP offers no way to ask a stream
+	// which offset its next message will get.
 	Since  int64 `json:"since,omitempty"`
 	Offset int64 `json:"offset"`
 	// Before is the checksum of the message before Offset, or 0. It tells the stream from a new one of the same name.
@@ -82,8 +84,8 @@ func ShovelsOf(s *topology.State, vhost, stream string) map[linkstate.LinkID]uin
 
 func streamPrefix(vhost, stream string) string { return fmt.Sprintf("%q %q ", vhost, stream) }
 
-// AppendDelete appends the ops that delete a parameter. A shovel's position goes with it, or a new shovel of
-// that name could skip messages. Only the first op's result counts.
+// AppendDelete appends the ops that delete a parameter. For a shovel, a second op deletes its position. Otherwise a
+// new shovel of that name could skip messages. The caller should check only the first op's result.
 func AppendDelete(dst []byte, p parameters.Parameter) []byte {
 	p.Value = ""
 	dst = topology.AppendPutParameter(dst, p)
@@ -93,7 +95,8 @@ func AppendDelete(dst []byte, p parameters.Parameter) []byte {
 	return topology.AppendPutParameter(dst, positionParameter(linkstate.LinkID{Vhost: p.Vhost, Name: p.Name}))
 }
 
-// forgetPosition is a shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
+// forgetPosition deletes the position of a deleted shovel. As the shovel's Spec.CleanUp, it also runs for a shovel
+// that was only changed, which keeps its position.
 func forgetPosition(ctx context.Context, a *link.Attempt) error {
 	old := positionParameter(a.ID)
 	var isLeftOver bool
@@ -143,7 +146,7 @@ type bookmark struct {
 	stream  string // see position.Stream
 	// isStream is false if the source may also be a queue. AMQP does not tell.
 	isStream bool
-	cursor   *pumps.StreamCursor
+	cursor   *pumps.StreamCursor // follows the offsets that the pump receives and acks
 
 	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
 	mu longlock.Mutex
@@ -151,7 +154,7 @@ type bookmark struct {
 	beforeFirst position
 }
 
-// newBookmark returns nil if the source is certainly no stream. The end is nil for AMQP 1.0.
+// newBookmark returns nil if the source is certainly no stream. The argument "from" is nil for a source of AMQP 1.0.
 func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
 	if from == nil || s.from.queue == "" {
 		return nil
@@ -168,7 +171,8 @@ func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
 	}
 	b.stream = s.streamAt(from)
 	b.cursor = &pumps.StreamCursor{Moved: make(chan struct{}, 1), OnStream: b.markStart}
-	// A filter leaves gaps too, and so do the offsets that RabbitMQ stores in a stream.
+	// Warn of skipped offsets only if they prove that messages were removed. A filter skips offsets too. So does a
+	// stream of RabbitMQ, which stores its consumers' positions between the messages.
 	if from.IsMirrorMQ() && s.consumerArgs["x-stream-filter"] == nil {
 		b.cursor.OnGap = b.warnOfGap
 	}
@@ -188,15 +192,17 @@ func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error 
 		err = transfer()
 		stop()
 	}
-	if errors.Is(err, pumps.ErrNoStream) { // With the position, each further attempt would fail too.
+	// The source is a queue. Drop the position, or the queue would refuse each further attempt's offset too.
+	if errors.Is(err, pumps.ErrNoStream) {
 		b.beforeFirst = position{}
 	}
 	b.store()
 	return err
 }
 
-// findStart decides where the attempt begins. A queue refuses a consumer's offset, so a source gets a position
-// only once it is known as a stream. For RabbitMQ, see also StreamCursor.recognize.
+// findStart decides where the attempt begins. A queue refuses a consumer's offset, so a source gets a position only
+// once it is known as a stream. A stream of RabbitMQ may be recognized only later, when it refuses the pump's first
+// consumer. The cursor then calls markStart.
 func (b *bookmark) findStart(ctx context.Context) error {
 	b.beforeFirst = b.load()
 	hasPosition := b.beforeFirst != position{}
@@ -228,8 +234,9 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	return nil
 }
 
-// tryOffset returns ErrNoStream if the source is a queue. Every release of MirrorMQ refuses the offset before
-// it delivers anything. Another broker's queue might ignore it, and would then count a delivery.
+// tryOffset starts a consumer with an offset, and returns ErrNoStream if the source is a queue. Use it only with
+// MirrorMQ, whose queues refuse the offset before they deliver anything, in every release. Another broker's queue
+// might ignore the offset, and would then count a delivery.
 func (b *bookmark) tryOffset() error {
 	ch, err := b.from.OpenChannel()
 	if err != nil {
@@ -266,9 +273,9 @@ func (b *bookmark) load() position {
 	return p
 }
 
-// checkOffset handles a stream that was deleted and declared again, and so counts from 0. The shovel would
-// skip its messages up to the old offset. So the message before the position must still be the same, unless
-// retention has removed it.
+// checkOffset handles a stream that was deleted and declared again, and so counts from 0. The shovel would skip its
+// messages up to the old offset. So the message before the position must still be the same, unless retention has
+// removed it. If that message differs or doesn't come, checkOffset resets the position to the offset 0.
 func (b *bookmark) checkOffset(ctx context.Context) error {
 	ch, err := b.from.OpenChannel()
 	if err != nil {
@@ -291,7 +298,8 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 			return nil
 		}
 	case <-time.After(reachTimeout):
-		if err := ch.Qos(1, 0, false); err != nil { // Only the silence of a living broker says anything.
+		// The silence shows that the message is missing only if the source's broker still answers. Qos tests that.
+		if err := ch.Qos(1, 0, false); err != nil {
 			return ch.Explain(err)
 		}
 	case <-ctx.Done():
@@ -371,8 +379,9 @@ func (b *bookmark) store() {
 	}
 }
 
-// opsToStore returns nil if there is nothing to store. A deleted shovel must not bring its position back. So
-// an update names the old value, and only the current revision stores a first position.
+// opsToStore returns nil if there is nothing to store. A deleted shovel must not bring its position back. So an
+// update is a compare-and-set. And a first position is stored only while the shovel's parameter has the revision
+// that this attempt runs.
 func (b *bookmark) opsToStore(s *topology.State, parameter parameters.Parameter) []byte {
 	id := b.attempt.ID
 	old := s.Parameters().Record(id.Vhost, parameter.Name)

@@ -58,14 +58,14 @@ type shovelRun struct {
 	// deleteNever, or deleteQueueLength while the queue's messages have not been counted yet.
 	left        int
 	began       time.Time
-	movesUserID bool     // see sender.movesUserID
+	movesUserID bool     // an AMQP 1.0 destination gets another user's user_id in a header, because it would refuse the property
 	position    position // in a stream, as the last attempt has left it
 
 	atSource, atDestination declaredQueues
 }
 
-// run makes one attempt. The count for src-delete-after and the shovel's age are kept across a reconnect,
-// but lost on a restart.
+// run makes one attempt. The count for src-delete-after and the shovel's age are kept across a reconnect, but lost
+// on a restart: a.Kept carries them from one attempt to the next.
 func (s *shovel) run(ctx context.Context, a *link.Attempt) error {
 	if *a.Kept == nil {
 		*a.Kept = &shovelRun{shovel: s, left: s.deleteAfter, began: time.Now(), atSource: declaredQueues{}, atDestination: declaredQueues{}}
@@ -96,9 +96,13 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	}
 	defer func() { to.Disconnect() }()
 	isTemporary := s.from.isTemporary()
+	// A temporary queue misses messages while the shovel is down, so the link is inexact. With any other queue the
+	// pump is cautious: if requeues count against a delivery limit, it takes only one message until the destination
+	// has stored one.
 	p.Inexact, p.Cautious = isTemporary, !isTemporary
 	p.OneExchange = s.to.queue != "" || s.to.exchange != nil
-	// A temporary queue must end with the destination, or it would fill the source's memory.
+	// Redial lets the pump reconnect a lost destination while the source stays connected. A shovel with a temporary
+	// queue ends its attempt instead, because that queue would meanwhile fill the source's memory.
 	if s.reconnectDelay > 0 && !isTemporary {
 		p.ReconnectDelay, p.Redial = s.reconnectDelay, func(ctx context.Context) (pumps.Destination, error) {
 			next, err := s.openDestination(ctx, a, p)
@@ -118,7 +122,7 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	}
 	p.Limit, p.Rewrite = max(s.left, 0), s.rewriter(a)
 	transfer := func() error { return p.Transfer(ctx, a, from, to) }
-	if b := s.newBookmark(a, p.From); b != nil {
+	if b := s.newBookmark(a, p.From); b != nil { // The source may be a stream: see position.go.
 		p.Cursor = b.cursor
 		err = b.keepDuring(ctx, transfer)
 	} else {
@@ -149,7 +153,8 @@ func (s *shovelRun) openDestination(ctx context.Context, a *link.Attempt, p *pum
 			return err
 		}
 		err = p.Redeclare()
-	} else if exchange := link.OrEmpty(s.to.exchange); exchange != "" && len(s.from.declarations) == 0 { // Those come later, and may declare it.
+	} else if exchange := link.OrEmpty(s.to.exchange); exchange != "" && len(s.from.declarations) == 0 {
+		// A source with declarations skips this check, because they are sent later and may declare the exchange.
 		err = p.To.RequireExchange(exchange)
 	}
 	if err == nil {
@@ -192,6 +197,7 @@ func (s *shovelRun) openSource(ctx context.Context, a *link.Attempt, p *pumps.Pu
 	return from, p.From.Close, err
 }
 
+// openSender connects a destination of AMQP 1.0.
 func (s *shovelRun) openSender(ctx context.Context, a *link.Attempt) (to pumps.Destination, err error) {
 	end, err := pumps.Dial10(ctx, a, s.to.uris, map[string]any{entry.LinkProperty: true})
 	if err != nil {
@@ -205,6 +211,7 @@ func (s *shovelRun) openSender(ctx context.Context, a *link.Attempt) (to pumps.D
 	return to, err
 }
 
+// openReceiver connects a source of AMQP 1.0.
 func (s *shovel) openReceiver(ctx context.Context, a *link.Attempt, p *pumps.Pump) (from pumps.Source, closeEnd func(), err error) {
 	end, err := pumps.Dial10(ctx, a, s.from.uris, nil)
 	if err != nil {

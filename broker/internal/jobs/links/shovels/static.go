@@ -28,7 +28,7 @@ import (
 // a broker without the file would delete the shovel.
 
 const (
-	// staticPrefix begins the names of the records, which are hidden parameters beside the positions.
+	// staticPrefix begins the names of the records, which the topology stores as hidden parameters.
 	staticPrefix = "mirrormq-static-"
 	// maxStaticShovel limits the JSON of a static shovel, in bytes.
 	maxStaticShovel = 64 << 10
@@ -95,7 +95,8 @@ func PlanStatic(s *topology.State) (specs []link.Spec) {
 	return specs
 }
 
-// forgetStaticPosition is a static shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
+// forgetStaticPosition deletes a static shovel's position in its source stream, once no record names the shovel. It
+// is the shovel's Spec.CleanUp. A shovel that was only changed keeps its position.
 func forgetStaticPosition(ctx context.Context, a *link.Attempt) error {
 	var exists bool
 	a.Config.Metadata.View(func(s *topology.State) {
@@ -113,9 +114,9 @@ type Configured struct {
 	Values map[string]string // by name
 }
 
-// Updates returns the ops that make this broker's records equal to its configuration, and that delete
-// the records of former members. The ops need no fence: if a late one deletes a member's record, that member
-// stores the record again.
+// Updates returns the ops that make this broker's records equal to its configuration, and that delete the records of
+// former members. The ops may safely be applied late: if a late op deletes a member's record, that member stores the
+// record again.
 func (c Configured) Updates(s *topology.State) (ops []byte) {
 	if !isMember(s, c.Broker) {
 		return nil
@@ -128,7 +129,9 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 		}
 		ops = AppendDelete(ops, r.parameter())
 		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
-		if !isConfigured && !isShared { // The shovel may not run anywhere, and then gets no clean-up.
+		// This was the shovel's last record, so delete its position too. forgetStaticPosition is not enough, because
+		// it is called only if some broker runs the shovel.
+		if !isConfigured && !isShared {
 			ops = topology.AppendSwapRecord(ops, s.Parameters().Record("", positionParameter(linkstate.LinkID{Name: r.Name}).Name), "")
 		}
 	}
