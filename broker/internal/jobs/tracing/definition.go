@@ -23,9 +23,10 @@ const (
 	day                                 = 24 * 3600
 	defaultFor, defaultKeep, maxSeconds = 3600, 2 * day, 365 * day
 	minBytes, defaultBytes, maxBytes    = 1 << 20, 1 << 30, 4 << 30
-	// segments is the number of parts in which a full stream is removed.
+	// segments is the number of segments in a full stream. Retention removes one segment at a time.
 	segments = 16
-	// maxRunning counts the whole cluster, because each trace needs memory. maxPerVhost includes the ended traces.
+	// maxRunning bounds the running traces of the whole cluster, because each needs memory. maxPerVhost bounds the
+	// traces of one vhost, including the ended ones.
 	maxRunning, maxPerVhost = 16, 32
 	// maxText bounds a name, a condition and a recorded header value, in bytes.
 	maxText = 255
@@ -35,11 +36,11 @@ const (
 type definition struct {
 	apitypes.Trace
 	Stream string `json:"stream"`
-	// Absent lists the brokers that were unreachable at the end. They can no longer report their gaps.
+	// Absent lists the brokers that were unreachable when the trace ended. They can no longer report their gaps.
 	Absent   []string `json:"absent,omitempty"`
-	Shortage shortage `json:"shortage,omitzero"`
+	Shortage shortage `json:"shortage,omitzero"` // the latest pause for lack of disk space
 
-	stored parameters.Parameter
+	stored parameters.Parameter // the parameter as it was read, for a compare-and-set
 }
 
 // definitions returns all traces, newest first.
@@ -47,7 +48,7 @@ func definitions(state *topology.State) (list []definition) {
 	for _, p := range state.Parameters().Traces() {
 		d := definition{stored: p}
 		if json.Unmarshal([]byte(p.Value), &d) != nil {
-			continue // Older releases let users store any component.
+			continue // Not a trace: older releases let users store parameters of any component.
 		}
 		d.Vhost, d.Name, d.Paused = p.Vhost, p.Name, d.Running && d.Shortage.lasts()
 		if strings.HasPrefix(d.Stream, traces.StreamPrefix) && check(d.Name, d.TraceRequest) == nil {
@@ -65,6 +66,7 @@ func (d *definition) value() string {
 	return string(text)
 }
 
+// queue returns the declaration of the trace's stream.
 func (d *definition) queue() topology.Queue {
 	segment := d.MaxBytes / segments
 	return topology.Queue{Vhost: d.Vhost, Name: d.Stream, Durable: true, Type: "stream", Arguments: amqp.Table{
@@ -153,13 +155,14 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if _, _, err := s.Metadata.Declarer.DeclareQueue(ctx, d.queue()); err != nil {
 		return fmt.Errorf("the trace has no stream yet, and may start later: %w", err)
 	}
-	// If the topology's leader has declared the stream first, our declare has not waited for the other brokers.
-	// An empty change does that.
+	// If the topology's leader has declared the stream first, our declare has not waited for the other brokers. An
+	// empty change waits for them.
 	_, err = s.Metadata.Change(ctx, nil)
 	return err
 }
 
-// define stores a new trace, and returns the trace that has its name afterwards.
+// define stores a new trace, and then looks its name up. After a concurrent request with the same name, the result
+// may be that request's trace.
 func (s *Service) define(ctx context.Context, t apitypes.Trace) (definition, error) {
 	if err := s.checkRoom(t.Vhost); err != nil {
 		return definition{}, err
@@ -226,7 +229,8 @@ func (s *Service) Delete(ctx context.Context, vhost, name string) error {
 	return s.update(ctx, vhost, name, func(*definition) (string, error) { return "", nil })
 }
 
-// update replaces the value of a trace's parameter by compare-and-set.
+// update replaces the value of a trace's parameter by compare-and-set. The function next returns the new value, or
+// "" to delete the trace. update tries again if the parameter has changed meanwhile.
 func (s *Service) update(ctx context.Context, vhost, name string, next func(*definition) (string, error)) error {
 	for {
 		d, err := s.find(vhost, name)

@@ -1,4 +1,7 @@
-// Package tracing runs the traces that users start, and tells the stories of their messages.
+// Package tracing runs the traces that users start, and tells the stories of their messages. A step is one thing
+// that has happened to a message, such as its publish, a delivery or an ack. A step's position is its offset in the
+// trace's stream. All steps of a message have the same fingerprint, a hash that equal messages share. A gap is a
+// period whose steps may be missing. A mark is a record in the stream that reports a gap instead of a step.
 //
 //	definition.go   a trace is a hidden parameter in the topology, which names a hidden stream
 //	service.go      each broker follows the definitions; the topology's leader ends and deletes those that are due
@@ -13,7 +16,7 @@
 //	space.go        pauses and trims traces before a disk alarm
 //	export.go       reads the steps for package spans
 //
-// A live trace is an ordinary one with a short life, which its follower extends. Only the leader's clock ends a
-// trace, so all brokers record for the same time. Each trace has a stream with a new name, so a late step or a late
-// deletion can't reach a later trace of the same name.
+// A live trace is an ordinary one with a short life, which the watching client keeps extending. Only the leader's
+// clock ends a trace, so all brokers record for the same time. Each trace has a stream with a new name, so a late
+// step or a late deletion can't reach a later trace of the same name.
 package tracing

@@ -11,18 +11,21 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The topology's leader sends the spans of a trace. It reads the steps from the stream, so no message waits for the
-// collector, and it can pair the steps of different brokers. The next leader continues at a stored offset.
+// The topology's leader turns a trace's steps into OpenTelemetry spans, and sends them to a collector. It reads the
+// steps from the stream, so no message waits for the collector, and it can pair the steps of different brokers. The
+// next leader continues at a stored offset.
 
 const (
-	exportReader = "otlp"
-	exportTime   = time.Second
-	// exportSteps bounds the steps that one round reads. While the collector is away, all later ones stay on disk.
+	exportReader = "otlp"      // the name under which the stream stores that offset
+	exportTime   = time.Second // the pause between two rounds, unless the export is behind
+	// exportSteps bounds the steps that one round reads. While the collector is unreachable, all later steps stay on
+	// disk.
 	exportSteps = 2000
 	// streamTime bounds a round's reading, and the storing of its offset.
 	streamTime = time.Minute
 )
 
+// beginExports starts a goroutine for each trace that asks for spans and has no export running.
 func (s *Service) beginExports(all []definition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,6 +58,7 @@ func (s *Service) export(d definition) {
 	}
 }
 
+// exporter feeds the steps of one trace to a maker, which pairs them into spans.
 type exporter struct {
 	*Service
 	maker *spans.Maker

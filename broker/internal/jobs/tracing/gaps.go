@@ -22,8 +22,9 @@ const (
 	maxGaps = 500
 	// maxStoryGaps bounds the gaps that one story lists.
 	maxStoryGaps = 5
-	// An unreachable broker can't report its own gap. So the topology's leader writes a mark of the kind leadLost, with
-	// this Detail. A record has no field for a second broker, so the field User carries the absent broker's name.
+	// An unreachable broker can't report its own gap. So the topology's leader writes a mark for it. That mark has
+	// the kind leadLost, which otherwise reports a lost lead of queues, and has this constant as its Detail. A
+	// record has no field for a second broker, so the field User carries the absent broker's name.
 	unreachable = "unreachable"
 )
 
@@ -80,11 +81,11 @@ func (all *gaps) finish(known []apitypes.TraceGap) {
 	for _, k := range known {
 		added := gap{TraceGap: k, since: cmp.Or(k.Time, time.Now()).Add(-gapReach)}
 		for i, g := range slices.Backward(*all) {
-			if g.Text == k.Text {
+			if g.Text == k.Text { // The text names both the broker and the cause.
 				added.since = g.since
 				*all = slices.Delete(*all, i, i+1)
 			}
-			if g.Broker == k.Broker {
+			if g.Broker == k.Broker { // Only the broker's latest gap can still last.
 				break
 			}
 		}
@@ -109,7 +110,7 @@ func (all gaps) list() []apitypes.TraceGap {
 func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 	byTime := func(a, b *record) int { return a.Time.Compare(b.Time) }
 	first, last := slices.MinFunc(p.steps, byTime).Time, slices.MaxFunc(p.steps, byTime).Time
-	hasStart, isComplete := p.steps[0].Queue == "", p.isComplete()
+	hasStart, isComplete := p.steps[0].Queue == "", p.isComplete() // A publish is a step without a queue.
 	for _, g := range all {
 		isBefore := hasStart && g.end().Add(clockSkew).Before(first)
 		isAfter := isComplete && g.since.After(last)

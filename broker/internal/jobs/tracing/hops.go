@@ -32,7 +32,9 @@ func (r *record) isRemoval() bool {
 	return r.Kind == traces.DeadLettered || r.Kind == traces.Discarded || r.Kind == traces.Refused || r.Kind == traces.WasMoved
 }
 
-// isDone reports whether the step ends the hop, with no further step of the queue.
+// isDone reports whether the step acks the message, so that no removal by the queue follows. A step of the kind
+// Withheld says that the broker has kept a delivery from its client. It is an ack if it has no reason, and otherwise
+// a rejection.
 func (r *record) isDone() bool {
 	return r.Kind == traces.Acked || (r.Kind == traces.Withheld && r.Reason == "")
 }

@@ -18,7 +18,7 @@ import (
 
 // path holds the steps of one message, in causal order.
 type path struct {
-	group    *group
+	group    *group // all steps that the search has found with the message's fingerprint
 	steps    []*record
 	open     []string // the queues that the message has entered, but not left
 	doubtful []string // the queues that may have stored it, although its publish has failed
@@ -34,7 +34,7 @@ type assembler struct{ hops []*hop }
 func assemblePaths(g *group) (paths []*path) {
 	var asm assembler
 	for _, r := range g.steps {
-		if r.Queue != "" {
+		if r.Queue != "" { // Only a publish and its refusal have no queue.
 			asm.add(r)
 		} else if p := refusedBy(r, paths); p != nil {
 			p.steps = append(p.steps, r)
@@ -72,7 +72,8 @@ func assemblePaths(g *group) (paths []*path) {
 func (p *path) isInHistory() bool { return p.steps[0].Reason == traces.InHistory }
 
 // markDoubtfulQueues corrects the path of a refused publish. A queue without any step may or may not have stored the
-// message, so it moves from open to doubtful. After a rollback it has stored nothing, and leaves both lists.
+// message, so it moves from open to doubtful. If the publisher's transaction was rolled back, that queue has stored
+// nothing, and leaves both lists.
 func (p *path) markDoubtfulQueues() {
 	p.open = slices.DeleteFunc(p.open, func(queue string) bool {
 		hasStep := slices.ContainsFunc(p.steps[1:], func(r *record) bool { return r.Queue == queue || slices.Contains(r.Queues, queue) })
@@ -151,7 +152,7 @@ func (asm *assembler) enter(p *path, queues []string) {
 		switch last := p.steps[len(p.steps)-1]; {
 		case len(last.Queues) > 0:
 			asm.enter(p, last.Queues)
-		case last.Reason == traces.Moved && len(asm.hops) > 0:
+		case last.Reason == traces.Moved && len(asm.hops) > 0: // The move's step names no target, so guess it.
 			asm.enter(p, []string{asm.firstQueue()})
 		case !last.isDone() && !last.isRemoval():
 			p.open = append(p.open, h.queue)

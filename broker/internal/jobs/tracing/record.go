@@ -30,11 +30,11 @@ import (
 //
 // A later release may append fields.
 
-// Marks are records that describe no message.
+// Marks are records that describe no message. They tell a search that steps may be missing.
 const (
-	gapReport     traces.Kind = "gap"   // only carries emit.GapHeader
+	gapReport     traces.Kind = "gap"   // its header emit.GapHeader counts the steps that the broker has dropped
 	brokerStarted traces.Kind = "start" // the broker's former process may have lost steps
-	leadLost      traces.Kind = "lead"  // see traces.Tap.LostLead
+	leadLost      traces.Kind = "lead"  // the broker has stopped leading a group, whose last steps may be missing
 )
 
 // maxHeaders bounds the recorded headers of a step, in bytes.
@@ -47,7 +47,7 @@ type record struct {
 	traces.Step
 	headers  []byte
 	position uint64
-	bytes    int // without the body
+	bytes    int // the encoded size up to the body
 }
 
 func textsOf(s *traces.Step) [13]*string {
@@ -78,7 +78,7 @@ func appendRecord(dst []byte, s *traces.Step) []byte {
 	return varint.AppendTexts(varint.AppendBytes(dst, s.Body), s.CorrelationID, s.Parent, s.Client)
 }
 
-// appendHeaders appends the headers as text, and says what it leaves out.
+// appendHeaders appends the headers as text, up to maxHeaders. A placeholder stands for the remaining headers.
 func appendHeaders(dst []byte, headers amqp.RawTable) []byte {
 	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
 		if len(dst) >= maxHeaders {
@@ -90,7 +90,8 @@ func appendHeaders(dst []byte, headers amqp.RawTable) []byte {
 	return dst
 }
 
-// headerText writes a table or a list as JSON. The argument alone is a table with only this field.
+// headerText returns a header's value as text: binary data in hexadecimal, and a table or a list as JSON. The
+// parameter "alone" is an encoded table that holds only this header.
 func headerText(field amqp.RawField, alone amqp.RawTable) []byte {
 	if len(field.Bytes) > maxText {
 		return fmt.Appendf(nil, "(%d bytes, not recorded)", len(field.Bytes))

@@ -12,13 +12,14 @@ import (
 // maxWaiting bounds the steps of one trace that wait for its stream, in bytes.
 const maxWaiting = 4 << 20
 
-// recorder is the traces.Sink of one trace. Each has its own publisher, so a busy trace can't make another drop steps.
+// recorder appends the steps that this broker observes to the stream of one trace. It implements traces.Sink. Each
+// recorder has its own publisher, so a busy trace can't make another drop steps.
 type recorder struct {
 	broker    string
 	to        emit.Destination
 	publisher *emit.Publisher
-	paused    atomic.Bool // see shortage
-	dropped   atomic.Bool // since the last call of reportGap
+	paused    atomic.Bool // a disk is short of space, so all steps are dropped: see space.go
+	dropped   atomic.Bool // a step was dropped since the last call of reportGap
 }
 
 func newRecorder(broker string, d *definition, c emit.Config) *recorder {
@@ -49,7 +50,8 @@ func (r *recorder) Missed(n uint64) { r.publisher.Skip(r.to, n) }
 // LostLead implements traces.Sink.
 func (r *recorder) LostLead() { r.mark(leadLost) }
 
-// reportGap stores the number of dropped steps. The next step would carry it, but there may be none.
+// reportGap writes a mark if steps were dropped. The publisher attaches the number of dropped steps to its next
+// record, and without the mark there might be no next record.
 func (r *recorder) reportGap() {
 	if r.dropped.Swap(false) {
 		r.mark(gapReport)
@@ -60,7 +62,8 @@ func (r *recorder) mark(kind traces.Kind) {
 	r.markWith(traces.Step{Kind: kind})
 }
 
-// markAbsent records a gap on behalf of an unreachable broker, which may never come back to report it.
+// markAbsent records a gap on behalf of an unreachable broker, which may never come back to report it. A record has
+// no field for a second broker, so User carries the absent broker's name.
 func (r *recorder) markAbsent(broker string) {
 	r.markWith(traces.Step{Kind: leadLost, Detail: unreachable, User: broker})
 }

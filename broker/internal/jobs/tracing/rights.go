@@ -11,12 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-// maxAnswers bounds the answers that a search remembers.
+// maxAnswers bounds the results of permission checks that a search remembers.
 const maxAnswers = 10_000
 
 // Viewer holds the rights of the user who searches.
 type Viewer struct {
-	// Check is login.Identity.Check.
+	// Check returns apitypes.ErrForbidden if the viewer lacks a permission. It is login.Identity.Check.
 	Check func(login.Question) error
 	// Owns reports whether the viewer may see a user's connections.
 	Owns func(user string) bool
@@ -28,7 +28,7 @@ type rights struct {
 	Viewer
 	vhost   string
 	answers map[login.Question]bool
-	err     error // a backend has not answered, so the search must fail
+	err     error // an authorization backend has not answered, so the search must fail
 }
 
 func (v *rights) mayRead(q login.Question) bool {
@@ -62,6 +62,8 @@ func (r *record) anyQueue(is func(name string) bool) bool {
 	return is(r.Queue) || slices.ContainsFunc(r.Queues, is)
 }
 
+// mayUseFirehose reports whether the viewer could get the message from the firehose, the exchange that offers a copy
+// of each publish.
 func (v *rights) mayUseFirehose(r *record) bool {
 	return v.mayBind(traces.FirehoseExchange, "publish."+r.Exchange)
 }

@@ -15,12 +15,13 @@ const (
 	recentSteps = 20_000
 	// stride is how many steps findMatches reads at a time.
 	stride = 10_000
-	// maxSteps and maxGroupBytes bound a group.
+	// maxSteps and maxGroupBytes bound the steps that a search keeps for one fingerprint: see group.
 	maxSteps, maxGroupBytes = 400, 128 << 10
 )
 
-// search reads a stream twice. First it goes backwards until it has matches for enough fingerprints. Then it
-// goes forwards, and collects all steps with these fingerprints. An index would cost each recorded step more.
+// search reads a stream twice. First it goes backwards until it has matches for enough fingerprints. Then it goes
+// forwards, and collects all steps with these fingerprints. There is no index, because it would make the recording
+// of each step more expensive.
 type search struct {
 	Query
 	rights rights
@@ -30,13 +31,14 @@ type search struct {
 	gaps   gaps
 	// known holds the gaps that have no record in the stream: see Service.knownGaps.
 	known []apitypes.TraceGap
-	// selectedID is the id that the trace follows, if the trace was started with AnyID.
+	// selectedID is the id that the trace follows, if the trace was started with AnyID. It may then be an id of a
+	// message or of an MQTT client.
 	selectedID string
 }
 
 // group holds the steps around the newest match of one fingerprint. They belong to one message, or to equal ones.
 type group struct {
-	match   uint64 // its position
+	match   uint64 // the position of that newest match
 	steps   []*record
 	bytes   int
 	omitted int
@@ -70,7 +72,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 		searched = paths[s.Count-1].match
 	}
 	if searched > s.From {
-		found.Before = &searched
+		found.Before = &searched // The next page of results continues there.
 	}
 	for _, p := range paths {
 		found.Stories = append(found.Stories, s.storyOf(p))
@@ -86,6 +88,7 @@ func (s *search) storyOf(p *path) apitypes.Story {
 		story.Gaps = story.Gaps[:maxStoryGaps]
 		story.Notes = append(story.Notes, fmt.Sprintf("Its steps may also be missing in %d of the later gaps.", more))
 	}
+	// If the selected id is none of the message's own ids, the trace has matched it by a client's id.
 	ids := p.steps[0].IDs()
 	ids.Client = nil
 	if s.selectedID != "" && !ids.Include(s.selectedID) {
@@ -141,7 +144,7 @@ func (s *search) findMatches() (uint64, error) {
 func (s *search) collect(position uint64, encoded []byte, dropped uint64) error {
 	fingerprint := fingerprintOf(encoded)
 	g := s.groups[fingerprint]
-	if g == nil && fingerprint != 0 && dropped == 0 {
+	if g == nil && fingerprint != 0 && dropped == 0 { // A mark has the fingerprint 0.
 		return nil
 	}
 	r := new(record)
@@ -178,8 +181,8 @@ func (g *group) add(r *record) {
 	g.bytes += r.bytes
 }
 
-// matchingPaths returns the paths whose newest match lies between searched and Query.Before, newest first. A path with
-// matches on several pages of results thus appears on only one.
+// matchingPaths returns the paths whose newest match lies between the position "searched" and Query.Before, newest
+// first. A path with matches on several pages of results thus appears on only one.
 func (s *search) matchingPaths(searched uint64) (paths []*path) {
 	for _, g := range s.groups {
 		for _, p := range assemblePaths(g) {

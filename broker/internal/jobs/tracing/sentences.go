@@ -43,9 +43,10 @@ func tell(p *path, viewer *rights, exists func(queue string) bool) apitypes.Stor
 	return story
 }
 
+// notesOf returns the remarks under a story: where the message may still be, and which steps the story lacks.
 func notesOf(p *path, viewer *rights, exists func(queue string) bool) (notes []string) {
 	var waiting, gone, hidden []string
-	for _, queue := range p.open {
+	for _, queue := range p.open { // the queues that the message has entered, but not left
 		switch {
 		case !viewer.mayReadQueue(queue):
 			hidden = append(hidden, queue)
@@ -177,7 +178,8 @@ func route(s *traces.Step) string {
 	return fmt.Sprintf("%s with the key %q", text, s.RoutingKey)
 }
 
-// named lists the first few names after their noun. more counts further names.
+// named returns a phrase such as `queues "a", "b" and 3 more`. The parameter "more" counts further names that the
+// list lacks.
 func named(noun string, names []string, more int) string {
 	const most = 10
 	if len(names) == 0 {

@@ -19,7 +19,7 @@ import (
 const (
 	// tickTime is how late a trace may end, and how late a gap or a full disk may be noticed.
 	tickTime = 250 * time.Millisecond
-	tidyTime = 5 * time.Second
+	tidyTime = 5 * time.Second // bounds one call of tidy or of guardDisk
 )
 
 // Config holds the parts of the broker that traces need.
@@ -28,7 +28,7 @@ type Config struct {
 	Broker   string // this broker's name
 	Metadata *metadata.Store
 	Bodies   *bodies.Source
-	Tap      *traces.Tap
+	Tap      *traces.Tap // passes the steps that this broker observes to the recorders
 	// Publishing configures the publisher of each trace.
 	Publishing emit.Config
 	// DiskRoom returns the bytes until this broker's disk alarm. FreeLog makes the log drop what it no longer needs.
@@ -49,7 +49,7 @@ type Service struct {
 		watches   []traces.Watch
 		absent    []string        // the brokers whose absence is marked
 		exports   map[string]bool // by stream: see export.go
-		ticking   bool
+		ticking   bool            // the goroutine of Service.run exists
 	}
 }
 
@@ -63,11 +63,12 @@ func (s *Service) Begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.mu.recorders {
-		r.mark(brokerStarted)
+		r.mark(brokerStarted) // The broker's former process may have lost steps.
 	}
 }
 
-// follow adapts the tap to the definitions. It runs on the topology's loop.
+// follow reads the definitions again, gives each running trace a recorder once its stream exists, and tells the tap
+// which steps each recorder wants. After Begin it runs on the topology's loop.
 func (s *Service) follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +86,7 @@ func (s *Service) follow() {
 			continue
 		}
 		recorders[d.Stream] = r
-		r.paused.Store(d.Shortage.lasts())
+		r.paused.Store(d.Shortage.lasts()) // A disk is short of space: see space.go.
 		if d.Running {
 			watches = append(watches, traces.Watch{Sink: r, Filter: traces.Filter{
 				Vhost: d.Vhost, MessageID: d.MessageID, AnyID: d.AnyID, Header: d.Header, Value: d.Value, RoutingKey: d.RoutingKey, Bodies: d.Bodies,
@@ -113,7 +114,7 @@ func (s *Service) run() {
 			return
 		}
 		err := s.guardDisk(&disk, all)
-		if s.Metadata.LeadingTerm() != 0 {
+		if s.Metadata.LeadingTerm() != 0 { // This broker leads the topology.
 			s.markAbsent(s.absent())
 			s.beginExports(all)
 			err = errors.Join(err, s.tidy(all, streams))

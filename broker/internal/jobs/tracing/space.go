@@ -68,8 +68,9 @@ func (s *Service) mayEnd(short shortage) bool {
 	return short.Broker == s.Broker || (s.Metadata.LeadingTerm() != 0 && !slices.Contains(s.Metadata.Cluster.Peers.Living(), short.Broker))
 }
 
-// giveUpSpace pauses a trace. If trims is set, it also removes the older half of the steps, or all of them if they fill
-// at most two segments. It leaves a trace below minBytes alone, because that would hardly help the disk.
+// giveUpSpace pauses a trace. If the flag "trims" is set, it also removes the older half of the steps, or all of
+// them if they fill at most two segments. It leaves a trace below minBytes alone, because that would hardly help the
+// disk.
 func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topology.Queue, trims bool) error {
 	group := s.Metadata.Gateways.Get(stream.Group)
 	info, err := group.Stream(ctx, stream.ID, "")

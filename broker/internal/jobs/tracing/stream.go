@@ -14,14 +14,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
+// This file connects a search to the stream in which a trace keeps its steps.
+
 // visitor takes one encoded record, and the number of steps that its broker has dropped before it.
 type visitor func(position uint64, encoded []byte, dropped uint64) error
 
-// scanner visits the records with from <= position < before, in order. It may skip those that lack one of the needles.
+// scanner visits the records with from <= position < before, in order. Needles are byte strings that each wanted
+// record contains. The scanner may skip a record that lacks one of them.
 type scanner func(from, before uint64, needles [][]byte, visit visitor) error
 
-// Search returns the stories of the newest messages that match. Their payloads are not encoded yet.
-// It may read the whole stream twice.
+// Search returns the stories of the newest messages that match. The payloads are raw bytes, which the caller must
+// encode. Search may read the whole stream twice.
 func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewer Viewer) (apitypes.Stories, error) {
 	if err := q.check(); err != nil {
 		return apitypes.Stories{}, err
@@ -52,6 +55,8 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 	return found, nil
 }
 
+// knownGaps returns the gaps that are known without reading the stream: unreachable brokers, and the trace's latest
+// pause for lack of disk space.
 func (s *Service) knownGaps(d definition) (known []apitypes.TraceGap) {
 	if d.Running {
 		d.Absent = s.absent()
@@ -78,7 +83,7 @@ func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner
 			if run, err = reader.Read(ctx, run); err != nil {
 				return err
 			}
-			if len(run) == 0 { // The steps up to there were removed meanwhile.
+			if len(run) == 0 { // The steps before reader.End were removed meanwhile.
 				from = max(from, reader.End())
 			}
 			for c, rest := chunks.Chunk(nil), run; len(rest) > 0 && from < before; from = c.Next() {
@@ -110,6 +115,7 @@ func containsAll(b []byte, needles [][]byte) bool {
 	return true
 }
 
+// droppedBefore returns how many steps a broker has dropped just before the record with these properties.
 func droppedBefore(p amqp.RawProperties) uint64 {
 	headers, _ := p.Headers()
 	field, found := headers.Lookup(emit.GapHeader)
