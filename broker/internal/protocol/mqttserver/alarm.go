@@ -14,7 +14,8 @@ import (
 // its will waited for the alarm's end, its new messages could overtake them. So they pass the alarm, within a budget:
 // a small rest of input when the client leaves (afterLeaving), and more when it reconnects (dropsAsReplaced).
 
-// blockedLeaveTime replaces leaveTime during an alarm. A blocked connection looks at its socket once a second.
+// blockedLeaveTime is how long a CONNECT waits during an alarm for the client's former connection to end by itself.
+// It is longer than the usual leaveTime, because a blocked connection looks at its socket only once a second.
 const blockedLeaveTime = 1500 * time.Millisecond
 
 var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers, and the broker takes no more wills until it ends")
@@ -22,7 +23,7 @@ var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers,
 // afterLeaving runs if the client hangs up while its input is still unread. It lets a small rest pass the alarm.
 func (c *connection) afterLeaving(ctx context.Context) {
 	rest, isAll := c.Rest()
-	c.spareWill(ctx, rest)
+	c.cancelWillEarly(ctx, rest)
 	if isAll && c.packetSize < transport.LargeInput && c.PassAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
 		c.ReadDuringAlarms(true)
 	}

@@ -9,13 +9,15 @@ import (
 
 // answer is a PUBACK or a PUBREC.
 type answer struct {
-	sequence uint64 // see inbound.sequences
+	sequence uint64 // the message's number at QoS 2 in a persistent session, and otherwise 0
 	retained uint32 // numbers the messages that the connection retains with tickets; 0 for others
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
 }
 
+// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has retained that message
+// before a queue refused it, so the connection must first withdraw it from the topology.
 func (a answer) needsWithdrawal() bool { return a.retained > 0 && a.reason == errNotStored.Reason }
 
 // answers holds each answer until its message has a confirm, and all earlier messages have their answers.
@@ -65,10 +67,12 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 	return c.wrap(dst, from)
 }
 
-// mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end,
-// so that the client sends the message again. The older versions have no refusal, and a message of QoS 2 must
-// keep its id. No client repeats a message after a refusal, and Paho's report it as a success. So only a full
-// queue justifies one, and a failure of the cluster doesn't.
+// mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end, so
+// that the client sends the message again.
+//
+// Only a PUBACK of MQTT 5 may refuse: older versions have no refusal, and a message of QoS 2 must keep its packet
+// id. No client repeats a refused message, and the Paho libraries even report it as a success. So only a full queue
+// justifies a refusal. A failure of the cluster, which HasFailedPublish reports, doesn't.
 func (c *connection) mayRefuse(ch *channel, a answer) bool {
 	return c.version == mqtt.V5 && a.kind == mqtt.KindPubAck && !ch.HasFailedPublish()
 }
@@ -90,7 +94,8 @@ func (s *answers) takeStored() (sequences []uint64) {
 	return sequences
 }
 
-// refusedOf returns the numbers of the refused ones among the oldest open ticket's messages.
+// refusedOf returns which of the given retained messages a queue has refused, by their numbers (answer.retained).
+// REQUIRES: the messages belong to the connection's oldest open ticket.
 func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
 	if len(retains) == 0 {
 		return nil

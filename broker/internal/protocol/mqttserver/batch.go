@@ -4,17 +4,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
-// batch collects the changes for which the packets of one read have asked, so that they share a commit.
+// batch collects the changes to the topology for which the packets of one read from the socket have asked, so that
+// the changes share a commit.
 type batch struct {
 	ops         []byte
 	parts       mqttstate.Parts // the parts of the session that have changed
 	retained    int64           // by how many bytes the ops grow the retained messages
 	retains     []pendingRetain // in the order of their ops
 	ticket      *ticket         // nil without retained messages
-	ticketBytes int64           // see openTicket.bytes
+	ticketBytes int64           // the size of the new retained messages, plus those that they replace
 	subscribed  int64           // by how many bytes the new subscriptions grow the session
 	messages    uint64          // the publishes that wait for the commit
-	catchesUp   bool            // commit even without a change
+	catchesUp   bool            // commit even without a change, to bring this broker's topology up to date
 	then        []func() error  // the work that must follow the commit, in order; it may point into the input
 }
 
@@ -22,7 +23,7 @@ type batch struct {
 type pendingRetain struct {
 	*mqttstate.Retained
 	then   int    // how much of batch.then belongs to earlier packets
-	number uint32 // see answer.retained
+	number uint32 // matches the message with its PUBACK or PUBREC: see answer.retained
 	id     uint16 // the packet id at QoS 2, and otherwise 0
 }
 
@@ -37,8 +38,8 @@ func (b *batch) inOrder(f func() error) error {
 	return nil
 }
 
-// limits picks the limits for the batch. Only new retained messages and new subscriptions have one. Other changes must
-// not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
+// limits picks the limits for the batch. Only new retained messages and new subscriptions are limited. Other changes
+// must not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
 func (b *batch) limits(all mqttstate.Limits) (limits mqttstate.Limits) {
 	if len(b.retains) > 0 {
 		limits.Retained = all.Retained
@@ -49,7 +50,9 @@ func (b *batch) limits(all mqttstate.Limits) (limits mqttstate.Limits) {
 	return limits
 }
 
-// dropRefused keeps only the given number of a batch's retained messages, and the work that precedes the next one.
+// dropRefused trims a batch after a limit has refused a part of it. It keeps the first "accepted" retained messages,
+// and returns the others. It drops the waiting work from the first refused message on. If the batch has new
+// subscriptions, it no longer saves the subscriptions.
 func (b *batch) dropRefused(accepted int) (refused []pendingRetain) {
 	if b.subscribed > 0 {
 		b.parts &^= mqttstate.SubscriptionsPart

@@ -13,6 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// A CONNECT claims the session of its client id. It first gives the present holder a moment to leave, and checks the
+// user's rights on the session's queues (claimCheck). Then it replaces the holder (takeover.go).
+
 var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 	"a session of release 0.4.0 has this id's queues, because its id differs only by CR or LF: end that session with a clean start")
 
@@ -20,12 +23,13 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 type predecessor struct {
 	mqttstate.Session                   // its ID is 0 if there is no session
 	names             [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
-	newNames          [2]string         // for a session that replaces it; they differ only for 0.4.0's ids with CR or LF
+	newNames          [2]string         // of a new session's queues; other names only if release 0.4.0 stored an id with CR or LF
 	own, shared       []*topology.Queue // the queues that exist
 }
 
 // claim makes the connection the holder of its session, and reports whether the former session goes on. It returns
-// the session as it was right after the change of its holder. It tries again while other holders get ahead of it.
+// the session as it was right after the change of its holder. It tries again if another holder takes the session
+// first. The parameter "mine" holds the login and the will of this CONNECT.
 func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanStart bool) (held *mqttstate.Session, present bool, err error) {
 	check := claimCheck{claimant: c, store: c.server.Store, changed: &c.server.changed, vhost: c.vhost, client: c.client, began: time.Now()}
 	for {
@@ -91,11 +95,12 @@ func (c *claimCheck) awaitPredecessor(ctx context.Context) (old predecessor, err
 	}
 }
 
+// timeToLeave returns how long a CONNECT waits for the present holder to give the session up by itself.
 func (p *predecessor) timeToLeave(alarm messaging.BlockState) time.Duration {
 	switch {
-	case p.Tidying:
+	case p.Tidying: // The steward is publishing the will, or ending the session.
 		return tidyTime
-	case p.Broker != "" && alarm != messaging.NoAlarm:
+	case p.Broker != "" && alarm != messaging.NoAlarm: // Broker is empty unless the session has a holder at work.
 		return blockedLeaveTime
 	case p.Broker != "":
 		return leaveTime
@@ -120,8 +125,8 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 	return old, nil
 }
 
-// mayTake checks the rights on all queues of a session. A CONNECT without a clean start needs them too,
-// because it sets the session's expiry.
+// mayTake checks the rights on all queues of a session. A clean start needs them because it deletes queues. Any
+// other CONNECT needs them too, because it sets the session's expiry.
 func (c *claimCheck) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
 		if err := c.claimant.Access().May(q.Name, users.Configure, users.Read); err != nil {

@@ -25,35 +25,36 @@ type connection struct {
 	server          *Server
 	vhost, client   string
 	queues          [2]string // the names of the session's queues: for QoS 0, and for the others
-	holder          uint64    // see mqttstate.Holder
-	origin          uint64    // see message.origin
+	holder          uint64    // the connection's id as its session's holder
+	origin          uint64    // the hash of the client id, which marks the client's own messages for No Local
 	mechanism       string
-	willUser        string // "" unless the topology has the user's rights
+	willUser        string // whose rights are checked when the will is due; "" unless the topology has them
 	form            mqttstate.KeyForm
-	hasOldKeys      bool // see mayQueueOtherForms
+	hasOldKeys      bool // the session's queues may hold routing keys of an earlier form
 	hasDisconnected bool // the client has sent DISCONNECT
-	isBridge        bool // see subscription.isNoLocal
+	isBridge        bool // the client is another broker's bridge: see subscription.isNoLocal
 	version         mqtt.Version
 	persistent      bool   // the session has queues, and saves its state
 	maxSize         uint32 // of a packet that the client takes
 
 	// The reader owns these fields.
-	expiry        uint32
-	channels      uint16 // the number of the latest channel
-	pauses        uint32 // see checkAfterPause
-	confirmed     *channel
+	expiry        uint32                   // the seconds for which the session outlasts the connection
+	channels      uint16                   // the number of the latest channel
+	pauses        uint32                   // the pauses of this process that checkAfterPause has handled
+	confirmed     *channel                 // publishes the client's messages of QoS 1 and 2
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters; changed under the sender's mutex, for describe
 	hub           *hub
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
-	key           []byte // see keyOf
+	key           []byte // the buffer of keyOf
 	aliases       topicAliases
 	inbound       inbound
 	batch         batch
 	tickets       openTickets
 	packetSize    int // of the packet that is next
 
-	matched   []*subscription // see hub.Take
+	// The hub owns these two fields, as scratch space of hub.Take.
+	matched   []*subscription
 	isOffered bool
 	answers   answers
 	sender    sender
@@ -89,7 +90,8 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	c.leaveSession(ctx)
 }
 
-// read handles packets. It returns nil if the connection ends in order.
+// read handles packets, and commits their changes whenever the input has no further whole packet. It returns an
+// error only if the wait for more input fails. It reports a packet's error itself.
 func (c *connection) read(ctx context.Context) error {
 	for {
 		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
@@ -112,7 +114,9 @@ func (c *connection) read(ctx context.Context) error {
 			err = failed
 		}
 		if err != nil {
-			c.tickets.await(c.Connection, 0) // The tickets would end with the connection, and the client would miss their answers.
+			// Wait until no ticket is open. The tickets would otherwise end with the connection, and the client
+			// would miss the answers to its retained messages.
+			c.tickets.await(c.Connection, 0)
 		}
 		if err == errDisconnect {
 			return nil
@@ -133,6 +137,7 @@ func (c *connection) isWithinPublish() bool {
 	return len(begun) > 0 && mqtt.AnnouncedKind(begun) == mqtt.KindPublish
 }
 
+// nextOf classifies a packet for Admit, which waits while the client must not be served.
 func nextOf(k mqtt.Kind) transport.Next {
 	switch k {
 	case mqtt.KindPublish:
@@ -189,7 +194,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 	c.expiry = min(expiry, c.server.MaxExpiry)
 	c.hasDisconnected = true
 	if s := c.server.Sessions.Session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
-		c.batch.parts |= mqttstate.WillPart
+		c.batch.parts |= mqttstate.WillPart // Saving this part deletes the will.
 	}
 	return errDisconnect
 }
@@ -198,7 +203,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 func (c *connection) commit(ctx context.Context) error {
 	b := c.batch
 	c.batch = batch{}
-	chores := c.sender.takeChores()
+	chores := c.sender.takeChores() // the acks and saves that the sender has left to the reader
 	chores.settle()
 	if chores.mustSave {
 		b.parts |= mqttstate.FlightsPart
@@ -219,7 +224,9 @@ func (c *connection) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	c.SetSettled(c.inbound.settled) // Not earlier: a client may send PUBREL before its message is published.
+	// Tell the queues which sequence numbers of QoS 2 they may forget. This must follow the publishes above, because
+	// a client may send PUBREL before its message is published.
+	c.SetSettled(c.inbound.settled)
 	return cmp.Or(c.sender.finish(ctx, chores), refusal)
 }
 
@@ -247,14 +254,14 @@ func (c *connection) report(err error) {
 	}
 }
 
-// channel is a consumer of one queue, or a way for the client's messages.
+// channel either consumes one queue, or publishes the client's messages.
 type channel struct {
 	*messaging.Channel
 	transport.Requests
 	conn  *connection
 	share atomic.Pointer[subscription] // nil unless the queue is a shared subscription's
 	qos   byte                         // the highest QoS of the queue's subscriptions
-	ids   idRange                      // of the queue's messages; guarded by the sender's mutex
+	ids   idRange                      // the packet ids for the queue's messages; guarded by the sender's mutex
 }
 
 // isOwnReliableQueue reports whether the channel consumes the session's own queue for QoS 1 and 2.

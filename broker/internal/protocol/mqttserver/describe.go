@@ -11,6 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// This file describes connections, wills and retained messages for operators.
+
 // login returns the user and address for the connection's session.
 func (c *connection) login() (l mqttstate.Login) {
 	_, l.User = c.ListedAs()
@@ -18,8 +20,8 @@ func (c *connection) login() (l mqttstate.Login) {
 	return l
 }
 
-// Connected describes the connections that this broker has for the given holders. Only the details include names
-// and filters.
+// Connected describes the connections that this broker has for the given holders. If the flag "details" is set, it
+// adds each connection's name and filters.
 func (s *Server) Connected(holders []uint64, details bool) map[uint64]apitypes.MQTTConnected {
 	found := make(map[uint64]apitypes.MQTTConnected, len(holders))
 	for _, id := range holders {
@@ -47,7 +49,8 @@ func (c *connection) describe(details bool) apitypes.MQTTConnected {
 	return d
 }
 
-// countUnqueued counts the waiting and the unacknowledged messages that no queue holds. REQUIRES: mu held.
+// countUnqueued counts the waiting and the unacknowledged messages that no queue holds: retained messages, and
+// messages from the hub. Only a delivery from a queue has a channel (ch). REQUIRES: mu held.
 func (s *sender) countUnqueued() (n uint64) {
 	for i := range s.mu.waiting {
 		if o := &s.mu.waiting[i]; o.message != nil && o.from.ch == nil {
@@ -55,6 +58,8 @@ func (s *sender) countUnqueued() (n uint64) {
 		}
 	}
 	for _, f := range s.mu.list {
+		// An orphan is a flight whose message a queue may deliver again. From awaitsComp on, the client has
+		// acknowledged the message.
 		isQueued := f.isOrphan || slices.ContainsFunc(f.sources, func(from source) bool { return from.ch != nil })
 		if f.isWritten && f.step < awaitsComp && !isQueued {
 			n++

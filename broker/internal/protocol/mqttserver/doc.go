@@ -1,7 +1,13 @@
-// Package mqttserver serves the clients of MQTT 3.1, 3.1.1 and 5, over TCP and over WebSocket. It owns the
-// meaning of their packets (docs/messaging/mqtt.md). Package transport has the sockets, package messaging moves the
-// messages and deletes the queues, and package mqttsessions changes the sessions, which all brokers hold. The job
-// mqttsteward looks after the sessions that have no connection.
+// Package mqttserver serves the clients of MQTT 3.1, 3.1.1 and 5, over TCP and over WebSocket. It owns the meaning
+// of their packets (docs/messaging/mqtt.md). Package transport has the sockets, package messaging moves the messages
+// and deletes the queues, and package mqttsessions changes the sessions, which all brokers hold. The job mqttsteward
+// looks after the sessions that have no connection.
+//
+// Each connection has a reader, the goroutine that handles the client's packets, and a sender, which holds the
+// messages for the client. A flight is a message of QoS 1 or 2 whose acknowledgements are not complete. The window
+// is the number of flights that a client accepts at a time. A uid is the random id of a message of QoS 2. The form
+// is the cluster's rule for turning a topic into a routing key. An alarm blocks publishers while memory or disk
+// space is low.
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go, batch.go
@@ -21,17 +27,19 @@
 //
 // # Queues
 //
-// All messages pass a topic exchange. A persistent session has RabbitMQ's durable queues, one for its
-// subscriptions of QoS 0 and one for the others. A shared subscription has one queue for all its members.
-// Clean sessions have none: each broker has one queue for all of them, the hub, and matches their filters itself.
-// Package mqttstate names the queues, and knows which of them a session has. Their x-expires waits for that session.
+// All messages pass a topic exchange. A persistent session has RabbitMQ's durable queues, one for its subscriptions
+// of QoS 0 and one for the others. A shared subscription has one queue for all its members. Clean sessions have
+// none: each broker has one queue for all of them, the hub, and matches their filters itself. Package mqttstate
+// names the queues, and knows which of them a session has. A queue's x-expires applies only while no session has the
+// queue.
 //
 // # The holder of a session
 //
-// CONNECT replaces the session's holder, on condition that the holder has not changed meanwhile. The
-// former holder's broker sees that change, and closes the former connection. All other changes of a session
-// need the holder's id, so a connection on a paused broker can't change it any more. The same holds for the
-// retained messages, the retained will and the bindings that a holder submits: see topology.AppendIfHolder.
+// The holder is the one connection, or steward, that may change a session. CONNECT replaces the session's holder, on
+// condition that the holder has not changed meanwhile. The former holder's broker sees that change, and closes the
+// former connection. All other changes of a session need the holder's id, so a connection on a paused broker can't
+// change it any more. The same holds for the retained messages, the retained will and the bindings that a holder
+// submits: see topology.AppendIfHolder.
 //
 // Queues know no holders. So after a pause of its process, a connection commits once before it publishes again,
 // and ends if it has lost its session. Only the publishes that it has submitted before can still arrive late.
@@ -59,5 +67,6 @@
 //	subscriptions   { filter | options | identifier }…
 //	flights         producer | last sequence | count | { id | sequence }… | { id | uid | step }…
 //
-// A message in a queue has its envelope in the header x-mqtt, unless AMQP's properties say all.
+// A message in a queue has its envelope in the header x-mqtt, unless its routing key and its AMQP properties
+// describe it completely.
 package mqttserver

@@ -8,6 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// A connection may have lost its session without knowing it, for example while its broker was paused. This file
+// keeps that connection from undoing the work of the client's newer connection.
+
 // errGivenUp refuses a CONNECT that has waited, perhaps at a paused broker, until its client went elsewhere.
 var errGivenUp = mqtt.Errorf(mqtt.Unavailable, "the client has left, and another connection has its client id")
 
@@ -35,7 +38,7 @@ func (c *connection) checkAfterPause(ctx context.Context) error {
 		return nil
 	}
 	c.pauses = pauses
-	c.batch.catchesUp = true
+	c.batch.catchesUp = true // Commit even without a change. The commit fails if the session is lost.
 	return c.commit(ctx)
 }
 

@@ -40,7 +40,7 @@ type flight struct {
 	id        uint16
 	step      step
 	isActive  bool // it counts towards the window
-	isSaved   bool // it is saved, or needs no save
+	isSaved   bool // the session in the topology has the flight, or need not have it
 	isWritten bool // the client may have its PUBLISH
 	isOrphan  bool // see orphanTime
 }
@@ -49,7 +49,7 @@ type flight struct {
 type flights struct {
 	list      []*flight // oldest first
 	active    int
-	lastSpare uint16    // see freeID
+	lastSpare uint16    // the packet id that freeID has last chosen from the spare ones
 	orphaned  time.Time // when orphanTime began; zero unless there may be orphans
 	chores    chores
 }
@@ -65,7 +65,7 @@ type chores struct {
 type settlement struct {
 	source
 	to  messaging.Outcome
-	why *traces.Step // nil if the client has answered
+	why *traces.Step // tells traces why the broker settles by itself; nil if the client has answered
 }
 
 func (c *chores) settle() {
@@ -100,7 +100,8 @@ func (f *flights) end(done *flight) {
 	}
 }
 
-// settleSoon asks the reader to settle a delivery. REQUIRES: mu held; so do the methods up to noteReceived.
+// settleSoon asks the reader to settle a delivery. Socket.Interrupt wakes the reader for its chores. REQUIRES: mu
+// held, here and in all methods down to noteReceived.
 func (s *sender) settleSoon(from source, why *traces.Step) {
 	if from.ch == nil {
 		return
@@ -137,8 +138,9 @@ func (s *sender) newFlight(o *outgoing) *flight {
 	return f
 }
 
-// isOnce reports whether a message comes from the session's own queue, and can be told from its copies.
-func (o *outgoing) isOnce() bool {
+// isRecognizable reports whether the sender can recognize a redelivery of the message: it has a uid, and comes from
+// the session's own queue for QoS 1 and 2.
+func (o *outgoing) isRecognizable() bool {
 	return o.uid != 0 && o.from.ch != nil && o.from.ch.isOwnReliableQueue()
 }
 
@@ -146,7 +148,7 @@ func (o *outgoing) isOnce() bool {
 // message to the same connection again if it had counted this broker as lost.
 func (s *sender) dropCopies(uid uint64) {
 	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
-		isCopy := o.message != nil && o.uid == uid && o.isOnce()
+		isCopy := o.message != nil && o.uid == uid && o.isRecognizable()
 		if isCopy {
 			s.uncount(&o)
 			s.settleSoon(o.from, withheldCopy)
@@ -158,7 +160,7 @@ func (s *sender) dropCopies(uid uint64) {
 
 // earlierFlightOf returns the flight that an earlier delivery of the same message has begun, or nil.
 func (s *sender) earlierFlightOf(o *outgoing) *flight {
-	if !o.isOnce() {
+	if !o.isRecognizable() {
 		return nil
 	}
 	if i := slices.IndexFunc(s.mu.list, func(f *flight) bool { return f.uid == o.uid }); i >= 0 {
@@ -168,6 +170,7 @@ func (s *sender) earlierFlightOf(o *outgoing) *flight {
 }
 
 // rejoin continues a flight with another delivery of its message. A new flight would give the client a second copy.
+// Setting o.message to nil keeps the delivery from being sent.
 func (s *sender) rejoin(o *outgoing, f *flight) {
 	switch {
 	case f.step != awaitsRec: // The client has the message. The flight stays an orphan, in case this ack is lost too.
@@ -188,9 +191,9 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 	}
 }
 
-// endOrphans stops waiting for the orphans' messages, once orphanTime has passed. It is called for a message that was
-// never delivered before. A queue redelivers older messages first, so no copy can follow, unless the queue is being
-// relocated.
+// endOrphans stops waiting for the orphans' messages, once orphanTime has passed. It is called for a message that
+// was never delivered before. A queue redelivers older messages first, so no copy can follow, unless the queue is
+// being relocated, which IsStillArriving reports.
 func (s *sender) endOrphans(h messaging.Handout) {
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
 		return
@@ -234,8 +237,8 @@ func (s *sender) acknowledge(k mqtt.Kind, id uint16, r mqtt.Reason) {
 	s.pump()
 }
 
-// advance takes a flight to its next step. It ignores a packet that doesn't fit the present one.
-// REQUIRES: mu held; so do the next two methods.
+// advance takes a flight to its next step. It ignores a packet that doesn't fit the present step. REQUIRES: mu held,
+// here and in the next two methods.
 func (s *sender) advance(f *flight, k mqtt.Kind, refused bool) {
 	switch k {
 	case mqtt.KindPubAck:

@@ -10,7 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// appendFlights encodes the unfinished exchanges of QoS 2, in both directions.
+// A persistent session saves its flights of QoS 2 in the topology, so that the client's next connection neither
+// loses nor duplicates their messages. The package's comment has the format. A restored flight to the client is
+// called an orphan: the new connection doesn't have its message, unless the queue delivers that message again.
+
+// appendFlights encodes the flights of QoS 2: first those from the client, then those to the client.
 func (c *connection) appendFlights(dst []byte) []byte {
 	numbers := func(all ...uint64) {
 		for _, n := range all {
@@ -25,6 +29,7 @@ func (c *connection) appendFlights(dst []byte) []byte {
 	c.sender.mu.Lock()
 	defer c.sender.mu.Unlock()
 	for _, f := range c.sender.mu.list {
+		// A flight that awaits a PUBACK has QoS 1, and is not saved.
 		if f.step != awaitsAck {
 			numbers(uint64(f.id), f.uid, uint64(f.step))
 		}
@@ -32,7 +37,7 @@ func (c *connection) appendFlights(dst []byte) []byte {
 	return dst
 }
 
-// parseFlights continues the exchanges that appendFlights has saved.
+// parseFlights restores the flights that appendFlights has saved.
 func (c *connection) parseFlights(b []byte) {
 	if len(b) == 0 {
 		return
@@ -40,7 +45,7 @@ func (c *connection) parseFlights(b []byte) {
 	r := varint.NewReader(b)
 	c.inbound.producer = r.Uvarint()
 	c.inbound.last = r.Uvarint()
-	for range r.Count(2) {
+	for range r.Count(2) { // Each pair takes at least 2 bytes.
 		id := uint16(r.Uvarint())
 		sequence := r.Uvarint()
 		base.Put(&c.inbound.sequences, id, sequence)
@@ -67,7 +72,7 @@ func (s *sender) adopt(orphans []*flight) {
 	for _, f := range orphans {
 		neverComesAgain := f.uid == 0 // No queue holds a retained message.
 		if f.step == awaitsComp || neverComesAgain {
-			s.noteReceived(f)
+			s.noteReceived(f) // This makes the flight's PUBREL due.
 		}
 	}
 }

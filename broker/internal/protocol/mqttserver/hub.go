@@ -18,14 +18,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// exactBindings bounds a hub's share of the topology, however many clients it has. The hub binds this many patterns
-// exactly. It binds as many further ones by their first word, as "word.#". Beyond that, it binds "#".
+// exactBindings bounds a hub's share of the topology, however many clients it has. Up to this many bindings, the hub
+// binds each pattern as it is. Up to twice as many, it binds only a pattern's first word, as "word.#". Beyond that,
+// it binds "#".
 const exactBindings = 500
 
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")
 
-// hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and
-// lives while it has members. If it loses the queue, it disconnects them, so that none misses messages silently.
+// hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and lives
+// while it has members: the connections that subscribe through it. If it loses the queue, it disconnects them, so
+// that none misses messages silently.
 type hub struct {
 	server  *Server
 	vhost   string
@@ -35,7 +37,8 @@ type hub struct {
 	unused  chan struct{}        // the last member closes it
 	err     error                // why the hub has not started; set before ready is closed
 	members map[*connection]bool // guarded by the server's mutex
-	// The writer of the hub's connection owns these fields, and connection.matched and connection.isOffered.
+	// The goroutine that calls Take and Flush owns the next three fields, and also connection.matched and
+	// connection.isOffered.
 	touched []*connection // the members that subscribe to the current message
 	offered []*connection // the members that were offered a message since the last Flush
 	passed  int           // the bytes since the last Flush
@@ -189,7 +192,7 @@ func (h *hub) Take(d *messaging.Delivery) {
 func (h *hub) Flush() {
 	for _, c := range h.offered {
 		c.isOffered = false
-		c.sender.written(0)
+		c.sender.written(0) // Reporting 0 written bytes only makes the sender send.
 	}
 	clear(h.offered)
 	h.offered = h.offered[:0]
@@ -231,7 +234,8 @@ func (h *hub) add(ctx context.Context, s *subscription) error {
 
 func (h *hub) remove(ctx context.Context, s *subscription) { h.unbind(ctx, h.forget(s)) }
 
-// forget ends a subscription's messages. It returns the binding, or nil if that is still in use.
+// forget stops passing messages to a subscription. It returns the subscription's binding, or nil if other
+// subscriptions still use that binding.
 func (h *hub) forget(s *subscription) *hubBinding {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -262,12 +266,14 @@ func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 			if err == nil {
 				err = h.change(ctx, topology.AppendUnbind, b)
 			}
-			h.isUnused(b, true)
+			h.isUnused(b, true) // Forget the binding, unless it has found a user during the change.
 		}
 		b.changing.Unlock()
 	}
 }
 
+// isUnused reports whether the hub lists a binding that no subscription uses. If so, and thenDelete is set, it
+// deletes the binding from the hub's map.
 func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -7,19 +7,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased.
-// A client of an older version can't know it, and may have maxOldInbound. That is the window in which a
-// group recognizes a producer's repeated message.
+// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased. A client
+// before MQTT 5 can't learn that limit, so it may leave maxOldInbound messages unreleased. A group recognizes a
+// producer's repeated message only within that many sequence numbers.
 const maxInbound, maxOldInbound = 1024, 8192
 
-// inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL.
+// inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL. A persistent session publishes them as an
+// idempotent producer: each message has a sequence number, by which its queues drop a repeat. A message is in doubt
+// until its queues have confirmed it.
 type inbound struct {
-	producer, last uint64            // the name and the latest number under which they are published
+	producer, last uint64            // the producer's random id, and its latest sequence number
 	settled        uint64            // no message up to this number is in doubt
 	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
 }
 
-// receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session does not last.
+// receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session is not persistent.
 func (in *inbound) receive(id uint16, version mqtt.Version, persistent bool) (sequence uint64, err error) {
 	most := maxOldInbound
 	if version == mqtt.V5 {

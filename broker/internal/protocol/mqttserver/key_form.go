@@ -26,7 +26,7 @@ func (s *Server) topicKeys() (k topology.TopicKeys) {
 	return k
 }
 
-// wantedForm returns a form as this broker's settings change it.
+// wantedForm applies this broker's settings to a form. A setting that is absent leaves its flag as it is.
 func (s *Server) wantedForm(form mqttstate.KeyForm) mqttstate.KeyForm {
 	set := func(flag mqttstate.KeyForm, on bool) {
 		form &^= flag
@@ -55,7 +55,8 @@ func (s *Server) setForm(ctx context.Context) error {
 	if s.isFormSet.Load() {
 		return nil
 	}
-	if err := s.Sessions.Record(ctx, nil); err != nil { // This broker must know the latest form.
+	// An empty commit brings this broker's topology up to date, so that it has the latest form.
+	if err := s.Sessions.Record(ctx, nil); err != nil {
 		return err
 	}
 	s.settingForm.Lock()
@@ -103,7 +104,9 @@ func (s *Server) mayQueueOtherForms(k topology.TopicKeys) bool {
 	return k.Changed != 0 && time.Since(time.UnixMilli(k.Changed)) < time.Duration(s.MaxExpiry)*time.Second+drainTime
 }
 
-// presentKey converts the key of a message from before a change of the form, so that the message keeps its topic.
+// presentKey returns a delivery's routing key in the present form. A message that was queued before a change of the
+// form has an outdated key. If any form turns the topic in its envelope into that key, presentKey converts the topic
+// anew.
 func (c *connection) presentKey(d *messaging.Delivery) []byte {
 	headers, _ := d.Properties.Headers()
 	envelope, found := headers.Lookup(envelopeHeader)

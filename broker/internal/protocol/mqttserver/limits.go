@@ -8,10 +8,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Each limit is checked twice. The check before the commit keeps a hopeless change out of the log, and can refuse a
-// single filter. It can't see the changes that are on their way, so the submission also carries the limit.
+// Every broker holds all sessions and retained messages, so their sizes are limited. Each limit is checked twice.
+// The check before the commit keeps a hopeless change out of the log, and can refuse a single filter. It can't see
+// the changes that are on their way, so the submission also carries the limit.
 
-// maxSubscriptionSize is at least the size of a subscription's queue and binding, in bytes.
+// maxSubscriptionSize is an upper bound for the size of a subscription's queue and binding in the topology, in
+// bytes.
 const maxSubscriptionSize = 4 << 10
 
 // quota checks before a commit whether a change fits the limits on replicated state. It is safe for concurrent use.
@@ -27,7 +29,8 @@ func (q quota) checkLimit(check func(*topology.State, mqttstate.Limits) topology
 	return mqttsessions.RefusalOf(result)
 }
 
-// growthBy returns by how many bytes a message grows the retained ones. It fails unless that fits beside more bytes.
+// growthBy returns by how many bytes the retained messages grow if r is stored. It fails if that growth exceeds
+// their limit. The parameter "more" is the growth that the caller has planned already, but not yet committed.
 func (q quota) growthBy(vhost string, r *mqttstate.Retained, more int64) (growth int64, err error) {
 	err = q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		growth = t.MQTT().Of(vhost).RetainedGrowth(r)
@@ -46,7 +49,9 @@ func (q quota) checkRoom(persistent bool, growth int64) error {
 	})
 }
 
-// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue.
+// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue. The reserve is a
+// margin above the limit. It keeps unused persistent sessions from locking out a clean session that shares a
+// subscription.
 func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) error {
 	return q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		switch {
@@ -61,7 +66,7 @@ func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) erro
 
 // admitSubscription reports whether a new subscription fits. If so, it counts the subscription in the batch.
 func (c *connection) admitSubscription(s *subscription) bool {
-	if !c.persistent && !s.isShared {
+	if !c.persistent && !s.isShared { // The session doesn't store this subscription.
 		return true
 	}
 	growth := c.batch.subscribed + int64(len(appendSubscription(nil, s)))
@@ -88,9 +93,11 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	}
 	refusal, err = err, nil
 	if b.ticket != nil {
-		accepted -= ticketOps
+		accepted -= ticketOps // The ticket's ops come first. Each further op retains one message.
 	}
-	for _, r := range b.dropRefused(accepted) { // A repeated PUBLISH with a known id would be acknowledged, but not retained.
+	// Free the packet ids of the refused messages. A repeated PUBLISH with a known id would be acknowledged, but not
+	// retained.
+	for _, r := range b.dropRefused(accepted) {
 		c.inbound.forget(r.id)
 	}
 	if b.parts != 0 {

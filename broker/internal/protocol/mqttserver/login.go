@@ -23,7 +23,8 @@ import (
 const (
 	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
 	maxConnect = 64 << 10
-	// These are Heartbeat.In and Heartbeat.MaxSilence for each second of the keep-alive.
+	// The client's keep-alive, in seconds, is multiplied by these values. The first gives the interval at which the
+	// broker expects input. The second gives the silence after which it ends the connection.
 	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
 
@@ -70,7 +71,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	}
 	keys := c.server.topicKeys()
 	c.form, c.hasOldKeys = keys.Form, c.server.mayQueueOtherForms(keys)
-	if !identity.HasOwnRights() {
+	if !identity.HasOwnRights() { // The topology has the user's rights, so they can be checked again for the will.
 		c.willUser = identity.Name
 	}
 	client := messaging.Client{
@@ -98,7 +99,9 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	case c.client == "":
 		c.client = rand.Text()
 	}
-	c.isBridge = p.IsBridge && c.version < mqtt.V5 // Version 5 has options for the same purpose.
+	// A bridge is another broker, which must not get its own messages back. In MQTT 5 it asks for that with the
+	// option No Local instead. The origin marks a client's own messages, and is never 0 if it is set.
+	c.isBridge = p.IsBridge && c.version < mqtt.V5
 	c.sendsOrigin = c.isBridge
 	if c.version == mqtt.V5 || c.isBridge {
 		c.origin = topology.StableHash([]byte(c.client)) | 1
@@ -113,7 +116,9 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		c.Heartbeat.In = time.Duration(p.KeepAlive) * keepAliveShare
 		c.Heartbeat.MaxSilence = time.Duration(p.KeepAlive) * silenceShare
 	}
-	c.Heartbeat.PausesWhileStalled = true // mqtt.js postpones its PINGREQ at each PINGRESP: see peer.AppendHeartbeat.
+	// While the broker doesn't read, it sends PINGRESP unasked. mqtt.js postpones its PINGREQ at each PINGRESP, so
+	// its silence must not count then.
+	c.Heartbeat.PausesWhileStalled = true
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
 	return nil
 }
@@ -150,7 +155,8 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	return identity, nil
 }
 
-// isWholeName reports whether a user name with colons, such as a MAC address, begins with no vhost.
+// isWholeName reports whether a login with colons is a plain user name, such as a MAC address, and not "vhost:user".
+// The prefix is the part before the last colon.
 func (s *Server) isWholeName(name, prefix string) (is bool) {
 	s.Store.View(func(t *topology.State) {
 		_, isVhost := t.Vhost(prefix)
@@ -159,7 +165,8 @@ func (s *Server) isWholeName(name, prefix string) (is bool) {
 	return is || s.IgnoresColons
 }
 
-// mapped looks a key up in a global parameter that maps keys to vhosts.
+// mapped looks a key up in a global parameter that maps keys to vhosts. It returns the argument "missing" if the key
+// has no vhost.
 func (s *Server) mapped(parameter, key, missing string) string {
 	var value string
 	s.Store.View(func(t *topology.State) { value = t.Parameters().Global(parameter) })
@@ -176,7 +183,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 	if err != nil {
 		return err
 	}
-	c.Plain = plain.Channel
+	c.Plain = plain.Channel // the channel without confirms, for publishes of QoS 0
 	present, err := c.takeSession(ctx, p)
 	if err != nil {
 		return err
@@ -199,7 +206,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 	return nil
 }
 
-// sharedLabel stands in the metrics for the hubs and the wills, which serve all versions.
+// sharedLabel is the protocol under which the metrics count the hubs and the wills, which serve all versions.
 const sharedLabel = figures.LabelMQTT311
 
 func labelOf(version mqtt.Version) string {

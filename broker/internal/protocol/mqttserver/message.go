@@ -15,6 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// Queues store messages with the properties of AMQP 0-9-1. This file converts an MQTT message to that form and back.
+// The fields that AMQP can't express travel in one header, the envelope. The package's comment has its format.
+
 // The headers of a message in a queue. All but the first are RabbitMQ's, or those of an idempotent producer.
 const (
 	envelopeHeader, responseHeader, correlationHeader = convert.HeaderMQTT, convert.HeaderResponseTopic, convert.HeaderCorrelation
@@ -30,7 +33,7 @@ type message struct {
 	kept           *messaging.Body // stands for the payload of a large message from a queue
 	properties     mqtt.Properties // see Properties.Content
 	uid            uint64          // random for QoS 2, and otherwise 0
-	origin         uint64          // the hash of the sender's client id, if the sender has asked for No Local
+	origin         uint64          // the hash of the publisher's client id, or 0; the option No Local compares it
 	born           int64           // in Unix milliseconds, if expires is set
 	lifetime       uint32          // in seconds
 	qos            byte
@@ -68,7 +71,8 @@ func parseMessage(b []byte) *message {
 	return m
 }
 
-// retained returns the message as the retained one of its key. Without a payload, that deletes the former.
+// retained converts the message to the record that the topology retains under its routing key. A message without a
+// payload gives an empty record, which deletes the key's retained message.
 func (m *message) retained(form mqttstate.KeyForm) *mqttstate.Retained {
 	r := &mqttstate.Retained{Key: string(form.AppendKey(nil, m.topic))}
 	if len(m.payload) > 0 {
@@ -83,7 +87,8 @@ func (m *message) retained(form mqttstate.KeyForm) *mqttstate.Retained {
 // plainProperties are the properties of most messages, by their QoS.
 var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
 
-// encodeProperties returns the message's properties for AMQP. The sequence is 0 unless its sender is idempotent.
+// encodeProperties returns the message's properties for AMQP. The sequence is 0 unless the message is published by
+// an idempotent producer.
 func (m *message) encodeProperties(form mqttstate.KeyForm, producer, sequence uint64) amqp.RawProperties {
 	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && !hasDot(m.topic) {
 		return plainProperties[m.qos]
@@ -114,15 +119,17 @@ func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 		case id == mqtt.ResponseTopic:
 			p.Headers[responseHeader] = string(form.AppendKey(nil, v.Data))
 		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
-		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC": // These would be refused as texts.
+		// A user property is always a text. The broker interprets these four headers, and would refuse the message
+		// if it got them as texts.
+		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC":
 			p.Headers[name] = string(v.Data)
 		}
 	}
 	return p
 }
 
-// messageOf copies a delivery. An envelope counts only if it fits the routing key, so that a message that an
-// AMQP client has passed on has the topic that its rights allowed.
+// messageOf copies a delivery into a message. It ignores an envelope whose topic doesn't fit the routing key. An
+// AMQP client can publish any envelope, and its permissions were checked only for the routing key.
 func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	headers, _ := d.Properties.Headers()
 	if envelope, found := headers.Lookup(envelopeHeader); found {
@@ -161,7 +168,7 @@ func (m *message) payloadSize() int {
 	return len(m.payload)
 }
 
-// isPlain reports whether all clients accept a text. Those on mosquitto's library disconnect at a control
+// isPlain reports whether all clients accept a text. Clients that use mosquitto's library disconnect at a control
 // character, such as the newline in a stack trace, and would then get the same message again.
 func isPlain(b []byte) bool { return mqtt.IsText(b) && !bytes.ContainsFunc(b, unicode.IsControl) }
 

@@ -35,7 +35,7 @@ const (
 type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64
-	messages uint32 // see nextNumber
+	messages uint32 // the number of the latest retained message: see nextNumber
 	// A withdrawal finds its retained message by the content, so it could also remove an equal message of a later ticket.
 	// To make the two differ, each carries its ticket's stamp as its uid. No two open tickets have the same stamp.
 	stamp uint64
@@ -57,13 +57,15 @@ func (t openTicket) isFinished() bool {
 	}
 }
 
-// nextNumber numbers a retained message, so that a refusal can be matched with it. It skips 0: see answer.retained.
+// nextNumber numbers a retained message, so that a refusal can be matched with it. It skips 0, which stands for a
+// message that is not retained.
 func (o *openTickets) nextNumber() uint32 {
 	o.messages = o.messages%math.MaxUint32 + 1
 	return o.messages
 }
 
-// begin waits while too many tickets are open. It returns a batch's first ops, which end the finished tickets and begin t.
+// begin waits while too many tickets are open. It returns a batch's first ops, which end the finished tickets and
+// begin t. One op ends a ticket together with all earlier tickets of the connection.
 func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []byte) (ops []byte) {
 	o.await(reader, mqttstate.MaxTickets-1)
 	return append(topology.AppendEndTicket(t.appendFence(nil), o.finished.Swap(0)), beginOp...)
@@ -93,7 +95,7 @@ func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 	if err := c.runWaiting(b); err != nil {
 		return err
 	}
-	routed := c.Mark()
+	routed := c.Mark() // stands for all publishes of the connection so far
 	open := openTicket{finished: make(chan struct{}), bytes: b.ticketBytes}
 	earlier := o.list
 	o.list = append(o.list, open)
@@ -125,8 +127,9 @@ func (c *connection) finishTicket(ctx context.Context, t *ticket, retains []pend
 	c.tickets.finished.Store(t.number)
 }
 
-// end commits the end of a finished ticket, and retries after a failure. It stops if a later batch or ticket has
-// taken that over. It skips lingerTime if another writer waits for the ticket.
+// end commits the end of a finished ticket, and retries after a failure. It stops once o.finished has changed: then
+// a later batch ends this ticket, or the end of a later ticket includes it. It skips lingerTime if another writer
+// waits for the ticket.
 func (o *openTickets) end(ctx context.Context, t *ticket) {
 	pause := lingerTime
 	if t.ask((*mqttstate.Tickets).IsAwaited) {

@@ -15,15 +15,17 @@ type outgoing struct {
 	*message          // nil once the sender has decided not to send it
 	ids      []uint32 // the identifiers of the subscriptions
 	from     source
-	retained *retainedList // if set, the entry stands for that list, and has no message
-	flight   *flight       // nil for QoS 0, and until the message is admitted
+	retained *retainedList // if set, the entry stands for a long list of retained messages, and has no message
+	flight   *flight       // nil for QoS 0, and until the window has room for the message
 	size     int
-	place    uint64 // in its queue, from which its packet id follows; 0 unless it comes from a queue
+	place    uint64 // the message's place in its queue, which gives its packet id; 0 without a queue
 	qos      byte   // of this copy; message.qos is the publisher's
 	retain   bool   // of this copy; message.retain is the publisher's
 	dup      bool
 	isListed bool // the entry belongs to the retained messages with which a subscription begins
-	slashed  bool // the client gets the topic with slashes for dots, because only that form matches its filters
+	// slashed says that the client gets the topic with slashes for dots. The topics a.b and a/b can have the same
+	// routing key, so the filter a/b may get a message for a.b. The client must see a topic that matches its filter.
+	slashed bool
 }
 
 // source names a delivery from one of the connection's queues. It is zero for other messages.
@@ -108,8 +110,9 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	return p
 }
 
-// appendPublish appends a message, without a large payload. The first topics get aliases. A message of QoS 0 is
-// settled as soon as its payload is loaded, because no acknowledgement will come. REQUIRES: mu held.
+// appendPublish appends a message, without a large payload. Each new topic gets an alias, until the client's aliases
+// are used up. A message of QoS 0 is settled as soon as its payload is loaded, because no acknowledgement will come.
+// REQUIRES: mu held.
 func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	p := s.packetOf(o)
 	const aliasSize = 3 + 2 // the property, and what it may add to two lengths
@@ -125,13 +128,14 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	s.mu.properties = max(s.mu.properties, len(p.Properties))
 	if o.flight != nil {
 		o.flight.isWritten = true
-	} else if o.kept == nil {
+	} else if o.kept == nil { // The payload is loaded already. Otherwise writeLarge settles the message.
 		s.settleSoon(o.from, sentAtMostOnce)
 	}
 	return p.Append(dst, s.conn.version)
 }
 
-// writeLarge sends a message with a large payload. REQUIRES: mu held.
+// writeLarge sends a message with a large payload. REQUIRES: mu held. If o.kept is set, the payload is still in its
+// queue, and the connection loads it later.
 func (s *sender) writeLarge(o *outgoing) {
 	head, body := s.appendPublish(nil, o), o.kept
 	if body == nil {
@@ -149,7 +153,7 @@ func (s *sender) writeLarge(o *outgoing) {
 	s.uncount(o)
 }
 
-// settler returns a function that acks a delivery. It takes the mutex.
+// settler returns a function that acks a delivery. That function takes the sender's mutex.
 func (s *sender) settler(from source) func() {
 	return func() {
 		s.mu.Lock()

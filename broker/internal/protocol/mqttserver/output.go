@@ -13,6 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
+// Package messaging writes a connection's output, and calls two adapters to encode it as MQTT: peer for the events
+// of the connection, and sink for the events of one channel.
+
 // wrap makes the packets at dst[from:] a message of WebSocket, if the client speaks that.
 func (c *connection) wrap(dst []byte, from int) []byte {
 	if !c.IsWeb() || len(dst) == from {
@@ -41,7 +44,7 @@ func (c *connection) fail(e *mqtt.Error) {
 	c.Fail(amqp.NotAllowed("MQTT client %q: %s", c.client, e.Text))
 }
 
-// reasonOf converts any error.
+// reasonOf converts any error to an error with a reason code of MQTT.
 func reasonOf(err error) *mqtt.Error {
 	if e, is := errors.AsType[*mqtt.Error](err); is {
 		return e
@@ -79,7 +82,8 @@ func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
 }
 
 // isOutage reports whether a CONNECT has failed because the broker or its cluster can't serve just now. The socket
-// then closes without CONNACK, as if the broker were down. mqtt.js never reconnects after a refusal with any code.
+// then closes without CONNACK, as if the broker were down. A CONNACK would do harm, because the library mqtt.js
+// never reconnects after a refusal, whatever its code.
 func isOutage(e *mqtt.Error) bool {
 	switch e.Reason {
 	case mqtt.Unavailable:
@@ -114,7 +118,8 @@ func (p peer) Describe(d *apitypes.Connection) {
 // keepAlive returns the client's keep-alive in seconds.
 func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAliveShare) }
 
-// AppendHeartbeat is called while the broker does not read. It answers the PINGREQ that may be waiting.
+// AppendHeartbeat is called while the broker does not read from the client. A PINGREQ may be waiting unread, so
+// AppendHeartbeat sends PINGRESP unasked, at most twice in each keep-alive.
 func (p peer) AppendHeartbeat(dst []byte) []byte {
 	now, keepAlive := time.Now().Unix(), p.c.keepAlive()
 	if !p.c.accepted.Load() || p.c.State() != messaging.Running || keepAlive == 0 || 2*(now-p.c.pinged.Load()) < keepAlive {
@@ -154,6 +159,7 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return dst
 }
 
+// AppendPiece skips a piece of a large body, because the sender writes the payload itself.
 func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 	return dst, min(len(rest), limit)
 }

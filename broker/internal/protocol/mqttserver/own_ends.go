@@ -12,7 +12,7 @@ var (
 	withheldOwn    = &traces.Step{Kind: traces.Withheld, Detail: "the client has published it, and has subscribed with No Local"}
 	withheldSystem = &traces.Step{Kind: traces.Withheld, Detail: "a filter that begins with a wildcard matches no topic that begins with $"}
 
-	// A dead-letter exchange gets these messages.
+	// For these causes the broker rejects the delivery, so the queue's dead-letter exchange gets the message.
 	withheldFor = [figures.MQTTDrops]*traces.Step{
 		figures.MQTTExpired:  {Kind: traces.Withheld, Reason: traces.WasRejected, Detail: "its expiry interval had passed"},
 		figures.MQTTTooLarge: {Kind: traces.Withheld, Reason: traces.WasRejected, Detail: "it exceeds the client's maximum packet size"},

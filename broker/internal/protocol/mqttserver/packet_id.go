@@ -17,19 +17,20 @@ import (
 //	8,192 to 36,860    the session's own queue
 //	36,861 to 65,529   the session's shared queues, in equal parts
 //
-// Brokers of consecutive releases must agree on these numbers. The spare ids come first, because release 0.4.0
-// counts each connection's ids from 1.
+// Brokers of consecutive releases must agree on these numbers. Release 0.4.0 counts each connection's ids from 1.
+// The spare ids come first, so that those low ids don't fall into a queue's range.
 const (
-	// spareIDs exceeds the number of a session's flights: see maxOrphans.
+	// spareIDs exceeds the number of flights that a session can have, so freeID always finds an id.
 	spareIDs  = 8191
 	queuedIDs = 28669
-	// maxSharedRanges keeps each range larger than the largest window. Further shared queues use the ranges
-	// again. Smaller ranges would do more harm than that, because their own ids would return too soon.
+	// maxSharedRanges keeps each range larger than the largest window. With more shared queues than that, several
+	// queues use the same range. Smaller ranges would do more harm, because each queue would repeat its ids too
+	// soon.
 	maxSharedRanges = 16
 )
 
-// idRange holds the packet ids of one queue. Its size is odd, so that the high bits of a message's id count too.
-// They hold its priority.
+// idRange holds the packet ids of one queue. A packet id is a message's place modulo the size. The size is odd, so
+// that the high bits of the place, which hold the message's priority, also change the result.
 type idRange struct{ first, size uint16 }
 
 var ownIDs = idRange{first: spareIDs + 1, size: queuedIDs}

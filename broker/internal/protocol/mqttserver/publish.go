@@ -15,13 +15,15 @@ import (
 // maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
 const maxRetained = 4 << 20
 
-// publish handles PUBLISH.
+// publish handles PUBLISH. It checks the message, notes its packet id at QoS 2, retains it if the client asks for
+// that, and routes it. If the connection's batch has changes for the topology, the routing waits for their commit.
 func (c *connection) publish(packet mqtt.Packet) error {
 	p, err := packet.Publish(c.version)
 	if err == nil {
 		err = c.aliases.resolve(&p, c.server.MaxAliases)
 	}
-	if err != nil || (p.QoS > 0 && c.State() != messaging.Running) { // The client misses the answer, and so knows.
+	// A closing connection drops a message of QoS 1 or 2. The client gets no answer, so it knows of the failure.
+	if err != nil || (p.QoS > 0 && c.State() != messaging.Running) {
 		return err
 	}
 	if c.dropsAsReplaced(&p) {
@@ -50,7 +52,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		if c.persistent {
 			c.batch.parts |= mqttstate.FlightsPart
 		}
-	} else if sequence == 0 {
+	} else if sequence == 0 { // A repeat of a message that must not be published again gets only its answer.
 		repeated := a
 		return c.batch.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
@@ -66,7 +68,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		}
 		return err
 	}
-	if c.batch.isEmpty() { // This saves the closure's memory.
+	if c.batch.isEmpty() { // inOrder would route at once too, but would allocate a closure.
 		return c.route(m.topic, properties, m.payload, m.retain, a)
 	}
 	c.batch.messages++
@@ -77,7 +79,9 @@ func (c *connection) publish(packet mqtt.Packet) error {
 // messageFrom returns the message of a packet. It points into the packet.
 func (c *connection) messageFrom(p *mqtt.Publish) message {
 	m := message{topic: p.Topic, payload: p.Payload, properties: p.Properties.Content(), qos: p.QoS, retain: p.Retain}
-	if c.sendsOrigin || p.Retain { // A later subscription can get a retained message.
+	// The origin keeps a message from its own publisher's subscriptions with No Local. A retained message always has
+	// it, because the publisher may subscribe later.
+	if c.sendsOrigin || p.Retain {
 		m.origin = c.origin
 	}
 	if v, found := p.Properties.Get(mqtt.MessageExpiry); found {
@@ -115,8 +119,9 @@ func (c *connection) propertiesFor(m *message, producer, sequence uint64) (amqp.
 	return p, nil
 }
 
-// release handles PUBREL. A persistent session repeats it if its connection has ended before PUBCOMP. That gets no
-// error, because mqtt.js would report the stored message as failed.
+// release handles PUBREL. The client of a persistent session repeats PUBREL if its connection has ended before
+// PUBCOMP. The packet id is then unknown, but the repeat gets no error, because the library mqtt.js would report the
+// stored message as failed.
 func (c *connection) release(id uint16) {
 	found := c.inbound.forget(id)
 	if found && c.persistent {
@@ -131,6 +136,7 @@ func (c *connection) release(id uint16) {
 
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
+	// The stamp makes the message differ from an equal one of another open ticket: see openTickets.stamp.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)
@@ -161,7 +167,8 @@ func (c *connection) retain(m *message, a *answer) error {
 	return nil
 }
 
-// route publishes a message to the exchange. Its confirm is the answer, if the packet has an id.
+// route publishes a message to the exchange. At QoS 1 and 2, where the packet has an id, the client gets the answer
+// once the queues have confirmed the message.
 func (c *connection) route(topic []byte, properties amqp.RawProperties, payload []byte, retained bool, a answer) (err error) {
 	ch := c.Plain
 	if a.id != 0 {
@@ -185,7 +192,9 @@ func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties a
 		return nil
 	}
 	err := ch.Publisher.BeginPublish(c.server.exchange, c.keyOf(topic), false)
-	if err == nil && hasDot(topic) && c.checkForm() != nil { // The key may have missed the converted bindings.
+	// The key of a topic with a dot depends on the form. If the form has just changed, the bindings are converted
+	// already, and this key may have missed them.
+	if err == nil && hasDot(topic) && c.checkForm() != nil {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return errFormChanged
 	}

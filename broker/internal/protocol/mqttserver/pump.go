@@ -25,7 +25,7 @@ import (
 // pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
 func (s *sender) pump() {
-	defer s.holdOutput()
+	defer s.holdOutput() // It reports the sender's memory to the broker's budget for output.
 	if s.mu.unwritten == 0 {
 		s.mu.properties = 0
 	}
@@ -50,7 +50,8 @@ func (s *sender) isSending() bool {
 	return !s.mu.paused && !s.mu.closed && s.conn.State() == messaging.Running
 }
 
-// admitOffered admits messages until one has to wait for room in the window, or a long list for the socket.
+// admitOffered admits messages until the window is full. An entry may stand for a long list of retained messages,
+// which takeStep unpacks a few at a time. Such a list waits while listStep admitted messages are still unwritten.
 func (s *sender) admitOffered() {
 	for s.mu.admitted < len(s.mu.waiting) {
 		next := &s.mu.waiting[s.mu.admitted]
@@ -95,8 +96,9 @@ func (s *sender) isReady(i int) bool {
 	return (f == nil || f.isSaved) && s.hasRoomFor(&s.mu.waiting[i])
 }
 
-// hasRoomFor reports whether the sender may copy a message's properties. If not, it calls pump later. A sender with
-// messages from a queue never waits, because they keep their room until they are written.
+// hasRoomFor reports whether the broker's budget for output lets the sender copy a message's properties. If not, it
+// arranges a later call of pump. A sender with messages from a queue never waits: those messages count against the
+// same budget until they are written.
 func (s *sender) hasRoomFor(o *outgoing) bool {
 	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 {
 		return true
@@ -107,7 +109,7 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	s.mu.stuck = time.Time{} // The wait is not the client's fault.
 	if !s.mu.retries {
 		s.mu.retries = true
-		s.conn.AfterRoomForHeaders(func() { // The hub can't wait for it.
+		s.conn.AfterRoomForHeaders(func() { // A callback, because the caller may be the hub, which must not block.
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.mu.retries = false
@@ -117,8 +119,8 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	return false
 }
 
-// holdProperties counts a message's properties before they are copied. The copy may wait for the garbage
-// collector, and thousands of senders would see the same room meanwhile.
+// holdProperties charges a message's properties to the budget before they are copied. The allocation may wait for
+// the garbage collector, and thousands of senders would otherwise count on the same free memory meanwhile.
 func (s *sender) holdProperties(o *outgoing) {
 	if o.message != nil && s.conn.version == mqtt.V5 && len(o.properties) > s.mu.properties {
 		s.mu.properties = len(o.properties)
@@ -162,8 +164,8 @@ func (s *sender) expectedOutput() int {
 	return min(contents+len(s.mu.waiting)*packetHead, s.mu.writeSize)
 }
 
-// removeWritten removes the first n messages from the list. An idle sender gives a long list to spareLists, so
-// that many idle clients hold no memory.
+// removeWritten removes the first n messages from the list. If none remains, it gives a grown slice to the pool
+// spareLists, so that many idle clients hold no memory.
 func (s *sender) removeWritten(n int) {
 	clear(s.mu.waiting[:n])
 	s.mu.admitted -= n

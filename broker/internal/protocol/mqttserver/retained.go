@@ -14,7 +14,8 @@ import (
 const (
 	// longList is the number of retained messages beyond which a filter's list waits in one place.
 	longList = 16
-	// maxCounted bounds the messages of one list that count towards maxWaiting.
+	// maxCounted bounds the messages of one list that count towards maxWaiting, the limit on the bytes that wait for
+	// a client.
 	maxCounted = 256
 	// listStep is how many messages a sender takes from a long list at a time.
 	listStep = 64
@@ -54,7 +55,7 @@ func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq
 			if m == nil {
 				continue
 			}
-			m.uid = 0 // This copy is not the one that a queue may hold.
+			m.uid = 0 // Otherwise the sender would take the same message from a queue for a redelivery of this copy.
 			o, wanted := outgoingFor(m, matched)
 			o.isListed = true
 			o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
@@ -73,8 +74,9 @@ func sizeOf(list []outgoing) (size int) {
 	return size
 }
 
-// takeStep puts the next messages of a long list before it, and removes a list that has ended.
-// REQUIRES: the sender's mutex is held, and the list is the first waiting message that is not admitted.
+// takeStep moves up to listStep messages out of a long list, into the waiting messages just before the list's entry.
+// It removes that entry once the list is empty. REQUIRES: the sender's mutex is held, and the list's entry is
+// s.mu.waiting[s.mu.admitted], the next one to enter the window.
 func (s *sender) takeStep(l *retainedList) {
 	if l.next == nil {
 		l.next, l.stop = iter.Pull(l.all)

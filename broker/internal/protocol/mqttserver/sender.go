@@ -38,15 +38,15 @@ type sender struct {
 	mu         struct {
 		sync.Mutex
 		waiting    []outgoing
-		admitted   int       // the length of the admitted beginning of waiting
+		admitted   int       // how many of the first waiting messages have entered the window: see pump.go
 		bytes      int       // the sizes of the waiting messages
 		queued     int       // the part of those bytes that comes from queues
-		listed     int       // the part for retained messages, which must not displace their own updates
+		listed     int       // the part for retained messages; maxWaitingQoS0 ignores it, or their updates would be dropped
 		unwritten  int       // the bytes of packets that wait for the socket
 		writeSize  int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
 		properties int       // the size of the largest properties among the unwritten packets
 		retries    bool      // a timer will call pump
-		held       int       // see holdOutput
+		held       int       // the bytes that holdOutput has last reported
 		stuck      time.Time // when isStuck was first called since the last message was sent
 		paused     bool
 		closed     bool
@@ -90,7 +90,7 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 
 // offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
-	if s.conn.hasOldKeys {
+	if s.conn.hasOldKeys { // The message may be older than a change of the form.
 		d.RoutingKey = s.conn.presentKey(d)
 	}
 	m := queuedMessageOf(d, s.conn.form)
@@ -107,7 +107,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	o.place = placeOf(d)
 	o.dup = d.Redelivered
 	if ch.isOwnReliableQueue() && !d.Redelivered {
-		s.endOrphans(d.Handout)
+		s.endOrphans(d.Handout) // Redeliveries come first, so old flights can stop waiting for theirs.
 	}
 	if !wanted {
 		s.settleSoon(o.from, matched[0].refusal(m))
@@ -131,7 +131,8 @@ func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messagin
 	return matched
 }
 
-// offer takes a message from the hub, which can't wait for one client. The hub calls written later.
+// offer takes a message from the hub, which can't wait for one client. offer sends nothing yet: the hub starts the
+// sending later, by a call of sender.written.
 func (s *sender) offer(o outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,7 +210,8 @@ func (s *sender) written(n int) {
 	s.pump()
 }
 
-// isStuck reports whether the client has taken none of many waiting messages, as far as the calls have seen.
+// isStuck reports whether more than stuckBytes have waited for stuckTime, while the client has taken no message. The
+// time counts from an earlier call, so the caller must poll.
 func (s *sender) isStuck(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,11 +237,11 @@ func (s *sender) close() {
 	s.holdOutput()
 }
 
-// holdOutput tells package messaging how much the sender keeps for this client alone. Clean sessions share their
-// waiting messages, and the sender has no copy of a large payload. Properties count whole until their last byte is
-// written, because their buffer stays until then. REQUIRES: mu held.
+// holdOutput tells package messaging how much the sender keeps for this client alone. The sum leaves out the waiting
+// messages from the hub, which clean sessions share, and large payloads, which are not copied. Properties count
+// whole until their last byte is written, because their buffer stays until then. REQUIRES: mu held.
 func (s *sender) holdOutput() {
-	const step = 4 << 10 // Most messages then need not touch the broker's counter.
+	const step = 4 << 10 // Rounding to this step spares most messages an update of the broker's counter.
 	// The connection fills one buffer while it writes the other. Both keep their size until it is idle.
 	const outputBuffers = 2
 	held := 0

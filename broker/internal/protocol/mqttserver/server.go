@@ -89,7 +89,7 @@ func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
 	c.serve(ctx, socket, l.web)
 }
 
-// Figures returns the server's figures.
+// Figures returns the server's metrics.
 func (s *Server) Figures() (f figures.MQTT) {
 	u, limits := s.Sessions.Usage(), s.Store.MQTTLimits()
 	f = figures.MQTT{
@@ -114,7 +114,8 @@ func (s *Server) addHolder(c *connection) {
 	}
 }
 
-// forgetHolder ends the use of an id. After an error, the session is left to the steward.
+// forgetHolder undoes addHolder. An error says that the session may still name this holder, and the steward must
+// then give the session up.
 func (s *Server) forgetHolder(id uint64, err error) {
 	s.mu.Lock()
 	delete(s.mu.holders, id)
@@ -124,7 +125,8 @@ func (s *Server) forgetHolder(id uint64, err error) {
 
 var errTakenOver = mqtt.Errorf(mqtt.TakenOver, "another connection has this client id, or the cluster had lost this broker")
 
-// mqttChanged closes the connections that have lost their sessions, and tells the steward.
+// mqttChanged closes the connections that have lost their sessions, and tells the steward. The topology calls it
+// with the ids of the replaced holders. If the flag "unknown" is set, any holder may have been replaced.
 func (s *Server) mqttChanged(formerHolders []uint64, unknown bool) {
 	var suspects []*connection
 	s.changed.Notify()

@@ -144,9 +144,9 @@ func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 	return change
 }
 
-// leaveSession gives the session up after the connection has ended. A clean session that leaves no work is deleted, by
-// a change without parts. Any other session is marked as disconnected. The steward then publishes its will, and ends it
-// when it expires.
+// leaveSession gives the session up after the connection has ended. A clean session without a will or a shared
+// subscription is deleted: a change without parts means deletion. Any other session is marked as disconnected. The
+// steward then publishes its will, and ends it when it expires.
 func (c *connection) leaveSession(ctx context.Context) {
 	if c.holder == 0 {
 		return

@@ -68,7 +68,8 @@ func (c *connection) commitEnded(ctx context.Context, ended ...*subscription) er
 	return err
 }
 
-// subscribe holds all messages back, so that SUBACK and the retained messages precede newer ones.
+// subscribe handles SUBSCRIBE. It pauses the sender meanwhile, so that SUBACK and the retained messages precede
+// newer messages.
 func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subscription) (refusal error) {
 	c.sender.pause()
 	results := make([]mqtt.Reason, len(list))
@@ -93,12 +94,15 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 			}
 		}
 	}
-	// After any commit, this broker knows all messages that were retained before the subscriptions began.
+	// catchesUp forces a commit, even an empty one. After it, this broker knows all messages that were retained
+	// before the subscriptions began.
 	c.batch.catchesUp = len(wantRetained) > 0
 	if err := c.commit(ctx); err != nil {
 		return err
 	}
-	var retained []outgoing // A message that is published after SUBACK must not also come as a retained one.
+	// Collect the retained messages before SUBACK. A message that is published after SUBACK must not also come as a
+	// retained one.
+	var retained []outgoing
 	size := 0
 	for _, s := range wantRetained {
 		before := len(retained)
@@ -113,7 +117,8 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	return refusal // As in RabbitMQ, a client without the right is disconnected.
 }
 
-// replace starts a subscription, and ends the former one with its filter, which may be nil.
+// replace starts the subscription s. It then ends "old", the client's former subscription with the same filter,
+// unless that is nil.
 func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	if err := c.Access().May(s.queue(), users.Configure, users.Write, users.Read); err != nil {
 		return err
@@ -141,7 +146,8 @@ func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	return err
 }
 
-// share starts a shared subscription. It saves a new one first, because the last member that leaves deletes the queue.
+// share starts a shared subscription. It saves a new subscription in the session before it uses the queue. Otherwise
+// another member that leaves could take itself for the last one, and delete the queue.
 func (c *connection) share(ctx context.Context, old, s *subscription) error {
 	c.batch.parts |= mqttstate.SubscriptionsPart
 	if old == nil {
@@ -158,7 +164,8 @@ func (c *connection) share(ctx context.Context, old, s *subscription) error {
 	return cmp.Or(c.commitEnded(ctx, s), failure)
 }
 
-// relist takes back a subscription that has failed, because the connection saves its list when it ends. old may be nil.
+// relist removes a failed subscription from c.subscriptions, and restores the former one, which may be nil. A later
+// save of the session would otherwise store the failed subscription.
 func (c *connection) relist(old, failed *subscription) {
 	c.unlist(failed)
 	if old != nil {
@@ -188,6 +195,7 @@ func (c *connection) bind(ctx context.Context, s *subscription) error {
 	if b := c.bindingOf(s); !c.server.hasBinding(&b) {
 		return c.changeBinding(ctx, ch, b, true)
 	}
+	// This broker has the binding already. Wait until the other brokers route by it too.
 	c.WaitFor(func() { err = c.server.Store.EnforceRoutes(ctx) })
 	return err
 }
@@ -209,7 +217,7 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	case s.isShared:
 		chores := c.sender.takeSettlements()
 		chores.settle()
-		ch.Close(func(dst []byte) []byte { return dst })
+		ch.Close(func(dst []byte) []byte { return dst }) // MQTT has no packet for a closed channel.
 		ch.Await()
 		ch.Forget()
 		delete(c.consumers, name)
@@ -217,10 +225,11 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	case !c.persistent:
 		c.WaitFor(func() { c.hub.remove(ctx, s) })
 		return nil
-	case c.sender.remove(s): // The filters a/b and a.b share a binding.
+	case c.sender.remove(s): // Another subscription needs the binding: the filters a/b and a.b can share one.
 		return nil
 	}
-	var bindings []topology.Binding // Those from RabbitMQ have arguments.
+	// Look the bindings up, because a binding that was imported from RabbitMQ has arguments, which bindingOf lacks.
+	var bindings []topology.Binding
 	c.server.Store.View(func(t *topology.State) { bindings = t.BindingsToQueue(c.vhost, name) })
 	for _, b := range bindings {
 		if err == nil && b.Source == c.server.Exchange && b.RoutingKey == s.key {
@@ -230,6 +239,7 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	return err
 }
 
+// qosOfQueue returns the highest QoS at which a queue's messages are sent. c.queues[0] is the queue for QoS 0.
 func (c *connection) qosOfQueue(name string) byte {
 	if name == c.queues[0] {
 		return 0
@@ -276,8 +286,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	}
 }
 
-// declare declares a missing queue. The steward deletes it on time. Its x-expires applies only if no session
-// has the queue, so it need not fit the session's expiry.
+// declare declares a missing queue. The steward deletes the queue when its session expires. The queue's x-expires
+// applies only if no session has the queue, so it need not fit the session's expiry.
 func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
 	exists := false
 	c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil })

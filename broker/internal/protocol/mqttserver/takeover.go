@@ -11,10 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// takeoverStep is one step of a CONNECT that replaces a session's holder. Most need only the first.
+// takeoverStep is one step of a CONNECT that replaces a session's holder. Most CONNECTs need only the first step.
 //
 // After an error the connection ends, and leaveSession gives the session up. After a crash, the steward does that.
-// Then the steward, or the next CONNECT, finds the rest due:
+// Then the steward, or the next CONNECT, finishes the work that is left:
 //
 //	a crash after     leaves                                so that
 //	replaceHolder     the old will, if that was due         the old will is still published
@@ -47,15 +47,15 @@ type takeover struct {
 	endsOld   bool // the client asks for a clean start, or the old session has expired
 	willIsDue bool // the old will is due; otherwise the client is back in time, and the new will just replaces it
 	// withholdsExpiry gives the session the expiry 0, so that it ends with its connection, until the old queues are
-	// gone. A further CONNECT then ends it too, and declares its queues anew. It would otherwise adopt the old ones,
-	// and our late deletion would take its messages.
+	// gone. A further CONNECT in that time finds the session expired, and declares new queues. That CONNECT would
+	// otherwise adopt the old queues, and our late deletion would destroy its messages.
 	withholdsExpiry bool
 
 	held *mqttstate.Session // the session after replaceHolder
 }
 
-// planTakeover decides all that follows from the predecessor. It gives the connection its holder's id, and the
-// names of its queues.
+// planTakeover decides which steps are needed to replace the predecessor, the session that the CONNECT has found. It
+// gives the connection its holder's id, and the names of its queues.
 func (c *connection) planTakeover(old predecessor, mine mqttstate.Session, cleanStart bool) *takeover {
 	if c.holder == 0 {
 		c.holder = c.server.Sessions.NewHolder()
@@ -153,7 +153,8 @@ func (t *takeover) saveMine(ctx context.Context, part mqttstate.Parts) error {
 	return t.conn.server.Sessions.ChangeWithin(ctx, t.limits(), t.conn.vhost, &change)
 }
 
-// storeNewWill deletes the old will even if the new one doesn't fit. The steward would otherwise publish it again.
+// storeNewWill deletes the old will even if the new one doesn't fit. The steward would otherwise publish the old
+// will again.
 func (t *takeover) storeNewWill(ctx context.Context) error {
 	err := t.saveMine(ctx, mqttstate.WillPart)
 	if mqttsessions.IsRefusal(err) {
@@ -174,7 +175,8 @@ func (t *takeover) limits() mqttstate.Limits {
 }
 
 // deleteOldQueues looks the own queues up again, because the former connection may have declared one since the plan.
-// One view must also show that this connection still holds the session. The queues could otherwise be a successor's.
+// The same view of the topology must also show that this connection still holds the session. The queues could
+// otherwise be a successor's.
 func (t *takeover) deleteOldQueues(ctx context.Context) error {
 	c := t.conn
 	var own []*topology.Queue

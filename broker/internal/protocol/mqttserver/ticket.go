@@ -18,7 +18,8 @@ import (
 const (
 	// ticketTime bounds the wait for earlier writers, whose broker may be lost.
 	ticketTime = 2 * time.Second
-	// maxWithdrawals is the size in bytes from which withdrawals get a commit of their own.
+	// maxWithdrawals is the size of ops, in bytes, at which ticket.withdraw commits them and begins a further
+	// commit.
 	maxWithdrawals = 1 << 20
 )
 
@@ -40,6 +41,7 @@ func (t *ticket) appendFence(dst []byte) []byte {
 	return topology.AppendIfHolder(dst, t.vhost, t.client, t.holder)
 }
 
+// ask calls a method of mqttstate.Tickets, such as MustWait, for this ticket in the local topology.
 func (t *ticket) ask(question func(*mqttstate.Tickets, uint64, uint64) bool) (yes bool) {
 	t.server.Store.View(func(state *topology.State) { yes = question(state.MQTT().Of(t.vhost).Tickets(), t.holder, t.number) })
 	return yes
@@ -62,9 +64,10 @@ func (t *ticket) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
-// withdraw undoes the retaining of refused messages: each of their topics gets its latest accepted message back.
-// A refused deletion is not undone, because the topology can't tell it from another writer's later deletion.
-// The keys of refused are values of answer.retained.
+// withdraw undoes the retaining of the messages that a queue has refused: each of their topics gets its latest
+// accepted message back. An empty message deletes its topic's retained message. Such a deletion is not undone,
+// because the topology can't tell it from another writer's later deletion. "retains" lists all messages of the
+// ticket, and "refused" holds the numbers of the refused ones.
 func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
 	for _, r := range retains {

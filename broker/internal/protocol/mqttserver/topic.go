@@ -12,6 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file holds a client's subscriptions. Each has a filter in MQTT's syntax, such as a/+/c, and a pattern for the
+// topic exchange, such as a.*.c.
+
 const maxKey = mqttstate.MaxKey
 
 // filterOf returns the filter of a binding's pattern.
@@ -72,7 +75,7 @@ func (s *subscription) refusal(m *message) *traces.Step {
 	switch {
 	case len(m.topic) > 0 && m.topic[0] == '$' && (s.topics[0] == '#' || s.topics[0] == '+'):
 		return withheldSystem
-	case m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal():
+	case m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal(): // The origin identifies the publishing client.
 		return withheldOwn
 	}
 	return nil
@@ -80,9 +83,10 @@ func (s *subscription) refusal(m *message) *traces.Step {
 
 func (s *subscription) refuses(m *message) bool { return s.refusal(m) != nil }
 
-// isNoLocal reports whether the client must not get its own messages back. A bridge never does, except through a shared
-// subscription. That is derived here, and not stored as an option, because release 0.4.0 would then take every message
-// for the bridge's own.
+// isNoLocal reports whether the client must not get its own messages back. A bridge, which is another broker that
+// connects as a client, gets them back only through a shared subscription. The session doesn't store the option No
+// Local for a bridge, because a broker of release 0.4.0 that resumed the session would take every message for the
+// bridge's own.
 func (s *subscription) isNoLocal() bool {
 	return s.Options.NoLocal() || (s.conn.isBridge && !s.isShared)
 }
@@ -141,14 +145,15 @@ func (x *index) remove(s *subscription) {
 	}
 }
 
-// visit calls f with each subscription that matches a delivery, once for each of its keys that it matches.
+// visit calls f with each subscription that matches a delivery, once for each matching key. A delivery's keys are
+// its routing key, and those that an AMQP publisher has given in CC and BCC.
 func (x *index) visit(d *messaging.Delivery, f func(*subscription)) {
 	x.visitKey(d.RoutingKey, f)
 	for _, key := range d.BCC.Strings() {
 		x.visitKey([]byte(key), f)
 	}
 	headers, _ := d.Properties.Headers()
-	if cc, _ := headers.Lookup("CC"); cc.Type == 'A' {
+	if cc, _ := headers.Lookup("CC"); cc.Type == 'A' { // an array
 		for key, rest, ok := amqp.CutField(cc.Bytes); ok; key, rest, ok = amqp.CutField(rest) {
 			x.visitKey(key.Bytes, f)
 		}

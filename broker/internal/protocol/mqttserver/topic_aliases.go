@@ -10,7 +10,7 @@ import (
 // topicAliases holds the topics that a client has given numbers. The zero value is ready for use.
 type topicAliases struct{ topics map[uint32][]byte }
 
-// resolve gives a packet the topic of its alias. A packet that has both defines the alias.
+// resolve gives a packet the topic of its alias. A packet that has both a topic and an alias defines the alias.
 func (a *topicAliases) resolve(p *mqtt.Publish, highest uint32) error {
 	v, found := p.Properties.Get(mqtt.TopicAlias)
 	switch alias := v.Number; {

@@ -15,8 +15,9 @@ import (
 // watchTime is the time between two looks at the broker's state, while it has clients.
 const watchTime = time.Second
 
-// Run disconnects the clients that this broker can't serve any more. It returns when ctx has ended, and all
-// hubs with it. A broker without clients has no timer for this.
+// Run disconnects the clients that this broker can't serve any more. It polls only while the broker has clients. It
+// also gives the cluster the form that this broker's settings name. Run returns once ctx has ended and the server's
+// goroutines have finished.
 func (s *Server) Run(ctx context.Context) {
 	defer s.tasks.Wait()
 	s.tasks.Go(func() { s.awaitFormSet(ctx) })
@@ -48,15 +49,16 @@ func (s *Server) watchClients(ctx context.Context) {
 	}
 }
 
-// disconnectAll disconnects the clients, which the other brokers count as disconnected by now. A client that only
-// subscribes would otherwise stay, and get nothing.
+// disconnectAll disconnects all clients of a partitioned broker. After LostTime, the other brokers count them as
+// disconnected anyway. A client that only subscribes would otherwise stay, and get nothing.
 func (s *Server) disconnectAll(why error) {
 	for _, c := range s.clients() {
 		c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", why))
 	}
 }
 
-// freeMemory disconnects the stuck clients while the memory is low. Their waiting messages could raise the alarm.
+// freeMemory disconnects the clients that have stopped taking their messages, if the memory is low. Their waiting
+// messages could raise the alarm.
 func (s *Server) freeMemory(now time.Time) {
 	if !s.Transport.Service.IsLowOnMemory() {
 		return

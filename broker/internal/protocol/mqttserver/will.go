@@ -17,7 +17,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// encodeWill checks a will as if it were published now.
+// A will is a message that the broker publishes for a client whose connection ends without a clean DISCONNECT.
+// CONNECT stores the will in the session, so it survives the loss of the client's broker. When the will is due, the
+// steward or the client's next CONNECT calls PublishWill. That checks the user's rights again, retains the will if
+// it has the flag RETAIN, and routes it.
+
+// encodeWill checks a will as if it were published now, and returns the bytes that the session stores.
 func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	m := new(c.messageFrom(p))
 	if _, err := c.check(m); err != nil {
@@ -37,7 +42,7 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 type will struct {
 	*message
 	vhost, exchange string
-	user            string // "" if the check at CONNECT is the only one
+	user            string // whose rights checkWill checks; "" if they are checked only at CONNECT
 	form            mqttstate.KeyForm
 	key             []byte
 
@@ -48,7 +53,7 @@ type will struct {
 func decodeWill(stored []byte) *will {
 	r := varint.NewReader(stored)
 	w := &will{exchange: r.Text()}
-	if w.exchange == "" {
+	if w.exchange == "" { // A leading 0 byte reads as an empty text. It announces a user before the exchange.
 		w.user, w.exchange = r.Text(), r.Text()
 	}
 	w.message = parseMessage(r.Rest())
@@ -68,20 +73,22 @@ func (s *Server) parseWill(vhost string, held *mqttstate.Session) *will {
 	return w
 }
 
-// spareWill deletes the will of a client that has left in order, while its last messages wait for an alarm's end.
-// The reader gets to that DISCONNECT only afterwards, and the client's next CONNECT would find the will due.
-func (c *connection) spareWill(ctx context.Context, rest []byte) {
+// cancelWillEarly deletes the will if the client's unread input, "rest", holds a clean DISCONNECT. During an alarm,
+// that packet waits behind the client's blocked publishes. If the client reconnected before the reader got to it,
+// the new CONNECT would publish the will by mistake.
+func (c *connection) cancelWillEarly(ctx context.Context, rest []byte) {
 	session := c.server.Sessions.Session(c.vhost, c.client)
-	if session == nil || len(session.Will) == 0 || !c.endsInOrder(rest) {
+	if session == nil || len(session.Will) == 0 || !c.disconnectsCleanly(rest) {
 		return
 	}
 	c.WaitFor(func() {
-		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart)) // The DISCONNECT tries again.
+		// Saving WillPart deletes the will. After a failure, the reader tries again when it handles the DISCONNECT.
+		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart))
 	})
 }
 
-// endsInOrder reports whether the packets lead to a DISCONNECT that asks for no will.
-func (c *connection) endsInOrder(input []byte) bool {
+// disconnectsCleanly reports whether the packets lead to a DISCONNECT that asks for no will.
+func (c *connection) disconnectsCleanly(input []byte) bool {
 	for {
 		p, size, err := mqtt.Cut(input, c.server.maxPacket())
 		if err != nil || size == 0 {
@@ -95,8 +102,9 @@ func (c *connection) endsInOrder(input []byte) bool {
 	}
 }
 
-// PublishWill returns when a session's will is stored, or refused for good. After an error the caller must keep the
-// will, so that it is published again. If the session has another holder by now, the will is left to that holder.
+// PublishWill returns once the queues have stored a session's will, or the will is refused for good. After an error
+// the caller must keep the will, so that it is published again. If the session has another holder by now, the will
+// is left to that holder.
 func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.Session) error {
 	w := s.parseWill(vhost, held)
 	if w == nil {
@@ -111,13 +119,15 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	if err == nil && t != nil && !held.Tidying { // The steward's ticket ends when it leaves the session.
+	// Tidying says that the steward holds the session. Its ticket ends anyway when it gives the session up.
+	if err == nil && t != nil && !held.Tidying {
 		return t.end(ctx)
 	}
 	return err
 }
 
-// RouteWill returns the queues that would get a session's will now. It ignores the will's properties.
+// RouteWill returns the queues that would get a session's will now. The steward uses them to check that the brokers
+// have room for the will. RouteWill publishes nothing, and ignores the will's properties.
 func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*topology.Queue) {
 	w := s.parseWill(vhost, session)
 	if w == nil {
@@ -125,7 +135,8 @@ func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*
 	}
 	s.Store.View(func(t *topology.State) {
 		m := topology.Message{Key: w.key, Headers: func() amqp.Table { return nil }}
-		queues, _, _ = t.RouteMessage(vhost, []byte(w.exchange), m, nil) // Without its exchange, the will needs no room.
+		// The only errors are a missing vhost or exchange, and then no queue gets the will.
+		queues, _, _ = t.RouteMessage(vhost, []byte(w.exchange), m, nil)
 	})
 	return queues
 }
@@ -155,7 +166,9 @@ func (s *Server) refuseWill(w *will, why error) {
 	s.Transport.Log.Warn("a will is refused", "vhost", w.vhost, "topic", string(w.topic), "err", why)
 }
 
-// retainWill retains a will that asks for that, and waits for its ticket. The ticket may be nil.
+// retainWill stores a will with the flag RETAIN as its topic's retained message. It takes a ticket, and waits for
+// the topic's earlier writers. It returns no ticket if the will lacks the flag, or exceeds the limit on retained
+// messages.
 func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *will) (*ticket, error) {
 	if !w.retain {
 		return nil, nil
@@ -178,13 +191,15 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 	return t, err
 }
 
+// routeWill publishes a will to its exchange, and waits until the queues have stored it.
 func (s *Server) routeWill(ctx context.Context, w *will) error {
 	client, err := inprocess.Open(ctx, s.Transport.Service, inprocess.Work{Vhost: w.vhost, Protocol: "MQTT", CountsAs: sharedLabel, Purpose: "MQTT will"})
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	// Only a will of QoS 2 has a uid. It is then a producer's one message, so that a second attempt adds no copy.
+	// Only a will of QoS 2 has a uid. The uid then names an idempotent producer, and the will is that producer's
+	// message 1. So a second attempt adds no copy.
 	producer, sequence := w.uid, min(w.uid, 1)
 	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload, w.isRetained)
 	switch {
