@@ -7,9 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A write opens two files, which costs far more than a small chunk does in the log. So a chunk joins its stream's
-// waiting write. The further the writer is behind, the less each chunk costs. Keeping the files open instead
-// would need two descriptors for each stream, and still two system calls for each chunk.
+// One goroutine, the writer, appends new chunks to the files. Each write opens the segment and its index, which
+// costs far more than appending a small chunk to the write-ahead log. So if a write for the stream is still waiting,
+// a new chunk joins that write. The further the writer is behind, the less each chunk costs. Keeping the files open
+// instead would need two descriptors for each stream, and still two system calls for each chunk.
 
 const (
 	// maxJoined bounds the bytes of a write with several chunks. Beyond it, copying saves little.
@@ -37,7 +38,7 @@ func (c *Copy) enqueueChunk(change chunks.Change) {
 		chunk.Recycle()
 		return
 	}
-	if c.mu.pending > maxPending/4 { // A writer that keeps up saves this allocation.
+	if c.mu.pending > maxPending/4 { // shrink allocates, so it runs only while the writer is behind.
 		chunk = shrink(chunk)
 	}
 	at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(chunk))}
@@ -47,7 +48,8 @@ func (c *Copy) enqueueChunk(change chunks.Change) {
 	c.addJob(func() error { return c.appendChunks(next) })
 }
 
-// shrink moves a small chunk out of a large recycled buffer. A few dozen such buffers would reach maxPending.
+// shrink moves a small chunk out of a large recycled buffer. A few dozen such buffers would reach maxPending, the
+// limit on the memory of waiting chunks at which Apply blocks.
 func shrink(chunk chunks.Chunk) chunks.Chunk {
 	if len(chunk) > smallChunk || cap(chunk) <= smallChunk {
 		return chunk
@@ -73,7 +75,7 @@ func (c *Copy) appendChunks(job *appendJob) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.pending > maxPending {
-		c.progress.Broadcast() // Apply must not wait for all other jobs too.
+		c.progress.Broadcast() // Wake a blocked Apply now, and not only after the writer's other jobs.
 	}
 	c.mu.pending -= size
 	s := c.stream(job.queue)

@@ -10,8 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
-// CatchUp gives the files all that the lists of another broker's checkpoint have, and syncs them. The checkpoint
-// is at the given index of the log. Readers see nothing new until Reset.
+// CatchUp fetches the chunks that another broker's checkpoint lists and the local files lack, and syncs the files.
+// The checkpoint is at the given index of the log. Readers see nothing new until the group installs the checkpoint
+// with Reset.
 //
 // CatchUp first removes what the checkpoint no longer has, so the files never need more room than the result.
 // It keeps what an earlier call has fetched, also one before a restart. It leaves a gap only where all other
@@ -30,7 +31,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		if err := c.dir.writeTarget(streams, index); err != nil {
 			return err
 		}
-		c.await(streams)
+		c.setAwaited(streams)
 		defer c.setProgress(Progress{})
 		if err := c.fillAll(ctx, streams, index); err != nil {
 			return err
@@ -54,6 +55,7 @@ func (c *Copy) fillAll(ctx context.Context, streams Streams, index uint64) error
 			key := segmentKey{q, g.First}
 			have, _ := c.listed(key)
 			reached(have.Bytes)
+			// Missing chunks are expected here, so the callback for damage does nothing.
 			if err := c.fill(ctx, key, have, g, why, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
 				return err
 			}
@@ -94,15 +96,17 @@ func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	return true
 }
 
-// await lets Probe answer for the segments of a checkpoint. REQUIRES: dropExpired has run for that checkpoint.
-func (c *Copy) await(streams Streams) {
+// setAwaited lets Probe tell other replicas about the segments of a checkpoint that is not installed yet. REQUIRES:
+// dropExpired has run for that checkpoint.
+func (c *Copy) setAwaited(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.awaited = streams
 }
 
-// dropExpired removes the segments that a later checkpoint doesn't have. That checkpoint is committed, so
-// retention or a deletion has ended them for good, even if the catch-up fails.
+// dropExpired removes the segments that a later checkpoint doesn't have. That checkpoint is committed, so retention
+// or a deletion has ended them for good, even if the catch-up fails. A stream can be recreated under its id, so a
+// segment counts as the same only if the time of its first chunk (Oldest) is equal too.
 func (c *Copy) dropExpired(later Streams) error {
 	c.mu.Lock()
 	for q, s := range c.mu.streams {
@@ -123,7 +127,9 @@ func (c *Copy) dropExpired(later Streams) error {
 	return c.removeAllBut(later)
 }
 
-// resume takes over a checkpoint's lists, but leaves the files as an interrupted catch-up has left them.
+// resume opens a replica whose catch-up to the checkpoint t was interrupted. It takes over the lists of the group's
+// own, older checkpoint, but leaves the files as they are. It schedules a repair for each segment that is too short
+// or has a gap, except for the segments that the catch-up has removed.
 func (c *Copy) resume(streams Streams, t target) error {
 	c.list(streams)
 	for q, s := range streams {
@@ -137,6 +143,7 @@ func (c *Copy) resume(streams Streams, t target) error {
 	// The last process may have synced none of these files, and a later checkpoint will rely on them.
 	return c.dir.walk(c.dir.root, func(path string) {
 		if filepath.Ext(path) == segmentSuffix || filepath.Ext(path) == indexSuffix {
+			// This adds the file and its directories to the next Sync.
 			c.changed(path, true)
 		}
 	})

@@ -32,7 +32,7 @@ type Config struct {
 	Data   string       // the broker's data directory
 	Group  entry.GroupID
 	Logger *slog.Logger
-	// Fetch gets chunks from another replica, beginning exactly at the query's hint. If the index is not 0, it
+	// Fetch gets chunks from another replica, beginning exactly at the place q.Hint. If the log index is not 0, it
 	// asks a replica that has applied that entry, and returns ErrGone if the replica has removed the segment.
 	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
 	// Probe asks the group's other replicas, until one has the chunk. It returns the answers, and an error if a replica
@@ -44,7 +44,8 @@ type Config struct {
 	OnDamage func()
 }
 
-// Copy is a broker's replica of a group's streams. Its methods are safe from any goroutine.
+// Copy is a broker's replica of a group's streams. Its methods are safe from any goroutine. Changes to the files
+// wait in a list of jobs, which one goroutine, the writer, runs in order.
 type Copy struct {
 	config    Config
 	dir       *directory
@@ -57,19 +58,20 @@ type Copy struct {
 	mu struct {
 		sync.Mutex
 		streams Streams  // what is written, and so can be read
-		awaited Streams  // the lists of a catch-up that has begun, until the replica changes in another way
+		awaited Streams  // the lists that a catch-up fetches, for Probe; Apply and Reset clear them
 		copying Progress // of the running catch-up
 		gaps    map[segmentKey][]chunks.Gap
-		index   uint64 // the newest entry of the log whose changes are written or queued
-		waiting map[entry.QueueID]chan struct{}
-		// Invariant: each is its stream's newest job, has not begun, and is followed only by other appendJobs.
+		index   uint64                          // the newest entry of the log whose changes are written or queued
+		waiting map[entry.QueueID]chan struct{} // closed to wake the readers that wait for a stream
+		// joinable holds the writes to which further chunks may be added. Invariant: each is its stream's newest
+		// job, has not begun, and is followed only by other appendJobs.
 		joinable map[entry.QueueID]*appendJob
 		// A writer runs while done < queued. Both count the jobs so far.
 		jobs         []func() error
 		queued, done uint64
 		pending      int                 // bytes of the chunks in the unfinished jobs
-		unsynced     map[string]bool     // files, and with the value true directories
-		suspects     map[segmentKey]uint // how many runs of repairSuspects each has waited
+		unsynced     map[string]bool     // the paths for the next Sync; the value is true for a directory
+		suspects     map[segmentKey]uint // the segments to repair, and how many runs of repairSuspects each has waited
 		timer        *time.Timer         // runs repairSuspects; nil if it is not set
 		scrub        *time.Timer         // runs Copy.scrub; nil if it is not set
 		err          error
@@ -93,7 +95,8 @@ func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 }
 
 // OpenAlone is like Open, for the last replica of a group. No checkpoint of the others can follow, so it also
-// removes what an interrupted CatchUp has fetched. Dropped gives the same answer until DropTarget.
+// removes what an interrupted CatchUp has fetched. It keeps the file "catch-up", so that Dropped still works after a
+// crash. The caller deletes that file with DropTarget, once it has stored a new checkpoint.
 func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.reset(streams) })
 }
@@ -116,7 +119,7 @@ func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, erro
 }
 
 func (c *Copy) loadFiles(streams Streams, index uint64) error {
-	if t := c.dir.readTarget(); t.index > index {
+	if t := c.dir.readTarget(); t.index > index { // A catch-up to a later checkpoint was interrupted.
 		return c.resume(streams, t)
 	}
 	if err := c.DropTarget(); err != nil {
@@ -128,7 +131,7 @@ func (c *Copy) loadFiles(streams Streams, index uint64) error {
 // Close waits for the pending writes, and ends all reads and repairs. Sync still works afterwards.
 func (c *Copy) Close() {
 	c.cancel()
-	c.repairing <- struct{}{}
+	c.repairing <- struct{}{} // Wait for a running repair.
 	<-c.repairing
 	_ = c.Flush() // OnFailure has got the error.
 	c.mu.Lock()
@@ -202,7 +205,8 @@ func (c *Copy) work() {
 	}
 }
 
-// fail reports the first error of a write or a sync, and returns its argument.
+// fail adds the group to the error of a write or a sync, and returns it. It passes the first such error to
+// OnFailure.
 func (c *Copy) fail(err error) error {
 	if err == nil {
 		return nil
@@ -292,7 +296,8 @@ func (c *Copy) wake(q entry.QueueID) {
 	}
 }
 
-// reset makes the files fit the lists.
+// reset makes the files fit the lists. It removes all that the lists don't have, and schedules a repair for each
+// segment that is too short or has a gap.
 func (c *Copy) reset(streams Streams) error {
 	c.list(streams)
 	for q, s := range streams {

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// directory owns the names of a group's stream files, and compares the files with lists of segments.
-// It never changes, so it is safe for concurrent use. It also serves for the files of a stopped broker.
+// directory owns the names of a group's stream files, and compares the files with lists of segments. Its fields
+// never change, so it is safe for concurrent use. It also serves for the files of a stopped broker.
 type directory struct {
 	files  files.System
 	root   string
@@ -97,7 +97,7 @@ func (d *directory) walk(parent string, visit func(path string)) error {
 	return nil
 }
 
-// remove only warns of a failure, because the next Open tries again.
+// remove deletes a file or a directory. It only warns of a failure, because the next Open tries again.
 func (d *directory) remove(path string) {
 	if err := files.RemoveAll(d.files, path); err != nil {
 		d.logger.Warn("can't delete a stream's old file", "err", err)

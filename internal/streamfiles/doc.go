@@ -1,4 +1,11 @@
-// Package streamfiles owns the files of a group's streams on one broker. Package chunks has the format of a chunk.
+// Package streamfiles owns the files of a group's streams on one broker. A stream is a list of segments, and a
+// segment is a file of chunks. A chunk holds consecutive messages: package chunks has its format. A run is a series
+// of consecutive chunks.
+//
+// An offset counts the messages of a stream. Within a segment, a slot counts chunks, and a position counts bytes. A
+// chunk's place is its segment, slot and position. An edge is a boundary of a chunk: a place with its offset. "The
+// lists" are the segments of each stream, with their sizes, as the group's replicated state or a checkpoint has
+// them.
 //
 //	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, one after the other
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
@@ -15,8 +22,8 @@
 //
 // # Why the files are right
 //
-// The group's replicated state decides the bytes and the place of each chunk. So all replicas are equal, and
-// writing a chunk twice does no harm. The files are never asked what they hold: they are only checked.
+// The group's replicated state decides the bytes and the place of each chunk. So all replicas are equal, and writing
+// a chunk twice does no harm. The lists say what the files must hold, and the files are only checked against them.
 //
 // The write-ahead log keeps every entry after the group's checkpoint, and the group calls Copy.Sync before it
 // writes a checkpoint. So the files are durable up to the checkpoint. After a crash, Open cuts them back to that

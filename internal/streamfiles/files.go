@@ -13,6 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// This file writes, syncs and removes the files of segments. The package's comment has the format of an index's
+// record.
+
 const (
 	segmentSuffix = ".segment"
 	indexSuffix   = ".index"
@@ -56,7 +59,7 @@ func isIntact(r [recordSize]byte) bool {
 	return crc32.ChecksumIEEE(r[:20]) == binary.BigEndian.Uint32(r[20:])
 }
 
-// write writes a run's records to the index, and perhaps its chunks to the segment.
+// write writes a run's records to the index, and also its chunks to the segment if withChunks is set.
 func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
 	path := c.dir.path(segmentKey{q, run.Segment})
 	if withChunks {
@@ -86,7 +89,7 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 	return errors.Join(err, f.Close())
 }
 
-// changed notes a file of a stream for the next Sync.
+// changed notes a file of a stream for the next Sync. A newly created file also needs a sync of its directories.
 func (c *Copy) changed(path string, created bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -69,8 +69,9 @@ func (c *Copy) gapsOf(key segmentKey) []chunks.Gap {
 	return c.mu.gaps[key]
 }
 
-// search probes all replicas, including this one. It returns the chunks of any of them, or else the gap that
-// all have in common. If another replica doesn't answer, a search that needs all answers fails.
+// search asks all replicas, including this one, for the chunks of segment g that begin at the edge "at". It returns
+// the chunks if any replica has them, and otherwise the gap that all have in common. If needsAll is set, search
+// fails rather than return a gap while a replica has not answered.
 func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at chunks.Edge, needsAll bool) (chunks.Finding, error) {
 	if c.config.Probe == nil {
 		return chunks.Finding{}, ErrNoProbes
@@ -85,7 +86,8 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if silence != nil && needsAll {
 		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", silence)
 	}
-	for _, other := range others { // This replica need only look as far as the shortest gap.
+	// Shorten g to the end of the shortest gap that another replica reports. This replica need not look further.
+	for _, other := range others {
 		if to := other.Gap.To; to.Position < g.Bytes {
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
 		}
@@ -106,8 +108,9 @@ func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 	})
 }
 
-// writeGap marks a segment, and gives a gap's chunks their records. It never writes to the segment itself. All
-// these records lead a search to the gap's beginning, where the read fails.
+// writeGap creates the segment's file FIRST.gap, and writes a record to the index for each chunk of the gap. It
+// never writes to the segment itself. All these records point to the gap's beginning, so a read of any offset in the
+// gap fails there.
 func (c *Copy) writeGap(key segmentKey, gap chunks.Gap) error {
 	if err := c.writeAt(c.dir.path(key)+gapSuffix, nil, 0); err != nil {
 		return err
@@ -123,7 +126,8 @@ func (c *Copy) writeGap(key segmentKey, gap chunks.Gap) error {
 	return nil
 }
 
-// noteGaps replaces the known gaps that begin in the bytes from…to of a segment. It logs the new ones.
+// noteGaps records the gaps that a check of a segment's bytes from…to has found. They replace the known gaps that
+// begin in those bytes. It logs the new gaps, and schedules a repair while the segment has any gap.
 func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
 	before := c.gapsOf(key)
 	for _, gap := range found {

@@ -22,8 +22,10 @@ type largeChunks struct {
 
 // sharedChunk is a verified chunk. It lasts while a reader keeps any part of it.
 type sharedChunk struct {
-	at    filePlace
-	first weak.Pointer[byte] // A pointer to a slice would end at each collection, while the bytes are in use.
+	at filePlace
+	// first points to the chunk's first byte. A weak pointer to the slice itself would become nil at each garbage
+	// collection, even while readers use the bytes.
+	first weak.Pointer[byte]
 	size  int
 }
 
@@ -41,7 +43,8 @@ func (l *largeChunks) read(read func() ([]byte, error)) ([]byte, error) {
 	return read()
 }
 
-// share is like read, but may return the result of an earlier call for the same place. Nobody may change it.
+// share is like read, but may return the result of an earlier call for the same place. Nobody may change the
+// returned bytes.
 func (l *largeChunks) share(at filePlace, read func() ([]byte, error)) ([]byte, error) {
 	if data := l.find(at); data != nil {
 		return data, nil

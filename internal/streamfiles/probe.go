@@ -14,15 +14,17 @@ import (
 )
 
 // This file finds out which chunks a replica lacks. Another replica may accept a gap because of the answer, and this
-// replica may then be deleted. So every doubt is an error.
+// replica may then be deleted. A good chunk that was reported as missing would then be lost. So in any doubt, a
+// probe returns an error instead of a gap.
 
 var (
 	errNotReached = errors.New("this replica has not reached the chunk, or has removed its segment")
 	errUnindexed  = errors.New("a good chunk follows the damage, but the index doesn't list it")
 )
 
-// Probe returns the chunks at an edge, or the gap that begins there. A replica that is catching up answers too.
-// Otherwise two such replicas would wait for each other.
+// Probe returns this replica's chunks from the chunk boundary p.At on, or the gap that begins there. A replica that
+// is catching up answers too, for the segments that it is fetching (awaited). Otherwise two replicas that catch up
+// would wait for each other.
 func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	key := segmentKey{p.Queue, p.At.Segment}
 	c.mu.Lock()
@@ -30,6 +32,7 @@ func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	awaited, _ := segmentOf(c.mu.awaited, key)
 	c.mu.Unlock()
 	for _, g := range [...]chunks.Segment{listed, awaited} {
+		// Oldest, the time of the segment's first chunk, tells the stream from an earlier one with the same id.
 		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
 			return c.reader.look(key, g, p.At)
 		}
@@ -43,7 +46,8 @@ func provesLoss(err error) bool {
 	return errors.Is(err, chunks.ErrChecksum) || errors.Is(err, chunks.ErrShort) || errors.Is(err, errOffset) || errors.Is(err, fs.ErrNotExist)
 }
 
-// look answers a probe from a segment's files. It may read all bytes of the gap.
+// look answers a probe from a segment's files. If the first chunk is lost, look assumes a gap up to the segment's
+// end. It then narrows the gap by that chunk's header, or else by the index. It may read all bytes of the gap.
 func (s *segmentReader) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
 	run, err := s.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
 	if !provesLoss(err) {
@@ -118,7 +122,8 @@ func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chun
 	return gap
 }
 
-// checkEmpty fails if the header of one of a gap's later chunks lies anywhere in the gap's bytes.
+// checkEmpty makes sure that a gap hides no good chunk. It scans the gap's bytes, and fails if it finds the header
+// of any of the gap's chunks after the first.
 func checkEmpty(segment io.ReaderAt, gap chunks.Gap) error {
 	buffer := make([]byte, min(repairBytes, gap.To.Position-gap.From.Position)+chunks.HeaderSize)
 	for position := gap.From.Position; position < gap.To.Position; position += repairBytes {

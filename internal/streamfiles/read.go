@@ -62,12 +62,12 @@ func (c *Copy) Await(ctx context.Context, q entry.QueueID, offset uint64) error 
 	}
 }
 
-// Read answers a query. The run lies in the buffer, unless that is too small. The caller must not change
-// the run, but may pass it as the next buffer.
+// Read returns the run of verified chunks that a query asks for. The run lies in the buffer, unless the buffer is
+// too small. The caller must not change the run, but may pass it as the next buffer.
 //
 // Errors: ErrClosed; *Damage, for which the caller should call Repair or RepairSoon.
 func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
-	if cap(buffer) > largeChunk { // Other readers may share it.
+	if cap(buffer) > largeChunk { // The buffer may be a large chunk from an earlier Read, which other readers share.
 		buffer = nil
 	}
 	for c.context.Err() == nil {
@@ -91,7 +91,9 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 			return run.From(cut), nil
 		}
 		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
-			if inIndex && c.config.OnDamage != nil { // A repair rebuilds the index without looking at it.
+			// Report a damaged index here. A repair would not notice it, because it rewrites the index without
+			// reading it.
+			if inIndex && c.config.OnDamage != nil {
 				c.config.OnDamage()
 			}
 			return chunks.Run{}, err
@@ -100,7 +102,9 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 	return chunks.Run{}, ErrClosed
 }
 
-// cutFor returns the offset before which a query gets no messages.
+// cutFor returns the offset before which a query gets no messages. That is the offset up to which an operator has
+// removed the stream's messages. A query without the flag Retained, such as a repair's, gets all that the files
+// hold.
 func (c *Copy) cutFor(q chunks.Query) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,8 +121,8 @@ func (c *Copy) IDs() []entry.QueueID {
 	return slices.Sorted(maps.Keys(c.mu.streams))
 }
 
-// TimeAt returns the time of the oldest chunk that ends after the offset, in Unix milliseconds. It reads only
-// the index, and returns false if that doesn't tell.
+// TimeAt returns the time of the oldest chunk that ends after the offset, in Unix milliseconds. It reads only the
+// index, and returns false if there is no such chunk or the index is damaged.
 func (c *Copy) TimeAt(stream entry.QueueID, offset uint64) (millis int64, known bool) {
 	q := chunks.Query{Queue: stream, Offset: offset}
 	g, _, found := c.find(q)

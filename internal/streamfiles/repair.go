@@ -12,13 +12,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
+// A repair reads a whole segment, fetches each damaged or missing chunk from another replica, and rewrites the
+// index: see fill. A suspect is a segment that waits for a repair in the background.
+
 const (
 	// repairBytes is how much a repair reads or fetches at once.
 	repairBytes = 1 << 20
 	// repairDelay lets a broker that starts reach the others, and replay its log. The replay may remove the segment.
 	repairDelay = 3 * time.Second
 	// repairRetry is the pause after a failed repair. It then doubles, because each attempt reads the segment.
-	// The probes for a known gap keep this pause.
+	// Asking the other replicas about a known gap is cheap, so mayShrink does that after every repairRetry.
 	repairRetry = 30 * time.Second
 	// scrubHours is the time in which scrub checks each segment once.
 	scrubHours = 7 * 24
@@ -50,7 +53,7 @@ func (c *Copy) Complete(ctx context.Context) error {
 	for _, key := range keys {
 		err := c.repair(ctx, key, purpose{needsAll: true})
 		if err != nil && !errors.Is(err, errGap) {
-			c.suspect(key) // A plain repair shows the gap meanwhile.
+			c.suspect(key) // A background repair needs no answer from every replica, so it can record the gap meanwhile.
 			return err
 		}
 	}
@@ -82,6 +85,8 @@ func (c *Copy) suspectLocked(key segmentKey) {
 	}
 }
 
+// repairSuspects runs one round of background repairs. A suspect is due when it has waited 0, 1, 2, 4, 8… rounds. In
+// the other rounds it is repaired only if a replica may now have a chunk of its gaps.
 func (c *Copy) repairSuspects() {
 	var keys []segmentKey
 	due := make(map[segmentKey]bool)
@@ -104,7 +109,7 @@ func (c *Copy) repairSuspects() {
 			continue
 		}
 		c.mu.Lock()
-		if len(c.mu.gaps[key]) == 0 { // A catch-up may have found one meanwhile.
+		if len(c.mu.gaps[key]) == 0 { // A catch-up may have found a gap meanwhile.
 			delete(c.mu.suspects, key)
 		}
 		c.mu.Unlock()
@@ -199,7 +204,9 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 	return nil
 }
 
-// fill makes a segment's files right, from the end of the part "have" up to the end of the part "want".
+// fill verifies a segment's chunks, fetches the bad ones, and writes their records to the index. "have" describes
+// the segment's beginning that needs no check, and "want" the segment as it must become. fill calls "found" with
+// each damage. The query's Hint is the place that it has reached.
 func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, why purpose, found func(error)) error {
 	q := chunks.Query{
 		Queue: key.queue, Offset: max(have.Next, key.first), MaxBytes: repairBytes,
@@ -229,7 +236,9 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			run = chunks.Run{Place: q.Hint, Data: got.Data}
 		}
 		if err := c.write(key.queue, run, damage != nil); err != nil {
-			return err // This is not final: the log doesn't rely on these bytes, and a deletion may have removed the directory.
+			// Unlike a failed append, this error doesn't fail the replica. The log doesn't rely on these bytes, and
+			// a deletion of the stream may have removed the directory.
+			return err
 		}
 		buffer = run.Data
 		q.Offset, q.Hint = run.Tail()

@@ -21,7 +21,9 @@ func newSegmentReader(dir *directory) *segmentReader {
 	return &segmentReader{dir: dir, large: newLargeChunks()}
 }
 
-// locate returns the place of a query's first chunk. It may read log2(chunks) records of the index.
+// locate returns the place of a query's first chunk. That is the oldest chunk that ends after q.Offset and is not
+// older than q.Time. q.Hint may hold the place already, from the previous read. Otherwise locate reads up to
+// log2(chunks) records of the index.
 func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
 	at.Segment = g.First
 	switch {
@@ -42,6 +44,7 @@ func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query)
 		if err != nil {
 			return at, &Damage{path, slot * recordSize, err, key, g.Next}
 		}
+		// A record has the offset after its chunk at byte 0, the time at byte 8, and the position at byte 16.
 		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
 			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
 		} else {
@@ -85,6 +88,7 @@ func (s *segmentReader) readAt(key segmentKey, g chunks.Segment, at chunks.Place
 	data, err := s.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
 	if err == nil {
 		first := chunks.Chunk(data)
+		// The first chunk must hold the wanted offset. Only a query by time may get a later chunk.
 		if first.Next() <= q.Offset || (q.Time == 0 && first.First() > max(q.Offset, g.First)) {
 			err = errOffset
 		}
@@ -95,7 +99,8 @@ func (s *segmentReader) readAt(key segmentKey, g chunks.Segment, at chunks.Place
 	return chunks.Run{Place: at, Data: data}, nil
 }
 
-// readChunks returns the good chunks at a position of a file, at least one. The file should have so many more bytes.
+// readChunks returns the good chunks at a position of a file, at least one. The parameter "more" is the number of
+// bytes that the segment should have from that position on.
 func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes int, into readInto) ([]byte, error) {
 	f, err := files.Open(s.dir.files, path)
 	if err != nil {
@@ -129,7 +134,9 @@ func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes 
 	if size <= largeChunk {
 		return finish(data)
 	}
-	readLarge := func() ([]byte, error) { return finish(nil) } // Thousands of readers may wait, so none keeps its beginning.
+	// A large chunk is read again from its start. Thousands of readers may wait for their turn, and none should hold
+	// the bytes that it has read so far.
+	readLarge := func() ([]byte, error) { return finish(nil) }
 	if into.shares {
 		return s.large.share(filePlace{path, position}, readLarge)
 	}

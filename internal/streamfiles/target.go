@@ -14,13 +14,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// targetFile holds a target. It outlasts CatchUp, because the group stores that checkpoint only after Reset.
+// A catch-up changes the files before the group stores the checkpoint to which they belong. After a crash in
+// between, the files don't fit the group's own checkpoint: old segments are gone, and new ones exist. So a catch-up
+// records its target in a file. Open then keeps the new segments, and doesn't take the removed ones for damage.
+
+// targetFile holds a target. It outlasts CatchUp, because the group stores the target's checkpoint only later, after
+// Copy.Reset.
 const targetFile = "catch-up"
 
 // target describes the checkpoint whose segments CatchUp fetches. It is zero if no catch-up has begun.
 type target struct {
 	index uint64
-	// firsts holds the first offset of each stream that has segments. A missing segment before it is no loss.
+	// firsts holds the first offset of each stream that has segments. The catch-up removes the segments before that
+	// offset on purpose.
 	firsts map[entry.QueueID]uint64
 }
 
@@ -60,8 +66,8 @@ func (d *directory) writeTarget(streams Streams, index uint64) error {
 	return files.WriteAtomically(d.files, d.targetPath(), encodeTarget(streams, index))
 }
 
-// readTarget returns the target of the last catch-up that has begun. Without its file, the fetching begins anew,
-// and the removed segments count as damage. So an error only warns.
+// readTarget returns the target of the last catch-up that has begun. If the file can't be read, it only warns, and
+// returns the zero target. That is safe: the fetching begins anew, and the removed segments count as damage.
 func (d *directory) readTarget() (t target) {
 	text, err := files.ReadFile(d.files, d.targetPath())
 	if err == nil {
@@ -73,8 +79,9 @@ func (d *directory) readTarget() (t target) {
 	return t
 }
 
-// DropTarget durably ends a catch-up. If a loss of power brought it back, Open would trust its files again.
-// Only a caller of OpenAlone needs it, after it has stored its checkpoint.
+// DropTarget deletes the target's file durably. If a loss of power brought that file back, Open would trust the
+// catch-up's segments again. Open drops an outdated target itself. A caller of OpenAlone must call DropTarget after
+// it has stored its checkpoint.
 func (c *Copy) DropTarget() error { return c.dir.dropTarget() }
 
 func (d *directory) dropTarget() error {
@@ -88,8 +95,8 @@ func (d *directory) dropTarget() error {
 	return d.files.SyncDirectory(d.root)
 }
 
-// dropped returns how many of a stream's oldest segments the catch-up to t has removed. After a loss of power,
-// some of them may be back.
+// dropped returns how many of a stream's oldest segments the catch-up to t has removed. After a loss of power, some
+// removed files may be back, so the count runs up to the last missing segment.
 func (d *directory) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 	first, keepsAny := t.firsts[q]
 	for i, g := range s.Segments {
@@ -113,7 +120,8 @@ func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int
 	return nil
 }
 
-// Absent is like Dropped, for lists that any number of finished catch-ups have outdated.
+// Absent is like Dropped, but ignores the target's file: it counts each stream's segments up to the last missing
+// one. It serves for the lists of an old checkpoint, since which any number of catch-ups may have finished.
 func Absent(config Config, streams Streams) map[entry.QueueID]int {
 	return newDirectory(config).droppedOfAll(target{}, streams)
 }

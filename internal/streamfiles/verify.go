@@ -18,7 +18,8 @@ var errIndex = errors.New("the record doesn't describe its chunk")
 type Report struct {
 	Segments int
 	Bytes    int64
-	// Absent counts the missing segments that a catch-up has removed, or the log's newer entries may have.
+	// Absent counts the missing segments that are no damage: a catch-up has removed them, or entries after the
+	// checkpoint may have removed them.
 	Absent  int
 	Damaged []error // the first *Damage of each file
 }
@@ -26,7 +27,8 @@ type Report struct {
 // Verify compares the files of a stopped broker's group with the lists of its checkpoint at an index, and
 // adds to the report. It changes nothing, and ignores what the lists don't have: Open removes that.
 //
-// A checkpoint is outdated if the log has later entries. Those may have removed a stream's oldest segments.
+// The flag "outdated" says that the log has entries after the checkpoint. Those entries may have removed a stream's
+// oldest segments.
 func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index uint64, outdated bool) {
 	dir := newDirectory(Config{Files: files.OS, Data: data, Group: group, Logger: slog.New(slog.DiscardHandler)})
 	reader := newSegmentReader(dir)
@@ -36,7 +38,7 @@ func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index
 		if outdated {
 			absent = dir.absent(q, s)
 		}
-		if t.index > index {
+		if t.index > index { // A catch-up to a later checkpoint was interrupted.
 			absent = max(absent, dir.dropped(t, q, s))
 		}
 		r.Absent += absent
