@@ -32,9 +32,9 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 		return err
 	}
 	c.Statuses.SetAddresses(c.Layout.Self(), clients)
-	c.Pause.Resume()
+	c.Pause.Resume() // Others can now take over this broker's work, so it must detect pauses of its process.
 	c.Lanes.Use(started)
-	close(c.open)
-	c.Elections.RouseAll() // Each group runs an elector from now on.
+	close(c.open)          // Run begins its periodic work.
+	c.Elections.RouseAll() // Wake the idle groups, because each must take part in elections from now on.
 	return nil
 }

@@ -8,13 +8,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// addressOf returns the backbone address of broker b. An address that the operator gave overrides
-// the address that b announced. The operator's address is ignored in two cases: if b has moved away
-// from it, or if it belongs to a removed founder that had the same name as b.
+// addressOf returns the backbone address of broker b. Three addresses may be known: the one that the operator gave
+// (given), the one with which the backbone started (atStart), and the one in the member list (b.Backbone).
 //
-// The first case does not apply if the local broker has itself returned to a former address. The
-// other brokers may then have returned to their former addresses too. They can't announce their
-// return while the brokers can't reach each other.
+// For another broker, the operator's address comes first. It is ignored in two cases:
+//
+//  1. b has moved away from that address.
+//  2. The address belongs to a removed founder that had the same name as b. The founders have the lowest broker
+//     numbers, so b's higher number reveals this case.
+//
+// Case 1 does not apply if the local broker has itself returned to a former address. The other brokers may then
+// have returned to their former addresses too. They can't announce their return while the brokers can't reach each
+// other.
 func (r *Roster) addressOf(b *memberlist.Member) string {
 	atStart := r.settings.Load().Peers[b.Name]
 	if b.Name == r.layout.Self() {
@@ -24,7 +29,9 @@ func (r *Roster) addressOf(b *memberlist.Member) string {
 	if (placement.IsFormerAddress(b, given) && !r.atFormerAddress) || (slices.Contains(founders, b.Name) && int(b.Number) > len(founders)) {
 		return b.Backbone
 	}
-	if len(b.Announced) == 0 { // A 0.2.0 leader sets b.Backbone from its own flags; that address may not work from this broker.
+	// If b has never announced an address, a leader of release 0.2.0 may have set b.Backbone from its own flags.
+	// That address may not work from this broker.
+	if len(b.Announced) == 0 {
 		return cmp.Or(given, atStart, b.Backbone)
 	}
 	return cmp.Or(given, b.Backbone)

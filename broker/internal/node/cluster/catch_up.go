@@ -8,21 +8,23 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 )
 
-// catchUps owns the messages with which leaders pace a mirror's catch-up.
+// catchUps sends the messages with which brokers pace a catch-up: the transfer of data to a mirror that has fallen
+// behind. A catch-up competes with the clients' traffic, so its senders alternate between sending and resting, and
+// all rest at the same time. catchUps implements snapshot.Leaders.
 type catchUps struct {
 	peers *peers.Table
 	lanes *lanes.Lanes
 }
 
-// AnnounceCatchUp tells the other brokers that this one sends a catch-up: see snapshot.Leaders. It uses the
-// gateway lanes, because the catch-up itself keeps the transfer lanes full.
+// AnnounceCatchUp tells the other brokers that this broker sends a catch-up, and how much time is left until its
+// next rest. The announcement uses the gateway lanes, because the catch-up itself keeps the transfer lanes full.
 func (u *catchUps) AnnounceCatchUp(left time.Duration) {
 	for _, name := range u.peers.Others() {
 		u.lanes.Tell(name, peermsg.CatchUp{Left: left})
 	}
 }
 
-// Complain asks the sender of a catch-up to slow down: see snapshot.Leaders.
+// Complain asks the sender of a catch-up to lower its rate, and not to raise the rate again for the given duration.
 func (u *catchUps) Complain(to string, hold time.Duration) {
 	u.lanes.Tell(to, peermsg.SlowDown{Hold: hold})
 }

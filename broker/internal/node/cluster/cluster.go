@@ -61,7 +61,7 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 	c.starting.Add(1)
 	defer c.starting.Done()
 	if c.StartsAlone {
-		c.Pause.Suspend()
+		c.Pause.Suspend() // No other broker can take over, so pauses of this process need no detection.
 		return nil
 	}
 	started, err := c.connect(ctx)
@@ -73,11 +73,13 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 	return nil
 }
 
+// connect starts a backbone that has the current members as its peers, and this Cluster as its handler.
 func (c *Cluster) connect(ctx context.Context) (lanes.Backbone, error) {
 	config := c.Roster.backboneConfig()
 	config.Beat, config.Watched = c.heartbeats.QuietBeat, c.Elections.Watched
 	config.Line, config.Compresses = c.Sites.line, c.Layout.StandsBy()
 	config.Incarnation, config.Handler = c.Layout.Incarnation(), c
+	// A broken gateway lane refuses messages until LaneBroken reopens it, so that no message overtakes a lost one.
 	config.HoldBroken, config.Window = []backbone.Class{backbone.Gateway}, lanes.GatewayWindow
 	return c.Connect(ctx, config)
 }
@@ -109,7 +111,7 @@ func (c *Cluster) Run() {
 // Tick does one round of the periodic work. It is called every elect.BeatInterval, or half as often
 // while all groups that this broker leads are quiescent.
 func (c *Cluster) Tick() {
-	c.Pause.Beat()
+	c.Pause.Beat() // Tell the pause detector that this process is running.
 	c.heartbeats.Send()
 	c.Elections.RouseSilent(time.Now())
 	c.Routes.Tick(time.Now())
@@ -126,7 +128,8 @@ func (c *Cluster) Stop(ctx context.Context) error {
 // Disconnect closes the lanes to the other brokers without notifying them.
 func (c *Cluster) Disconnect() error { return c.Lanes.Backbone().Close() }
 
-// NoteSession must be called when a leader has accepted a gateway, or confirmed its session.
+// NoteSession must be called when a leader has accepted a gateway, or confirmed the gateway's session. It wakes the
+// goroutines that wait for a change in the cluster.
 func (c *Cluster) NoteSession() { c.Peers.NoteChange() }
 
 // Transfers returns the checkpoint transfers from and to this broker.

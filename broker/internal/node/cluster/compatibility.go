@@ -37,13 +37,13 @@ type Compatibility struct {
 	}
 }
 
-// checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers
-// that disagree on the number of replicas compute different raft ids and can't exchange raft
-// messages. In that case this broker stops with an error, unless it gets a member list.
+// checkLayout compares this broker's numbers of replicas and groups with another broker's. Brokers that disagree on
+// the number of replicas compute different raft ids and can't exchange raft messages. In that case this broker
+// stops with an error, unless it gets the topology's member list within mismatchDelay.
 func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 	own := k.layout
 	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
-		return // From format level 1 on (Version > 0), the topology decides both numbers.
+		return // Once the topology has a member list (Version > 0), that list decides both numbers.
 	}
 	err := fmt.Errorf("broker %s has %d replicas of each queue in %d groups, but this broker has %d replicas in %d groups: give all brokers the same --copies and --groups",
 		name, replicas, groups, own.Replicas(), own.Groups())
@@ -52,7 +52,8 @@ func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 	}
 	isFatal := replicas != own.Replicas()
 	k.Spawn(func() {
-		// A late founder gets the member list meanwhile, if the numbers have only changed since the founding.
+		// An operator may have changed the numbers since the founding, while this broker has only now started. That
+		// is no error: this broker gets the member list, with the new numbers, during the delay.
 		if base.Sleep(k.Context, mismatchDelay) != nil || own.Members().Version > 0 {
 			return
 		}
@@ -66,9 +67,10 @@ func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 // releases names the first release that read each format level.
 var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
 
-// checkRelease detects a broker that can't read topology.LowestLevel. While the cluster is below that level, this
-// broker stops with an error, so the operator learns that at the first upgraded broker. Later the old broker is
-// shut out, and must not stop the others.
+// checkRelease detects another broker whose release is too old: it can't read topology.LowestLevel, the lowest
+// format level that this release works with. While the cluster is below that level, this broker stops with an
+// error, so that the operator sees the problem at the first upgraded broker. Once the cluster has reached the
+// level, the old broker is shut out anyway, and this broker only logs the error.
 func (k *Compatibility) checkRelease(name string, level uint64) {
 	if level >= topology.LowestLevel || !k.firstMismatch(name) {
 		return
@@ -107,7 +109,7 @@ func (k *Compatibility) forget(name string) {
 //  2. After that time, it is enough that a majority is reachable, and that each reachable broker reads the
 //     level.
 //
-// It returns the brokers that have not announced such a release.
+// It returns the brokers that have not announced a release that reads the level.
 func (k *Compatibility) AwaitReleases(ctx context.Context) (absent []string, err error) {
 	brief, cancel := context.WithTimeout(ctx, peers.StartTimeout)
 	defer cancel()

@@ -42,11 +42,14 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
 	Broker   Broker
-	// IsDiskNearlyFull is announced with this broker's alarm. It may be nil.
+	// IsDiskNearlyFull reports whether this broker has used up much of the space that was left when its disk alarm
+	// began. The other brokers get the result together with the alarm. It may be nil.
 	IsDiskNearlyFull func() bool
-	// AnswerSite answers AskSite. It runs on its own goroutine.
+	// AnswerSite answers the questions of package standby, which brokers send with Sites.AskSite. It runs on its
+	// own goroutine.
 	AnswerSite func(from string, question []byte) []byte
-	// Standby is nil unless this broker starts as a standby.
+	// Standby lets package standby take part in checkpoint transfers. It is nil unless this broker starts as a
+	// standby.
 	Standby snapshot.Standby
 	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
@@ -71,6 +74,6 @@ type Broker interface {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp()
 	OnPeerDown(name string)
-	// OnVouched is called with each answer to AskToVouch. It must not block.
+	// OnVouched is called with each answer to Voters.AskToVouch. It must not block.
 	OnVouched(peermsg.Vouch)
 }

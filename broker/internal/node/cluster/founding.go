@@ -25,8 +25,8 @@ import (
 //  3. A broker sends peermsg.Applied only to brokers that it has accepted. Older releases do the same.
 //  4. The founding broker votes once the others have sent it that message.
 //
-// If every founder waits for all others, each broker with a log knows all the original data directories. So one
-// surviving disk is enough to refuse any number of empty brokers.
+// A founder is one of the listed brokers. If every founder waits for all others, each broker with a log knows all
+// the original data directories. So one surviving disk is enough to refuse any number of empty brokers.
 
 // Founding owns an empty broker's wait for its acceptance. It also rewrites the data directory if the broker
 // turns out to belong to a cluster that exists.
@@ -39,15 +39,16 @@ type Founding struct {
 	logger *slog.Logger
 
 	active  atomic.Bool
-	changed chan struct{} // holds a token after an acceptance in either direction
+	changed chan struct{} // holds a token after this broker has accepted another, or was accepted
 
-	// rewriting is held while the data directory changes its role. That happens once in a broker's run.
+	// rewriting is held during the method rewrite, and guards isRewritten.
 	rewriting   longlock.Mutex
 	isRewritten bool
 }
 
-// Begin makes a listed broker with an empty log wait for End. REQUIRES: Cluster.Start has not
-// been called.
+// Begin decides whether this broker is founding. It is founding if other brokers are listed, its topology's log is
+// empty, and it has neither joined a cluster nor become a replacement. It then doesn't vote until End is called.
+// REQUIRES: Cluster.Start has not been called.
 func (f *Founding) Begin() {
 	own := f.layout
 	hasJoined := own.HasReplacementID() || own.JoinedIncarnation(own.Self()) == own.Incarnation()
@@ -55,13 +56,15 @@ func (f *Founding) Begin() {
 	f.active.Store(len(own.Names()) > 1 && !hasJoined && !hasEntries(f.log, entry.Topology))
 }
 
-// IsActive reports whether this broker still waits for End.
+// IsActive reports whether this broker is still founding.
 func (f *Founding) IsActive() bool { return f.active.Load() }
 
-// AcceptanceChanged returns a channel that receives after an acceptance in either direction.
+// AcceptanceChanged returns a channel that receives after this broker has accepted another broker, or was accepted
+// by one.
 func (f *Founding) AcceptanceChanged() <-chan struct{} { return f.changed }
 
-// End lets this broker vote, once the others' incarnations are on its disk.
+// End stores the other brokers' incarnations on disk, and then lets this broker vote. It returns ErrDataLost if the
+// data directory was rewritten meanwhile, because the broker must then restart.
 func (f *Founding) End() error {
 	f.rewriting.Lock()
 	defer f.rewriting.Unlock()
@@ -75,7 +78,8 @@ func (f *Founding) End() error {
 	return nil
 }
 
-// acceptedBy records a peermsg.Applied with the given index.
+// acceptedBy records that the named broker has accepted this one (step 4). The second argument is that broker's
+// applied index in the topology's log.
 func (f *Founding) acceptedBy(name string, applied uint64) {
 	if !f.IsActive() {
 		return
@@ -96,7 +100,7 @@ func (f *Founding) wake() {
 func (f *Founding) Expects(name string, founders []string, identity uint64) bool {
 	members := f.layout.Members()
 	b := members.Named(name)
-	if b == nil || int(b.Number) > len(founders) || !slices.Equal(members.Founders, founders) {
+	if b == nil || int(b.Number) > len(founders) || !slices.Equal(members.Founders, founders) { // Founders are numbered first.
 		return false
 	}
 	known := f.peers.KnownIncarnations()[name]
@@ -121,8 +125,9 @@ func (f *Founding) CheckUnused() error {
 	return nil
 }
 
-// rewrite changes the data directory's role, unless that has happened already. It returns ErrDataLost
-// if the role has changed.
+// rewrite runs a callback that ties the data directory to an existing cluster. After one callback has succeeded,
+// rewrite runs no further ones. Success is reported as ErrDataLost, because that error makes the broker restart
+// with the new files.
 func (f *Founding) rewrite(write func() error) error {
 	f.rewriting.Lock()
 	defer f.rewriting.Unlock()
@@ -135,8 +140,8 @@ func (f *Founding) rewrite(write func() error) error {
 	return ErrDataLost
 }
 
-// AwaitsFirstEntry reports whether this member's topology is still empty. The others may still be
-// founding, although this broker reaches them.
+// AwaitsFirstEntry reports whether this broker is in a cluster, and its topology's log is still empty. In that
+// state, even the brokers that it reaches may still be founding, and so may not vote yet.
 func (f *Founding) AwaitsFirstEntry() bool {
 	return !f.lanes.Alone() && !hasEntries(f.log, entry.Topology)
 }

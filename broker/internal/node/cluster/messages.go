@@ -14,7 +14,10 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	c.Elections.ReceiveDatagram(from, payload)
 }
 
-// Message handles a message from a lane. It calls the backbone's Consumed after it has handled the message.
+// Message passes a message from a lane to its receiver. The message counts against the lane's flow control window
+// until it is consumed. Each case below either consumes the message, or leaves that to the function that it calls.
+//
+// On the gateway lane, the first byte says whether the message goes to a group's leader or to a gateway.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	received := c.Lanes.Arrived(class, from, len(payload))
@@ -23,6 +26,7 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	case len(payload) == 0:
 		err = gateway.ErrMalformed
 	case class != backbone.Gateway && c.Sites.isFullStandby():
+		// A standby with a disk alarm drops entries and checkpoints.
 		c.transfers.LaneBroken(from)
 		received.Consume()
 	case class == backbone.Replication:
@@ -80,7 +84,8 @@ func (c *Cluster) receiveFromPeer(from string, message peermsg.Message) {
 	}
 }
 
-// receiveApplied records another broker's progress, and checks its release and its flags.
+// receiveApplied records another broker's progress, and checks its release and its flags. The message also proves
+// that the sender has accepted this broker's data directory.
 func (c *Cluster) receiveApplied(from string, a peermsg.Applied) {
 	c.Applied.Set(from, a.Index, a.Flushed, peers.Phase(a.Phase))
 	c.Compatibility.checkRelease(from, a.FormatLevel)
@@ -102,7 +107,8 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	}
 }
 
-// receiveForLeader passes a gateway's message to its group.
+// receiveForLeader passes a gateway's message to the server of its group. Requests for message bodies (MsgFetch and
+// MsgCopy) go to c.bodies instead.
 func (c *Cluster) receiveForLeader(from string, payload []byte, received lanes.Arrival) error {
 	m, err := gateway.ParseMessage(payload)
 	if err != nil {
@@ -117,7 +123,7 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, received lanes.A
 		c.bodies.ServeCopy(from, m)
 		t = nil
 	}
-	if t == nil {
+	if t == nil { // The request was served above, or this broker has no replica of the group.
 		received.Consume()
 		return nil
 	}

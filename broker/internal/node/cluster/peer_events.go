@@ -17,7 +17,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case trusted:
 		c.welcome(name)
 		c.Founding.wake()
-	case known == 0:
+	case known == 0: // The peer is a replacement, and this broker has no incarnation on record for it.
 		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	case c.Layout.IsStandby(name):
@@ -36,7 +36,8 @@ func (c *Cluster) welcome(name string) {
 	c.Statuses.ApplyAlarms()
 	c.Broker.OnPeerUp()
 	c.Elections.PeerUp(name)
-	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil { // The peer leads its own in-memory queues.
+	// The group of the peer's in-memory queues has no elections: the peer always leads it, in term 1.
+	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil {
 		w.SetLeader(name, 1)
 		w.LaneRestored(name)
 	}
@@ -49,6 +50,7 @@ func (c *Cluster) PeerDown(name string) {
 	defer c.Lanes.NoteRoom()
 	defer c.Peers.NoteChange()
 	c.Peers.Down(name)
+	// If the lanes to all brokers broke at once, this process may have been paused without its clock showing it.
 	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.Peers.AllLanesBroke() {
 		c.Pause.Assume()
 	}
@@ -124,7 +126,8 @@ func (c *Cluster) LaneWritable(class backbone.Class, to string) {
 	}
 }
 
-// failRequests ends the requests from and to a broker that belong to no session.
+// failRequests ends the pending requests between this broker and the named one, such as fetches of message bodies.
+// Requests within a gateway's session are not affected.
 func (c *Cluster) failRequests(name string) {
 	c.bodies.LaneBroken(name)
 	c.asker.LaneBroken(name)
@@ -138,8 +141,8 @@ func (c *Cluster) suspendSessions(name string) {
 	}
 }
 
-// resumeGateways makes the local gateways resend their state for the groups that the named broker
-// leads.
+// resumeGateways makes the local gateways resend their state for the groups that the named broker leads. It also
+// repeats this broker's announcements, which may have been lost.
 func (c *Cluster) resumeGateways(name string) {
 	c.Statuses.Announce(name)
 	c.Broker.OnPeerUp()

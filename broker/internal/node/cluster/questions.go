@@ -34,8 +34,8 @@ type Questions struct {
 	answering atomic.Int32 // see maxQuestions
 }
 
-// Ask sends a request to another broker's HTTP API and waits for the answer.
-// The name may be that of no member, such as "" for an unknown leader.
+// Ask sends a request to another broker's HTTP API and waits for the answer. If the recipient is no member, such as
+// "" for an unknown leader, Ask returns an error.
 func (q *Questions) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
 	answer, err := q.asker.AskWith(ctx, to, func(call uint64) bool {
 		return q.lanes.Tell(to, peermsg.Question{Call: call, Payload: question})

@@ -67,7 +67,7 @@ func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
 	if errors.Is(err, ErrDataLost) {
 		r.Logger.Warn("this broker has lost its data", "reported by", from)
 	}
-	r.broker.Fail(err)
+	r.broker.Fail(err) // After a successful rewrite, err is ErrDataLost, which restarts the broker.
 }
 
 // AwaitsReplace reports whether this broker is a replacement that has received nothing yet.
@@ -96,9 +96,10 @@ func (r *Replacements) Replace(name string, replacement uint64) {
 	}
 }
 
-// refuseOtherCluster compares the member list in a peermsg.Wiped with this broker's, and reports whether the
-// sender belongs to another cluster. The sender then counts as wiped. So it gets a peermsg.Wiped in return,
-// and comes to the same result.
+// refuseOtherCluster compares the member list in a peermsg.Wiped with this broker's, and reports whether the sender
+// belongs to another cluster. If so, this broker treats the sender like a broker that has lost its data. So
+// notifyWiped sends this broker's member list back, and the sender detects the two clusters too. A broker with an
+// empty topology has no cluster yet, and refuses no sender.
 //
 // A cluster gets its id with its first member list. Until then, its id counts as 0.
 func (r *Replacements) refuseOtherCluster(name string, members *memberlist.Members) bool {
@@ -112,7 +113,7 @@ func (r *Replacements) refuseOtherCluster(name string, members *memberlist.Membe
 	if r.peers.MarkForeign(name) {
 		r.Logger.Error(peers.OtherClusterText,
 			"broker", name, "its cluster", fmt.Sprintf("%016x", other), "this cluster", fmt.Sprintf("%016x", own))
-		r.statuses.ApplyAlarms()
+		r.statuses.ApplyAlarms() // The sender's alarm no longer blocks publishers.
 	}
 	return true
 }

@@ -115,8 +115,8 @@ func (r *Roster) connectPeer(m *memberlist.Members, b *memberlist.Member) {
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
 	if latest.State == memberlist.Removed {
-		// Nothing would end this connection. The removed broker would then keep running, because it asks
-		// about its removal only when it can't reach a majority.
+		// A newer list has removed the broker, so don't connect: nothing would end the connection. The removed
+		// broker would then keep running, because it asks about its removal only when it can't reach a majority.
 		return
 	}
 	if err := r.lanes.Backbone().AddPeer(b.Name, placement.BackboneSlot(m, b), r.addressOf(latest)); err != nil {
@@ -129,7 +129,8 @@ func (r *Roster) isDisconnecting(name string) bool {
 	return isDisconnecting
 }
 
-// startDisconnect drops a removed broker from the backbone after removedGrace. REQUIRES: changingPeers held.
+// startDisconnect drops a removed broker from the backbone, in the background, once awaitRemoval has returned.
+// REQUIRES: changingPeers held.
 func (r *Roster) startDisconnect(removed memberlist.Member) {
 	if removed.Name == r.layout.Self() {
 		return
@@ -140,6 +141,7 @@ func (r *Roster) startDisconnect(removed memberlist.Member) {
 		return // A goroutine is already disconnecting an earlier broker of this name, and will handle both.
 	}
 	r.Spawn(func() {
+		// Wait, and then disconnect. Repeat both if another broker of this name was removed during the wait.
 		for ends := false; !ends; removed, ends = r.finishDisconnect(removed) {
 			if r.awaitRemoval(removed) != nil {
 				return // This broker is stopping.

@@ -27,20 +27,22 @@ type Sites struct {
 	progress base.Signal // see NextProgress
 }
 
-// line implements backbone.Config.Line.
+// line tells the backbone whether a peer is a standby, and how many bytes per second a standby may be sent. It
+// implements backbone.Config.Line.
 func (s *Sites) line(peer string) backbone.Line {
 	return backbone.Line{IsDistant: s.layout.IsStandby(peer), Rate: s.layout.Members().StandbyRate}
 }
 
 // HasRoom reports whether a leader may send more entries to a raft id: see replicate.Config.HasRoom. Entries may
-// fill only half of the lane, so that the heartbeats of all groups still get through.
+// fill only half of the replication lane's window (which has the size lanes.GatewayWindow too), so that the
+// heartbeats of all groups still get through.
 func (s *Sites) HasRoom(id uint64) bool {
 	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.GatewayWindow/2)
 }
 
-// isFullStandby reports whether this broker is a standby with a disk alarm. A standby's alarm blocks no
-// publisher, so entries would keep arriving until the disk is full. The standby drops them instead, because it
-// needs free space to be promoted.
+// isFullStandby reports whether this broker is a standby with a disk alarm. A standby's alarm blocks no publisher,
+// so entries would keep arriving until the disk is full. The standby drops the entries instead, because it needs
+// free space to be promoted.
 func (s *Sites) isFullStandby() bool {
 	return s.layout.StandsBy() && s.statuses.OwnAlarm().Has(apitypes.DiskAlarm)
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Voters owns the questions to the topology's voters, and this broker's answers as a voter. With them,
-// package freshness checks that a broker's topology is current.
+// Voters owns the questions to the topology's voters, and this broker's answers as a voter. Package freshness uses
+// the answers to check that the asking broker's topology is current: each voter names its last landmark, and the
+// asking broker must have applied that entry.
 type Voters struct {
 	layout    *placement.Layout
 	peers     *peers.Table
@@ -34,8 +35,8 @@ func (v *Voters) ReachesVoter(id uint64) bool {
 	return id == v.layout.ID() || v.peers.Trusted(v.layout.Name(id))
 }
 
-// vouchFor adds this voter's raft id and its replicate.Node.LastLandmark to a question, and sends it back. It
-// neither waits for the topology's loop nor wakes it.
+// vouchFor answers a question. The answer is the same message, with this voter's raft id and last landmark filled
+// in. vouchFor neither waits for the topology's loop nor wakes that loop.
 func (v *Voters) vouchFor(asker string, answer peermsg.Vouch) {
 	_, replica := v.elections.Replica(entry.Topology)
 	if replica == nil {

@@ -32,7 +32,8 @@ func (d Directory) has(name string) (bool, error) {
 	return err == nil, err
 }
 
-// read returns a file's content, from its shadow if that counts.
+// read returns a file's content. It prefers the file's shadow, if that shadow is valid and TrustShadows has ever
+// been called for this directory.
 func (d Directory) read(name string) ([]byte, error) {
 	if content, ok := d.readShadow(name); ok && d.trustsShadows() {
 		return content, nil
@@ -40,7 +41,8 @@ func (d Directory) read(name string) ([]byte, error) {
 	return files.ReadFile(d.Files, d.pathOf(name))
 }
 
-// write writes a file durably and atomically: a crash leaves all of the new content or none of it.
+// write writes a file durably and atomically: a crash leaves all of the new content or none of it. If the file has
+// a shadow, the shadow is written first.
 func (d Directory) write(name string, content []byte) error {
 	if slices.Contains(shadowed, name) {
 		if err := d.writeShadow(name, content); err != nil {

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// membersFile is the file in the data directory that identifies the cluster to which the data
-	// belongs. It has a line for each broker's name (or "alone"), and the numbers of replicas and groups.
-	// The file is ignored once stateFile exists.
+	// membersFile is the file in the data directory that identifies the cluster to which the data belongs. It has a
+	// line for each broker's name (or "alone"), and the numbers of replicas and groups. The file is ignored once
+	// stateFile exists, which holds the topology's full member list.
 	membersFile = "members"
 	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
 	// the same name that lost its data. If the file exists, this broker uses a new raft id, called
@@ -25,8 +25,9 @@ const (
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. The argument identity is the directory's id.
-// The argument logged is the highest group id in the directory's log, or -1 if the log has no group.
+// OpenLayout reads the layout (the cluster's brokers and their groups) from the data directory. In a new directory,
+// it records the requested layout. The argument identity is the directory's id. The argument logged is the highest
+// group id in the directory's log, or -1 if the log has no group.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of replicas and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
@@ -47,7 +48,7 @@ func OpenLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 // ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
 // write to membersFile, or "" if no write is needed.
 func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *placement.Layout, members string, err error) {
-	if recovering, _ := data.has(recoveryFile); recovering { // The next call reports a directory that can't be read.
+	if recovering, _ := data.has(recoveryFile); recovering { // If the directory can't be read, the next data.has fails too.
 		return nil, "", fmt.Errorf("%s: %w", data.Path, errRecovering)
 	}
 	replacement, err := data.has(replacementFile)
@@ -59,9 +60,9 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 		return nil, "", err
 	}
 	path, alone := data.pathOf(stateFile), known != nil && isAlone(known)
-	if known == nil {
+	if known == nil { // No member list is stored yet, so compute the one with which the cluster was founded.
 		if replacement {
-			logged = max(logged, 0) // The cluster's replicas and groups are fixed, although this log is empty.
+			logged = max(logged, 0) // Treat the empty log as used, so that flags can't override the cluster's numbers.
 		}
 		path = data.pathOf(membersFile)
 		content, err := data.read(membersFile)
@@ -87,8 +88,8 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 	return m, members, nil
 }
 
-// IsNew reports whether a data directory has no layout yet. For one that can't be read, OpenLayout
-// reports the error.
+// IsNew reports whether a data directory has no layout yet. It returns false for a directory that can't be read;
+// OpenLayout reports that error.
 func IsNew(data Directory) bool {
 	hasState, stateError := data.has(stateFile)
 	hasMembers, membersError := data.has(membersFile)
@@ -104,8 +105,8 @@ func IsStandalone(data Directory) bool {
 	return len(content) > 0 && len(foundingConfig(placement.LayoutConfig{}, string(content), 0).Cluster) == 0
 }
 
-// foundingConfig returns the configuration that the cluster was created with, given the content of
-// membersFile. While the log has no group, the requested replicas and groups override the file.
+// foundingConfig returns the configuration that the cluster was created with, given the content of membersFile.
+// While the log has no group (logged < 0), the requested replicas and groups override the file.
 //
 // Earlier versions wrote only the brokers' names to the file. With such a file, every broker has a
 // replica of each group, and the number of groups comes from the log.
@@ -119,7 +120,7 @@ func foundingConfig(c placement.LayoutConfig, content string, logged int) placem
 		key, value, _ := strings.Cut(line, " ")
 		n, _ := strconv.Atoi(value)
 		switch {
-		case n == 0:
+		case n == 0: // A line without a number is a broker's name.
 			made.Cluster = append(made.Cluster, line)
 		case key == "copies":
 			made.Replicas = n

@@ -43,7 +43,8 @@ func WriteMembers(data Directory, m *memberlist.Members) error {
 	return data.write(stateFile, EncodeMembers(m))
 }
 
-// EncodeMembers returns nil for a member list from before format level 1, which has no version.
+// EncodeMembers encodes a member list as JSON. It returns nil for a member list from before format level 1, which
+// has no version.
 func EncodeMembers(m *memberlist.Members) []byte {
 	if m.Version == 0 {
 		return nil
@@ -52,7 +53,7 @@ func EncodeMembers(m *memberlist.Members) []byte {
 	return append(content, '\n')
 }
 
-// DecodeMembers returns nil for empty content.
+// DecodeMembers decodes and validates the result of EncodeMembers. It returns nil for empty content.
 func DecodeMembers(content []byte) (*memberlist.Members, error) {
 	if len(content) == 0 {
 		return nil, nil
@@ -67,6 +68,7 @@ func DecodeMembers(content []byte) (*memberlist.Members, error) {
 	return m, nil
 }
 
+// activeNames returns the names of all brokers that were not removed.
 func activeNames(m *memberlist.Members) (names []string) {
 	for i := range m.Brokers {
 		if m.Brokers[i].State != memberlist.Removed {
@@ -96,8 +98,10 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 	if members == nil || isAlone(members) {
 		return asked, nil
 	}
+	// The map peers gets the stored members, and the map known gets the configured names that the stored list has
+	// too.
 	peers, known := make(map[string]string), make(map[string]bool)
-	reachable := true
+	reachable := true // whether every stored member has an address
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
 		address, given := asked[b.Name]
@@ -123,7 +127,7 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(activeNames(members), ", "), self)
 	}
-	same := len(asked) == len(peers)
+	same := len(asked) == len(peers) // whether the configuration names exactly the stored members
 	for name := range peers {
 		_, given := asked[name]
 		same = same && given
@@ -131,6 +135,8 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 	if member && len(members.Brokers) == 1 && known[self] { // A cluster of one grows: the other listed brokers join it.
 		return peers, nil
 	}
+	// Keep the configuration if it matches, or if the stored list can't stand in for it. OpenLayout refuses a
+	// mismatch.
 	if same || !member || len(known) < 2 || !reachable {
 		return asked, nil
 	}

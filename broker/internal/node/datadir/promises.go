@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// promisesFile is a file in the data directory. For each group whose replica this broker has dropped,
-// it stores the replica's last log position. These positions are called promises, because the broker
-// has acked the entries up to each position. The acks still count, because the broker uses the same
-// raft id if it gets a replica of the group again.
+// promisesFile is a file in the data directory. For each group whose replica this broker has dropped, it stores the
+// replica's last log position. These positions are called promises, because the broker has acked the entries up to
+// each position. Those acks still bind the broker after the drop, because the broker uses the same raft id if it
+// gets a replica of the group again.
 const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its

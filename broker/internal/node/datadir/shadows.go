@@ -12,13 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
-// The small files of the data directory say who this broker is, whom it trusts, and what it has
-// acknowledged. They have no checksums, and an absent one looks like one that was never needed. So each
-// has a shadow: a file of the same name in shadowDirectory, which begins with a line of 8 hexadecimal
-// digits, the CRC-32 (IEEE) of the rest. The shadow is written first, and a valid shadow overrules its file.
+// The small files of the data directory say who this broker is, whom it trusts, and what it has acknowledged. These
+// files have no checksums, and a lost file looks like a file that was never written. So each file has a shadow: a
+// file of the same name in shadowDirectory, which begins with a line of 8 hexadecimal digits, the CRC-32 (IEEE) of
+// the rest. The shadow is written first, and a valid shadow overrules its file.
 //
-// Releases up to 0.5.0 change the files, and leave the shadows as they are. So the shadows count only once
-// trustedFile exists, which says that no such release can open the directory again.
+// Releases up to 0.5.0 change the files, and leave the shadows as they are. A shadow may then be older than its
+// file. So shadows overrule their files only once trustedFile exists. That marker is written when the format level
+// has become too high for those releases to open the directory.
 const (
 	shadowDirectory = "shadow"
 	trustedFile     = "trusted"
@@ -85,7 +86,7 @@ func (d Directory) repair(name string, logger *slog.Logger) error {
 	case hasShadow && d.trustsShadows():
 		logger.Warn("restoring a file from its shadow: the file is damaged, was edited, or a crash interrupted its update", "file", d.pathOf(name))
 		return files.WriteAtomically(d.Files, d.pathOf(name), shadow)
-	case err == nil:
+	case err == nil: // The shadow is absent, damaged or not trusted yet, so the file decides.
 		return d.writeShadow(name, content)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err

@@ -10,6 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
+// A cluster that has lost most of its brokers for good can continue from the data of one broker, the survivor.
+// "mirrormq recover" rewrites the survivor's directory in steps: ReadSurvivor reads the old layout, KeepSurvivor
+// stores the new member list, the caller adapts the log, and EndRecovery finishes. A marker file keeps the broker
+// from starting with half-rewritten data.
+
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
@@ -41,6 +46,8 @@ func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*pl
 			return nil, err
 		}
 		layout := placement.NewLayout(placement.LayoutConfig{}, members, identity)
+		// Rule out the names of the other brokers. Their incarnations are stored as those of peers, or the member
+		// list shows that they joined with another data directory.
 		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
 			joined := layout.JoinedIncarnation(n) // Brokers that joined later are not in peersFile.
 			return others[n] != 0 || (joined != 0 && joined != placement.IncarnationOf(identity))

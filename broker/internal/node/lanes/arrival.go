@@ -2,7 +2,8 @@ package lanes
 
 import "github.com/mirrormq/mirrormq/internal/backbone"
 
-// Arrival is a message that counts against its lane's window until it is consumed.
+// Arrival stands for a received message that this broker has not handled yet. Until Consume is called, the message
+// counts against its lane's window: the number of unhandled bytes at which the sender must wait.
 type Arrival struct {
 	lanes *Lanes
 	class backbone.Class

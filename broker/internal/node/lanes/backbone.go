@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// Backbone is the part of the backbone that a running broker uses.
+// Backbone is the part of the backbone that a running broker uses. The type backbone.Backbone documents the
+// methods.
 type Backbone interface {
 	Send(c backbone.Class, to string, payload []byte) error
 	Broadcast(c backbone.Class, payload []byte) error

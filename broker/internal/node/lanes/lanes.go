@@ -56,9 +56,11 @@ func (l *Lanes) Backbone() Backbone {
 // reach it.
 func (l *Lanes) Alone() bool { return l.startsAlone && l.started.Load() == nil }
 
-// SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
-// because the lane is broken or its queue is full. In that case the stream of messages has a gap. The name may
-// be that of no member, such as "" for an unknown leader.
+// SendTo sends a gateway's or leader's message, in order. The direction is gateway.ToLeader or gateway.ToGateway.
+//
+// SendTo returns false if the message was dropped because the lane is broken or its queue is full. In that case the
+// stream of messages has a gap. It also returns false if the recipient is no member, such as "" for an unknown
+// leader.
 func (l *Lanes) SendTo(to string, direction byte, m *gateway.Message) bool {
 	link := l.links.Get(to)
 	if link == nil {
@@ -80,9 +82,9 @@ func (l *Lanes) Tell(to string, m peermsg.Message) bool {
 	return link.sendPooled(l.Backbone(), to, buffer)
 }
 
-// TellLatest sends the status that the callback returns. The receiver keeps the last status that arrives,
-// so an older one must not overtake a newer one. One lock therefore covers the callback and the sending.
-// REQUIRES: the broker was added.
+// TellLatest sends the status that the callback returns. The receiver keeps the last status that arrives, so an
+// older one must not overtake a newer one. One lock therefore covers the callback and the sending. REQUIRES: Add
+// was called for the recipient.
 func (l *Lanes) TellLatest(to string, current func() peermsg.Status) {
 	announcing := &l.links.Get(to).announcing
 	announcing.Lock()
@@ -105,6 +107,7 @@ func (l *Lanes) Room(to string, size int) bool {
 	}
 	link.mu.Lock()
 	defer link.mu.Unlock()
+	// Submissions and bodies may fill only bulkShare bytes of the window, so the rest must be free as well.
 	return len(link.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+GatewayWindow-bulkShare)
 }
 
@@ -114,12 +117,13 @@ func (l *Lanes) NextRoom() <-chan struct{} { return l.room.Next() }
 // NoteRoom wakes the goroutines that wait for NextRoom.
 func (l *Lanes) NoteRoom() { l.room.Notify() }
 
-// SendTransfer implements snapshot.Peers.
+// SendTransfer sends one message on the lane for checkpoint transfers. It implements snapshot.Peers.
 func (l *Lanes) SendTransfer(to string, pieces ...[]byte) error {
 	return l.Backbone().SendLane(backbone.Transfer, []string{to}, pieces...)
 }
 
-// TransferConsumed implements snapshot.Peers.
+// TransferConsumed frees the room that a handled message took in the transfer lane's window. It implements
+// snapshot.Peers.
 func (l *Lanes) TransferConsumed(from string, bytes int) {
 	l.Backbone().Consumed(backbone.Transfer, from, bytes)
 }

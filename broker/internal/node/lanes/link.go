@@ -26,16 +26,18 @@ type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
 	queuedBytes int
-	// The arguments of Backbone.SendLane. As literals they would cost two allocations for each message.
+	// The method write reuses these arrays for the slices that it passes to Backbone.SendLane. Slice literals would
+	// cost two allocations for each message.
 	to     [1]string
 	pieces [1][]byte
-	// announcing is held during TellLatest.
+	// announcing is held during Lanes.TellLatest, so that this broker's statuses are sent in order.
 	announcing sync.Mutex
 }
 
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// sendPooled sends the content of a buffer from encodeBuffers, and returns the buffer to that pool.
+// sendPooled sends the content of a buffer from encodeBuffers, and returns the buffer to that pool unless the
+// buffer has grown too large.
 func (l *link) sendPooled(b Backbone, to string, buffer *[]byte) bool {
 	sent := l.send(b, to, *buffer)
 	if cap(*buffer) <= raftgroup.MaxPooledOps {
@@ -44,6 +46,8 @@ func (l *link) sendPooled(b Backbone, to string, buffer *[]byte) bool {
 	return sent
 }
 
+// send sends a message, or queues a copy if the lane is full or earlier messages still wait. It returns false if it
+// drops the message, because the lane is broken or the queue is full.
 func (l *link) send(b Backbone, to string, payload []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +65,7 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 	return true
 }
 
-// REQUIRES: mu held.
+// write hands one message to the backbone. REQUIRES: mu held.
 func (l *link) write(b Backbone, to string, payload []byte) error {
 	l.to[0], l.pieces[0] = to, payload
 	defer clear(l.pieces[:])

@@ -8,9 +8,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// SendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
-// After a loss, the gateway must resume its session. SendRefusals asks the gateway to do so once the
-// lane works again.
+// A gateway that has missed a leader's message must resume its session, but doesn't know of the loss. So the
+// leader's broker notes each loss, and later sends the gateway a refusal: the message "not leader". A refusal makes
+// the gateway greet the leader again, and so resume.
+
+// SendToGateway sends a leader's message to a gateway. If the message is lost, SendToGateway notes that the gateway
+// needs a refusal, and returns false.
 func (l *Lanes) SendToGateway(to string, m *gateway.Message) bool {
 	if l.SendTo(to, gateway.ToGateway, m) {
 		return true
@@ -24,7 +27,7 @@ func (l *Lanes) SendToGateway(to string, m *gateway.Message) bool {
 	return false
 }
 
-// SendRefusals asks gateways to resume if they missed a message from a local leader.
+// SendRefusals sends the noted refusals. It is called periodically. A refusal that is lost too is noted again.
 func (l *Lanes) SendRefusals() {
 	l.mu.Lock()
 	refusals := l.mu.refusals
@@ -37,7 +40,8 @@ func (l *Lanes) SendRefusals() {
 	}
 }
 
-// ForgetRefusals is called when a broker goes down. Its gateways start afresh after a restart.
+// ForgetRefusals drops the refusals for a broker that has gone down. That broker's gateways start afresh after a
+// restart.
 func (l *Lanes) ForgetRefusals(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

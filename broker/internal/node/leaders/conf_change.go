@@ -12,6 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// The topology's member list says which brokers should have a replica of a group: the "wanted" members. The group's
+// leader changes raft's members to match, one member at a time. The order of the changes matters, because a member
+// that is removed too early may take the majority with it. nextChange lists the steps.
+
 const (
 	// maxLearnerLag is how many entries a learner may lack when it becomes a voter.
 	maxLearnerLag = 128
@@ -30,9 +34,11 @@ type proposedChange struct {
 	before replicate.Members
 }
 
-// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
-// After the last change it proposes an empty entry: see replicate.Node.MembersDurable.
+// proposeChange is called at each tick. It proposes the next membership change if this broker leads. After the last
+// change it proposes an empty entry, because members record a change's commit on disk only together with a later
+// entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
+	// e.stableAt is the last version of the layout and of raft's members that needed no change.
 	at := e.membershipVersion()
 	if e.node.Status().Role != replicate.Leader || (at == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
 		return
@@ -98,6 +104,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 			return raftpb.ConfChangeRemoveNode, old, true
 		}
 	}
+	// These ids, such as those of standbys, should be learners and stay learners.
 	learners := layout.LearnerIDs(e.group)
 	for _, id := range learners {
 		if !m.Has(id) {
@@ -106,7 +113,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	}
 	last := e.node.Status().Last.Index
 	if layout.Members().IsSwitching() {
-		last = 0 // A busy group always has many entries on their way to the other site.
+		last = 0 // Allow any lag during a switch of sites: a busy group always has many entries in transit.
 	}
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
 	for _, l := range e.mirrors {
@@ -119,12 +126,12 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	}
 	for _, id := range slices.Concat(m.Learners, m.Voters) {
 		switch name := layout.Name(id); {
-		case name == "" || wanted[name] == id:
-		case slices.Contains(learners, id) && slices.Contains(m.Learners, id):
+		case name == "" || wanted[name] == id: // The member is not in the layout yet, or is wanted.
+		case slices.Contains(learners, id) && slices.Contains(m.Learners, id): // It is a learner, as it should be.
 		case id == layout.ID():
 			e.transferLeadership(now, wanted)
-		case !e.canSpare(id, m) || !e.mayShrink(now, id):
-		case slices.Contains(learners, id):
+		case !e.canSpare(id, m) || !e.mayShrink(now, id): // The group still needs the member.
+		case slices.Contains(learners, id): // Adding a voter as a learner takes its vote away.
 			return raftpb.ConfChangeAddLearnerNode, id, true
 		default:
 			return raftpb.ConfChangeRemoveNode, id, true
@@ -183,7 +190,7 @@ func (e *election) hasWantedMembers(m replicate.Members) bool {
 	if _, rebalancing := layout.Placement(e.group); rebalancing || layout.IsDraining(layout.Self()) || len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
 		return false
 	}
-	if len(m.Learners) != len(layout.LearnerIDs(e.group)) || len(e.passingLearners(m)) > 0 {
+	if len(m.Learners) != len(layout.LearnerIDs(e.group)) || len(e.temporaryLearners(m)) > 0 {
 		return false
 	}
 	for _, id := range wanted {
@@ -219,7 +226,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	if !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return
 	}
-	for _, id := range slices.Concat(m.Voters, e.passingLearners(m)) {
+	for _, id := range slices.Concat(m.Voters, e.temporaryLearners(m)) {
 		if wanted[e.Layout.Name(id)] != id {
 			return
 		}
@@ -248,8 +255,9 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 	return 0
 }
 
-// passingLearners returns the learners that should become voters, or leave.
-func (e *election) passingLearners(m replicate.Members) []uint64 {
+// temporaryLearners returns the learners that should become voters, or leave. It omits the permanent learners, such
+// as standbys.
+func (e *election) temporaryLearners(m replicate.Members) []uint64 {
 	staying := e.Layout.LearnerIDs(e.group)
 	return slices.DeleteFunc(slices.Clone(m.Learners), func(id uint64) bool { return slices.Contains(staying, id) })
 }

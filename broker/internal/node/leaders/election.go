@@ -45,9 +45,8 @@ type election struct {
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
-	// The fields told and stableAt each identify a version of raft's members and of the cluster's layout.
-	// The field told holds the version last passed to the elector. stableAt holds the latest version
-	// that needed no membership change.
+	// Both fields identify a version of raft's members and of the cluster's layout. The field told holds the
+	// version last passed to the elector. stableAt holds the latest version that needed no membership change.
 	told, stableAt membershipVersion
 	// The flag votes is true once this broker's replica is a voter. Until then the replica may be far behind.
 	votes atomic.Bool
@@ -60,7 +59,8 @@ type election struct {
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
 	// was last called.
 	transferredAt, reportedAt time.Time
-	// completion is the latest attempt that mayShrink has started, or nil.
+	// completion is the latest attempt to repair this replica's streams before the group gives up another replica
+	// (see shrink.go), or nil.
 	completion *completion
 
 	checkpoints *raftgroup.Checkpointer
@@ -80,14 +80,15 @@ func (e *election) setVoters(names []string) {
 	e.known.Store(&names)
 }
 
-// AfterRound implements raftgroup.Elections.
+// AfterRound runs the elector after a round of the group's loop. The argument says whether that round included a
+// tick. AfterRound implements raftgroup.Elections.
 func (e *election) AfterRound(ticked bool) {
 	if e.Lanes.Alone() {
 		e.suspended = true
 		return
 	}
-	// A founding broker hears no elector. If its round began meanwhile, the round would be over before the
-	// preferred leader could take part.
+	// A founding broker, which the others have not accepted yet, ignores their electors' messages. If its own
+	// elector began an election meanwhile, the election would be over before the preferred leader could take part.
 	if e.IsFounding() && len(e.voters) > 1 {
 		e.suspended = true
 		e.node.DisableElectionTimeout(true)
@@ -188,6 +189,7 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 	case elect.ForgetLeader:
 		err = e.node.ForgetLeader()
 	case elect.Campaign:
+		// Unless a.Term is 0, the campaign must be for exactly that term. raft campaigns for its own term plus one.
 		if a.Term > 1 {
 			err = e.node.RaiseTerm(a.Term - 1)
 		}
@@ -196,11 +198,13 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 		}
 	case elect.TransferLeader:
 		err = e.node.TransferLeader(e.voterID(a.To))
-	case elect.Fence:
+	case elect.Fence: // Refuse the leaders of all terms below a.Term.
 		e.node.Fence(a.Term)
 		e.reportState(now)
 	case elect.Promoted:
 		e.Promotions.add(*a.Promotion)
+		// A former leader that fell silent or handed over has probably stopped. The group's server then waits only
+		// briefly for that broker's gateway to resume.
 		suspected := ""
 		if r := a.Promotion.Reason; r == elect.Silent || r == elect.HandedOver {
 			suspected = a.Promotion.From
@@ -226,11 +230,14 @@ func (e *election) NeverReached() []string      { return e.Peers.Unmet() }
 func (e *election) Heard(name string) time.Time { return e.Routes.Heard(name) }
 func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.loop.Now(), to) }
 
+// HasMember returns true for every id until the last membership change is durable, because a removed member's vote
+// may be needed until then.
 func (e *election) HasMember(id uint64) bool {
 	return e.node.Members().Has(id) || !e.node.MembersDurable()
 }
 
-// ShareSyncs implements gateway.Peers. The topology would gain nothing.
+// ShareSyncs lets the named broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
+// Only queue groups gain from that, so the topology skips it. ShareSyncs implements gateway.Peers.
 func (e *election) ShareSyncs(with string) {
 	if e.group == entry.Topology {
 		return
@@ -240,7 +247,8 @@ func (e *election) ShareSyncs(with string) {
 	}
 }
 
-// noteProgress is called after each round of the group's loop.
+// noteProgress notifies Config.Progress, which only a standby has, if raft's status has changed. It is called after
+// each round of the group's loop.
 func (e *election) noteProgress() {
 	if e.Progress == nil {
 		return

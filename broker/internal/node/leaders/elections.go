@@ -73,6 +73,7 @@ func (s *Elections) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error
 		group: g, loop: l, node: k.Node(), checkpoints: k, replica: s.Transfers.Add(l, k), gateway: s.Gateways.Get(g),
 	}
 	e.setVoters(e.voterNames(e.node.Members()))
+	// A regained replica that still replays old entries sees outdated voters, so it doesn't count as a voter yet.
 	e.votes.Store(slices.Contains(e.node.Members().Voters, s.Layout.ID()) && !e.node.ReplaysPromised())
 	if err := e.newElector(l.Now()); err != nil {
 		return err
@@ -95,6 +96,8 @@ func (s *Elections) RemoveGroup(g entry.GroupID) {
 // KeepsReplica reports whether this broker will keep its replica of a group. Any goroutine may call
 // KeepsReplica.
 func (s *Elections) KeepsReplica(g entry.GroupID) bool {
+	// Groups of in-memory queues (entry.Volatile and above) never move. No group moves before the first member
+	// list.
 	if g >= entry.Volatile || s.Layout.Members().Version == 0 {
 		return true
 	}

@@ -16,6 +16,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 	var err error
 	if elect.IsBeats(payload) {
 		err = elect.ParseBeats(payload, func(beat elect.Beat) {
+			// The watch takes the heartbeats of quiescent groups. Heard returns false if the elector must see this
+			// one.
 			if !s.Heartbeats.watch.Heard(now, from, beat) {
 				s.onElection(beat.Group, func(e *election) { e.elector.Beat(now, from, beat) })
 			}
@@ -24,7 +26,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 	} else {
 		err = elect.ParseMessages(payload, func(m elect.Message) {
 			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
-			s.Routes.Receive(now, from, m)
+			s.Routes.Receive(now, from, m) // Reports of broken routes travel as elector messages too.
+			// A broker without a vote in the group records the new leader here. On a voter, the election does that.
 			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
 				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now
@@ -47,9 +50,9 @@ func (s *Elections) onElection(g entry.GroupID, f func(*election)) {
 	}
 }
 
-// observeLeader records a group's leader and reports whether the term is new. It records the leader
-// only if the local raft node can't know the leader, because the local replica is absent, new, or being
-// dropped.
+// observeLeader tells the local gateway that the sender leads a group, and reports whether it did so. It acts only
+// on a new term from a trusted sender, and only if the local raft node can't know the leader, because the local
+// replica is absent, new, or being dropped.
 func (s *Elections) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := s.Gateways.Get(g)
 	if w == nil || (s.IsVoter(g) && s.Layout.HasReplica(s.Layout.Self(), g)) || !s.Peers.Trusted(from) || !w.IsNewTerm(term) {

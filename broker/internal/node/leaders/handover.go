@@ -21,12 +21,13 @@ func (s *Elections) HandOver(ctx context.Context) {
 	defer cancel()
 	for _, e := range s.byGroup.All() {
 		e.loop.Call(func() {
-			e.loop.Flush()
+			e.loop.Flush() // Propose the lingering submissions while this broker still leads.
 			e.elector.HandOver(e.loop.Now())
 		})
 	}
 	for _, e := range s.byGroup.All() {
 		for ctx.Err() == nil {
+			// Poll until the group is handed over, has no successor, or its loop has ended (Call returns false).
 			handed := make(chan bool, 1)
 			if !e.loop.Call(func() { handed <- e.elector.HandedOver() || !e.elector.HasSuccessors() }) || <-handed {
 				break

@@ -23,7 +23,7 @@ type Heartbeats struct {
 	lanes  *lanes.Lanes
 	log    Log
 
-	beater   *elect.Beater
+	beater   *elect.Beater // knows the groups that this broker leads, and encodes their heartbeat
 	audience beatAudience
 	watch    elect.Watch // receives the heartbeats for groups that are quiescent on this broker
 }
@@ -41,10 +41,11 @@ func (h *Heartbeats) Interval() time.Duration {
 	return elect.BeatInterval
 }
 
-// beatsToAllEvery says that every fourth heartbeat goes to all brokers. The others go only to the mirrors,
-// because a broker without a replica needs heartbeats only to find the leader. A new mirror may be missing from
-// this broker's layout. It starts no election, because four heartbeats take less than the electors'
-// LeaderTimeout.
+// beatsToAllEvery says that every fourth heartbeat goes to all brokers. The other three go only to the mirrors,
+// because a broker without a replica needs heartbeats only to find the leader.
+//
+// A new mirror that this broker's layout doesn't list yet gets only every fourth heartbeat. That mirror still
+// starts no election, because four heartbeats take less than the electors' LeaderTimeout.
 const beatsToAllEvery = 4
 
 // beatAudience chooses the recipients of a busy leader's heartbeats. Only Heartbeats.Send uses it.
@@ -58,7 +59,7 @@ type beatAudience struct {
 // go to all, so that clients don't wait for the new leader.
 func (a *beatAudience) choose(layout *placement.Layout, datagram []byte) (mirrors []string, all bool) {
 	a.led, a.spare = a.spare[:0], a.led
-	_ = elect.ParseBeats(datagram, func(b elect.Beat) { // This broker has just made the datagram.
+	_ = elect.ParseBeats(datagram, func(b elect.Beat) { // Can't fail: this broker has just made the datagram.
 		a.led = append(a.led, elect.Beat{Group: b.Group, Term: b.Term})
 	})
 	a.repeats++

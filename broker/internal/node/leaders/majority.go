@@ -27,7 +27,8 @@ func (s *Elections) UntilMinority(ctx context.Context, groups ...entry.GroupID) 
 	return ctx, cancel
 }
 
-// LacksMajority reports whether a group has no reachable majority of voters.
+// LacksMajority reports whether a group has no reachable majority of voters. A group of in-memory queues
+// (entry.Volatile and above) has no voters, and never lacks a majority.
 func (s *Elections) LacksMajority(g entry.GroupID) bool {
 	living := s.Peers.Living()
 	return g < entry.Volatile && !placement.IsMajority(s.votersOf(g), func(name string) bool { return slices.Contains(living, name) })
@@ -52,8 +53,8 @@ func (s *Elections) Mirrored() bool {
 	return true
 }
 
-// AwaitVote waits until this broker, if it is a replacement, is a voter in all groups. Until then,
-// the cluster cannot survive the loss of another broker.
+// AwaitVote waits until this broker, if it replaces a broker that lost its data, is a voter in all its groups.
+// Until then, the cluster cannot survive the loss of another broker.
 func (s *Elections) AwaitVote(ctx context.Context) error {
 	if !s.Layout.HasReplacementID() {
 		return nil

@@ -44,7 +44,8 @@ func (h *Promotions) add(p elect.Promotion) {
 		"positions", formatStandings(p.Positions))
 }
 
-// Recent returns the most recent promotions known to this broker, and the overall counts.
+// Recent returns the most recent promotions known to this broker, the count of all promotions, and the count of
+// unclean ones. An unclean promotion compared too few logs, so it may have lost a confirmed message.
 func (h *Promotions) Recent() (last []elect.Promotion, total, unclean uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,8 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// This file holds the election code that takes part in quiescing a group, that is, in stopping the
-// ticks of an idle group. Packages raftgroup and elect explain the design.
+// This file holds the election code that takes part in quiescing a group, that is, in stopping the ticks of an idle
+// group. Without ticks, a mirror's elector can't notice that its leader has died. So one watch for all groups
+// (Heartbeats.watch) follows the leaders' heartbeats meanwhile, and a group is roused (woken) if its heartbeats
+// stop.
+//
+// MayQuiesce, Quiesced and Roused implement raftgroup.Elections. Packages raftgroup and elect explain the design.
 
 const (
 	// lateAnswers is how long a leader still expects answers to earlier messages after its group
@@ -20,7 +24,7 @@ const (
 	behindTicks = 4
 )
 
-// MayQuiesce, Quiesced and Roused implement raftgroup.Elections.
+// MayQuiesce reports whether the election has no work that needs ticks.
 func (e *election) MayQuiesce(now time.Time) bool {
 	if e.Lanes.Alone() {
 		return true
@@ -29,11 +33,17 @@ func (e *election) MayQuiesce(now time.Time) bool {
 		return false
 	}
 	if e.elector.Leads() {
+		// A leader needs ticks to change members and to pass leadership on. So three things must hold: the layout
+		// and raft's members are still those that last needed no change (stableAt), no peer is the replacement of a
+		// broker that lost its data, and no preferred broker is due to take over.
 		return e.stableAt == e.membershipVersion() && len(e.Peers.Replacements(now)) == 0 && !e.elector.BalanceDue(now)
 	}
+	// A mirror needs ticks until it is a voter, and while it receives a checkpoint.
 	return e.votes.Load() && !e.Transfers.Receiving(e.group)
 }
 
+// Quiesced is called when the loop stops ticking. A leader marks the group as quiescent in its heartbeats. A mirror
+// hands the leader's last heartbeat to the watch.
 func (e *election) Quiesced(now time.Time) {
 	e.quiescentAt = now
 	if leader, beat, heard := e.elector.LastBeat(); e.elector.Leads() {
@@ -43,6 +53,8 @@ func (e *election) Quiesced(now time.Time) {
 	}
 }
 
+// Roused is called when the loop ticks again. It takes the group out of the watch, and tells the elector when the
+// watch last heard the leader.
 func (e *election) Roused(now time.Time) {
 	e.behind = 0
 	if e.Lanes.Alone() || e.suspended {
@@ -57,7 +69,7 @@ func (e *election) Roused(now time.Time) {
 // RouseSilent wakes the quiescent groups whose leaders may be lost.
 func (s *Elections) RouseSilent(now time.Time) {
 	for _, g := range s.Heartbeats.watch.Silent(now) {
-		s.onElection(g, func(*election) {})
+		s.onElection(g, func(*election) {}) // onElection wakes the loop; nothing else needs to be done.
 	}
 }
 

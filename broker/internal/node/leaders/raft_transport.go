@@ -34,8 +34,9 @@ func (s *Elections) NewRaftTransport(g entry.GroupID) replicate.Transport {
 	return &raftTransport{peers: s.Peers, lanes: s.Lanes, byGroup: &s.byGroup, group: g}
 }
 
-// Send implements replicate.Transport. If several mirrors need the same append message, it is
-// encoded and handed to the backbone only once.
+// Send implements replicate.Transport. If several mirrors need the same append message, it is encoded and handed to
+// the backbone only once. The encoding has the group's id, the head of the raft message, and then the data of its
+// entries.
 func (t *raftTransport) Send(messages []*raftpb.Message) {
 	t.envelopes = replicate.Coalesce(t.envelopes[:0], messages)
 	for _, e := range t.envelopes {
@@ -62,7 +63,8 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 	clear(t.envelopes)
 }
 
-// ReceiveRaft hands a raft message to its group.
+// ReceiveRaft hands a raft message to its group. Unless it returns an error, it consumes the arrival once the
+// message is handled or dropped.
 func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arrival) error {
 	id, n := binary.Uvarint(payload)
 	if n <= 0 {
@@ -77,16 +79,18 @@ func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arri
 	if err != nil {
 		return err
 	}
+	// Drop a message for another raft id (m is nil), or from a broker that seems to have lost its data. HearsJoined
+	// makes an exception if the sender's raft id proves that it is a new member with a former member's name.
 	if m == nil || (!s.Peers.AcceptsRaft(from) && !s.Peers.HearsJoined(from, m.GetFrom())) {
 		received.Consume()
 		return nil
 	}
 	ok := e.loop.CallUrgent(func() {
-		if e.rejects(m) {
+		if e.rejects(m) { // The sender is a leader that this mirror has agreed to replace.
 			received.Consume()
 			return
 		}
-		if !e.isLateAnswer(m) {
+		if !e.isLateAnswer(m) { // An answer that was in transit when the group became quiescent doesn't wake it.
 			e.loop.Rouse()
 		}
 		if err := e.node.Step(m); err != nil {

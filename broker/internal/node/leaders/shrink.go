@@ -26,10 +26,13 @@ type completion struct {
 	succeeded  atomic.Bool
 }
 
-// mayShrink reports whether this leader may remove a member. If the group shrinks, it starts a completion.
+// mayShrink reports whether this leader may remove a member. If the group shrinks, that needs a successful
+// completion for the current member list. mayShrink starts the completion, and returns false until it has
+// succeeded.
 func (e *election) mayShrink(now time.Time, id uint64) bool {
 	members := e.Layout.Members()
 	p, _ := e.Layout.Placement(e.group)
+	// The group shrinks only if its new placement has fewer brokers than the previous one.
 	if len(p.Brokers) >= len(p.Before) {
 		return true
 	}
@@ -44,7 +47,8 @@ func (e *election) mayShrink(now time.Time, id uint64) bool {
 	return e.completion.version == version && e.completion.succeeded.Load()
 }
 
-// isOver reports whether another attempt is due.
+// isOver reports whether another attempt is due: this one has succeeded for another version of the member list, or
+// has failed long enough ago.
 func (k *completion) isOver(now time.Time, version uint64) bool {
 	if k.succeeded.Load() {
 		return k.version != version
@@ -53,6 +57,7 @@ func (k *completion) isOver(now time.Time, version uint64) bool {
 	return retryAfter > 0 && now.Sub(k.began) >= retryAfter
 }
 
+// complete reads and repairs a group's streams in the background, and records the outcome in k.
 func (e *election) complete(g entry.GroupID, k *completion) {
 	group := e.Groups.Get(g)
 	if group == nil || group.Streams() == nil {
@@ -67,6 +72,6 @@ func (e *election) complete(g entry.GroupID, k *completion) {
 			return
 		}
 		e.Logger.Error("a group keeps a replica that it should give up, because the leader's streams are damaged", "group", g, "err", err)
-		k.retryAfter.Store(int64(max(completionRetry, 4*time.Since(began)))) // Each attempt may read all streams.
+		k.retryAfter.Store(int64(max(completionRetry, 4*time.Since(began)))) // Limit the load: each attempt may read all streams.
 	})
 }

@@ -18,6 +18,8 @@ func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.OnTopologyMembers(e.node.Members())
 	}
+	// e.told is the version that the elector last got. A replica without a vote checks each time, because the end
+	// of its replay (see voterNames) changes no version.
 	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
 		e.told = at
 		e.tellVoters(now, e.node.Members())
@@ -36,6 +38,9 @@ func (e *election) membershipVersion() membershipVersion {
 	return membershipVersion{e.Layout.Members(), e.node.MemberChanges()}
 }
 
+// tellVoters passes on all that follows from raft's members and the layout. The raft node gets the number of
+// replicas for ack quorums, and the ids of the standbys. The elector gets the voters, and all other brokers as
+// listeners, which it only informs of new leaders.
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.Layout
 	e.votes.Store(slices.Contains(m.Voters, layout.ID()) && !e.node.ReplaysPromised())
@@ -59,10 +64,10 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 // voterNames returns the names of the voters. The preferred leader comes first, and brokers that
 // are giving up their replica come last.
 //
-// A broker that regains a replica replays old log entries, from a time when it was a voter. Until the
-// broker has applied those entries, it stays a learner, and takes the voters from the topology
-// instead of the log. If the broker used the voters from the old entries, it would not find the
-// leader among them. It would then start an election and refuse the rest of the log.
+// A broker that regains a replica replays old log entries, from a time when it was a voter (ReplaysPromised is true
+// meanwhile). Until the broker has applied those entries, it stays a learner, and takes the voters from the
+// topology instead of the log. If the broker used the voters from the old entries, it would not find the leader
+// among them. It would then start an election and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.Layout
 	if e.node.ReplaysPromised() {
@@ -104,7 +109,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 			continue
 		}
 		if name == layout.Self() && id != layout.ID() {
-			name += lostSuffix
+			name += lostSuffix // This broker had the id before it lost its data, so the elector must not take it for itself.
 		}
 		names = append(names, name)
 	}

@@ -12,8 +12,9 @@ import (
 // outlasts the usual DNS cache of 30 s.
 const meshTimeout = time.Minute
 
-// Started returns nil once another broker may stop: this one has become ready, and directly reaches every
-// broker that its peers reach. It returns nil from then on.
+// Started tells a rolling restart when it may stop the next broker. It returns nil once this broker is ready, and
+// directly reaches every broker that its peers reach; after meshTimeout, being ready is enough. Until then, the
+// error says what is missing. Once Started has returned nil, it always does.
 func (s *State) Started() error {
 	if s.hasStarted.Load() {
 		return nil

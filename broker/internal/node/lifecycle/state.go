@@ -126,7 +126,8 @@ func (s *State) Readiness() error {
 	return nil
 }
 
-// Fail records a fatal error. Only the first call has an effect.
+// Fail records a fatal error. The broker is no longer ready, and its owner (the code that started it) receives the
+// error from Failed. Only the first call has an effect.
 func (s *State) Fail(err error) {
 	s.failOnce.Do(func() {
 		s.setNotReady(apitypes.KindBrokerFailed, "the broker has failed")
@@ -135,7 +136,9 @@ func (s *State) Fail(err error) {
 	})
 }
 
-// Retire is like Fail, but a broker that serves clients stays healthy. So its stop completes their requests.
+// Retire asks the broker's owner to stop the broker, for a reason that is no fault, such as a new role. Like Fail,
+// it sends err to the channel Failed. Unlike Fail, it doesn't mark a ready broker as failed, so the stop is a clean
+// one that completes the clients' pending requests. A broker that is not ready simply fails.
 func (s *State) Retire(err error) {
 	if s.Ready() {
 		s.tellOwner(err)
@@ -183,7 +186,7 @@ func (s *State) Partitioned() error {
 			away = append(away, p.Name)
 		}
 	}
-	if len(away) == 0 { // Peers doesn't list such a broker.
+	if len(away) == 0 { // The missing voter must be a removed broker, which Health.Peers doesn't list.
 		away = []string{"a broker that is being removed"}
 	}
 	err := fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
@@ -204,13 +207,16 @@ func (s *State) AwaitPartition(ctx context.Context) (why error) {
 	return cmp.Or(why, ended)
 }
 
-// CallContext returns a context that limits how long a client's method may wait for other brokers.
-// The context's cause says why it ended.
+// CallContext returns a context that limits how long a client's method may wait for other brokers. The context ends
+// after gateway.CallTimeout. It ends earlier if PartitionTimeout has passed and the broker has no majority. The
+// context's cause says why it ended.
 func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, gateway.CallTimeout, errTooLong)
 	patience := PartitionTimeout
-	if s.Paused() { // That time has passed already, and a client's socket closes only after its last calls.
+	// A paused broker has already waited PartitionTimeout, and is sending its clients away. A second wait would
+	// delay that, because a client's socket closes only after the client's last calls have ended.
+	if s.Paused() {
 		patience = 0
 	}
 	timer := time.AfterFunc(patience, func() {

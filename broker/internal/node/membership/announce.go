@@ -10,13 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// Founders start together, and each writes its own facts into the member list. Only one of several simultaneous
-// changes succeeds. If all others retried at once, the changes would grow with the square of the cluster's size.
+// The brokers of a new cluster start together, and each writes its address and zone into the member list. Only one
+// of several simultaneous changes succeeds. If all other brokers retried at once, the number of attempts would grow
+// with the square of the cluster's size. So after a few attempts, each broker waits for a time slot of its own.
 const (
-	// eagerAttempts is how often a broker tries before it waits for its turn.
+	// eagerAttempts is how often a broker tries before it waits for its time slot.
 	eagerAttempts = 3
-	// turnPerBroker gives the length of a turn. A change takes longer in a larger cluster.
-	turnPerBroker = 10 * time.Millisecond
+	// slotPerBroker times the number of brokers is the length of a time slot, because a change takes longer in a
+	// larger cluster.
+	slotPerBroker = 10 * time.Millisecond
 )
 
 var errContended = errors.New("other brokers keep changing the member list")
@@ -41,7 +43,8 @@ func (m *Member) announce(ctx context.Context, change membersChange) {
 	})
 }
 
-// withFewAttempts makes a change fail after eagerAttempts calls.
+// withFewAttempts makes a change fail after eagerAttempts calls. Without that limit, Member.change would call the
+// change again after each conflict with another broker.
 func withFewAttempts(change membersChange) membersChange {
 	attempts := 0
 	return func(known *memberlist.Members) (*memberlist.Members, error) {
@@ -53,8 +56,9 @@ func withFewAttempts(change membersChange) membersChange {
 	}
 }
 
-// staggerOf returns how long a broker waits for those before it.
+// staggerOf returns how long a broker waits for its time slot: one slot for each broker that precedes it in the
+// list.
 func staggerOf(name string, names []string) time.Duration {
 	before := max(slices.Index(names, name), 0)
-	return time.Duration(before*len(names)) * turnPerBroker
+	return time.Duration(before*len(names)) * slotPerBroker
 }

@@ -1,11 +1,16 @@
-// Package membership manages one broker's membership in its cluster, from joining to removal. The
-// package "cluster" decides what the member list should be, and the package "metadata" replicates that
-// list. This package requests changes and carries out their local effects.
+// Package membership manages one broker's membership in its cluster, from joining to removal. The package
+// "placement" decides what the member list should be, and the package "metadata" replicates that list. This package
+// requests changes and carries out their local effects.
 //
-//	endpoint.go            connecting, announcing this broker's address, letting others join a standalone broker
+// A "listed" broker is named in --cluster. The listed brokers that create a cluster are its "founders". An "empty"
+// broker has no data yet. A "survey" asks other brokers whether they have a cluster.
+//
+//	endpoint.go        connecting, announcing this broker's address, letting others join a standalone broker
 //	founding.go        whether a listed broker founds a cluster, joins one, or waits
 //	former_cluster.go  listening for brokers that joined later, which an empty founder doesn't know
 //	survey.go          asking brokers whether they have a cluster
+//	other_founders.go  detecting listed brokers that run in another cluster
+//	announce.go        writing this broker's address and zone (zone.go) into the member list
 //	join.go            the join request, and the answer to it
 //	member.go          reacting to changes of the member list
 //	replicas.go          opening and dropping this broker's replicas of queue groups

@@ -21,16 +21,16 @@ const MinSecret = 16
 // Endpoint holds the settings with which this broker reaches the other brokers. The settings change when
 // this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
 type Endpoint struct {
-	// AsStandby makes this broker join as a standby. It must be set before any call.
+	// AsStandby makes this broker join as a standby. It must be set before any method is called.
 	AsStandby bool
 
 	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
 	nextSecret atomic.Value // a string; "" if the secret is unchanged
-	sightings  sightings
+	sightings  sightings    // what this broker, while empty, has learned of an existing cluster
 }
 
-// NewEndpoint returns the link of the broker with the given data directory.
+// NewEndpoint returns the endpoint of the broker with the given data directory.
 func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
 		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
@@ -57,7 +57,8 @@ func (l *Endpoint) AcceptSecret(next string) {
 	}
 }
 
-// Connect starts the links to the other brokers. REQUIRES: the groups are open.
+// Connect connects to the other brokers, and starts the background checks of this broker's membership. REQUIRES:
+// the groups are open.
 func (m *Member) Connect(ctx context.Context) error {
 	m.Life.SetNotReady("this broker is not yet listening for the other brokers")
 	m.Cluster.Replacements.WarnIfNotMember()
@@ -66,7 +67,9 @@ func (m *Member) Connect(ctx context.Context) error {
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {
-		if !m.Cluster.Founding.IsActive() { // An empty broker may have a removed founder's name. It joins again.
+		// A founding broker starts to watch for its removal only when the founding ends. It may have the name of a
+		// removed founder, and must then join again instead of stopping.
+		if !m.Cluster.Founding.IsActive() {
 			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 		}
 		m.Life.Spawn(m.warnOfLoopback)
@@ -92,7 +95,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if known == nil {
 		return errors.New("the broker has just begun to write newer formats: try again in a moment")
 	}
-	if _, err := placement.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil {
+	if _, err := placement.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil { // Only validate.
 		return err
 	}
 	link := m.Endpoint.Config()

@@ -15,9 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A founder that has lost its data doesn't know the brokers that joined later, so it can't dial them. But
-// they keep dialing it. So an empty broker listens for Founding.Delay before it founds a cluster, and
-// surveys all brokers that have connected.
+// A founder that has lost its data doesn't know the brokers that joined later, so it can't dial them. It might then
+// found a second cluster, although those brokers still have the data. But those brokers keep dialing the founder.
+// So an empty broker listens for Founding.Delay before it founds a cluster, and surveys all brokers that have
+// connected.
 
 // listenInterval is the pause between two surveys of the connected brokers.
 const listenInterval = 250 * time.Millisecond
@@ -26,12 +27,13 @@ const listenInterval = 250 * time.Millisecond
 const recoveryHint = `if most of its brokers have lost their data, continue from a survivor with mirrormq recover: ` +
 	`see "A majority is lost for good" under "Troubleshooting" in the manual`
 
-// sighting is what an empty broker has learned of a cluster that exists already. It never forgets that,
-// because the cluster's data outlasts a silence.
+// sighting is what an empty broker has learned of a cluster that exists already. The broker never forgets a
+// sighting, because a cluster that falls silent may still have its data.
 type sighting struct {
 	// witness names a broker of that cluster. It is "" if no cluster was seen.
 	witness string
-	// founders is nil, unless that cluster knows this broker with other data. It then has that cluster's founders.
+	// founders lists that cluster's founders. It is set only if the cluster knows this broker's name with another
+	// data directory, so that this broker can ask to return as a replacement.
 	founders []string
 }
 
@@ -61,11 +63,13 @@ func (s *sightings) add(next sighting) {
 	}
 }
 
-// noteStranger records a hello from a broker that has joined a cluster with this broker's list of founders.
-// That needs no answer to a survey, which external NATS may pass to other brokers.
+// noteStranger records a hello from a broker that has joined a cluster with this broker's list of founders. A hello
+// is the backbone's periodic sign of life. It reveals the cluster even if no survey is answered, which can happen
+// because external NATS servers may pass a survey to other brokers.
 func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that joined later"}) }
 
-// connectedAsker is Backbone.AskConnected.
+// connectedAsker puts a question to all brokers that have connected to this one, as Backbone.AskConnected does. It
+// repeats the question until Question.Answered returns true.
 type connectedAsker func(context.Context, backbone.Question) error
 
 // listen surveys the connected brokers until the returned function is called.
@@ -95,17 +99,20 @@ func (s *standing) sighting(config backbone.Config) sighting {
 	switch {
 	case s.IsStranger, config.NATS != "" && hasOtherList: // The answer comes from an unrelated cluster.
 		return sighting{}
-	case s.IsEmpty:
+	case s.IsEmpty: // The answering broker is empty too, and passes on its own sighting, if any.
 		return sighting{witness: s.Witness}
-	case isListed: // It may have just founded the new cluster. Its acceptance decides.
+	// A listed broker may have just founded the new cluster, so its answer proves no former one. Member.Found goes
+	// by whether that broker accepts this broker's data directory.
+	case isListed:
 		return sighting{}
-	case s.Expects:
+	case s.Expects: // The cluster takes this broker, with its present data directory, for a founder.
 		return sighting{witness: s.Name}
 	}
 	return sighting{witness: s.Name, founders: s.Founders}
 }
 
-// awaitReturn asks the sighted cluster until it returns its members, among which this broker has other data.
+// awaitReturn sends join requests to the sighted cluster until that cluster answers with its member list. The list
+// has this broker's name with the lost data directory, so this broker will start as a replacement.
 func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsker) (members *memberlist.Members, err error) {
 	config, seen := l.Config(), l.sightings.get()
 	f.Waits(seen.whyWait())
@@ -123,12 +130,14 @@ func (l *Endpoint) awaitReturn(ctx context.Context, f Founding, ask connectedAsk
 	return members, err
 }
 
-// withoutPeers is the handler of a backbone that has no peers, and so calls none of its methods.
+// withoutPeers is the handler of a backbone that has no peers, and so never calls its handler. The embedded
+// interface stays nil.
 type withoutPeers struct{ backbone.Handler }
 
-// AwaitFormerCluster is the wait of an empty broker that lists only itself, and so has no founding phase.
-// It returns after f.Delay if no cluster shows up. Otherwise it waits until that cluster has sent its members.
-// REQUIRES: the broker's own backbone has not started.
+// AwaitFormerCluster listens for a former cluster, on a temporary backbone. It serves an empty broker that lists
+// only itself, and so never runs Member.Found. It returns after f.Delay if no cluster shows up. Otherwise it waits
+// until that cluster has sent its member list, and stores the list. REQUIRES: the broker's own backbone has not
+// started.
 func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 	config := l.Config()
 	config.Handler = withoutPeers{}

@@ -17,6 +17,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// An empty broker can't know whether its cluster is new, or whether it has lost its data. If it voted at once, it
+// might found a second cluster beside the one that has the data. So it first gathers three kinds of evidence:
+//
+//  1. Acceptances. A listed broker has "agreed" once it and this broker have accepted each other's data
+//     directories. The other listed brokers are "missing", and those of them that are not connected are "away".
+//  2. Surveys of the brokers that are away, and of the addresses behind Founding.Service (survey.go).
+//  3. Sightings: signs of a former cluster, whose brokers still dial this one (former_cluster.go).
+
 // Founding says when a listed broker may begin a cluster.
 type Founding struct {
 	// NeedsAll is true if every listed broker must agree. Otherwise a majority is enough after Patience.
@@ -32,8 +40,8 @@ type Founding struct {
 	Waits func(reason string)
 }
 
-// Found waits until this founding broker may vote. If it finds a cluster that it is no founder of, it joins
-// that one, and returns cluster.ErrDataLost.
+// Found waits until this founding broker may vote. If a cluster exists that doesn't take this broker for a founder,
+// this broker joins that cluster. Found then returns cluster.ErrDataLost, which restarts the broker.
 func (m *Member) Found(ctx context.Context, f Founding) error {
 	defer m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)()
 	began := time.Now()
@@ -49,6 +57,8 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 		}
 		a, seen := m.Cluster.Peers.Acceptance(), m.Endpoint.sightings.get()
 		delay := met.remainingDelay(a.Agreed, f.Delay, time.Now())
+		// A founding is unopposed if this round has surveyed all brokers that are away, none of them may have data,
+		// and no connected broker casts doubt, by withholding its acceptance or by being a replacement.
 		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
 		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
 		switch {
@@ -56,15 +66,15 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			return context.Cause(ctx)
 		case len(found.clusters) > 0:
 			return m.joinInstead(ctx, f, found.clusters)
-		case seen.founders != nil:
+		case seen.founders != nil: // A former cluster knows this broker with another data directory.
 			return m.returnInstead(ctx, f)
-		case a.IsExpected:
+		case a.IsExpected: // A broker with data has accepted this one as a founder.
 			return m.endFounding()
-		case seen.witness != "":
+		case seen.witness != "": // A cluster was sighted, so this broker must not found another.
 			f.Waits(seen.whyWait())
-		case delay > 0 && len(a.Agreed) >= len(a.Missing):
+		case delay > 0 && len(a.Agreed) >= len(a.Missing): // A majority, counting this broker, has met, and still listens.
 			due.Reset(min(delay, surveyInterval))
-		case len(before.Missing)+len(a.Missing)+len(found.unknown) == 0:
+		case len(before.Missing)+len(a.Missing)+len(found.unknown) == 0: // All have agreed, and the whole Service has answered.
 			return m.endFounding()
 		case !f.NeedsAll && isUnopposed && len(a.Agreed) >= len(a.Missing) && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
@@ -83,8 +93,9 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 	}
 }
 
-// meeting records when the set of agreed founders last changed. A founder that has just arrived may be the
-// only one that a former cluster reaches, so all wait for its sighting.
+// meeting records when the set of agreed founders last changed. A founder that has just arrived may be the only one
+// that a former cluster reaches, so each change restarts Founding.Delay. That gives the new founder time to sight
+// the former cluster.
 type meeting struct {
 	agreed []string
 	since  time.Time
@@ -106,6 +117,7 @@ func (m *Member) endFounding() error {
 	return nil
 }
 
+// joinInstead gives up the founding, and joins the cluster at the given addresses.
 func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error {
 	if err := m.Cluster.Founding.CheckUnused(); err != nil {
 		return err
@@ -162,10 +174,12 @@ func (l *Endpoint) listedOthers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(config.Peers)), func(name string) bool { return name == config.Name })
 }
 
-// FoundAlone waits until this broker may open as a cluster of one: all other listed brokers must be empty.
-// It answers no survey meanwhile, so two standalone brokers never both open. Without f.NeedsAll, an empty
-// majority is enough, because that would otherwise found a cluster of its own. If it finds a cluster, a broker
-// without data joins that one.
+// FoundAlone waits until this broker may begin a cluster of one, which the other listed brokers then join. For
+// that, all other listed brokers must be empty. This broker answers no survey meanwhile, so two standalone brokers
+// never both begin a cluster. Without f.NeedsAll, it is enough that a majority is empty, because that majority
+// would otherwise found a cluster of its own.
+//
+// If a survey finds a cluster, a broker without data joins that cluster, and a broker with data gets an error.
 func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 	for {
 		found := l.survey(ctx, f, l.listedOthers())
@@ -195,13 +209,15 @@ func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) err
 	}
 }
 
-// PrepareGrowth gives a new cluster of one its address, and a cluster's numbers of replicas and groups. For
-// both numbers, 0 selects the default. REQUIRES: AnnounceAddress has not been called in this run.
+// PrepareGrowth prepares a new cluster of one for brokers that join. It writes this broker's backbone address, and
+// the numbers of replicas and groups, into the member list. It does nothing if the cluster has grown already, or if
+// the broker has ever announced an address. For both numbers, 0 selects the default. REQUIRES: AnnounceAddress has
+// not been called in this run.
 func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error {
 	if known := m.Layout.Members(); len(known.Brokers) > 1 || len(known.Brokers[0].Announced) > 0 {
 		return nil
 	}
-	// The leader first writes the member list, with this broker's current name.
+	// Wait until the topology's leader has written the member list, with this broker's current name.
 	isListed := func(s *topology.State) bool { return s.Members() != nil && s.Members().Named(m.name) != nil }
 	if err := m.Metadata.Await(ctx, isListed); err != nil {
 		return err

@@ -23,15 +23,17 @@ import (
 // joinTimeout limits how long a cluster may take to admit a broker.
 const joinTimeout = 20 * time.Second
 
-// joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both
-// are encoded as JSON.
+// joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both are encoded as
+// JSON. The same pair carries two other questions: whether the sender was removed (see the field Member), and a
+// survey (see the field Founders).
 type joinRequest struct {
 	Name string `json:"name"`
 	// Backbone is the address at which other brokers reach the sender.
 	Backbone string `json:"backbone"`
 	// Identity is the incarnation (the id) of the sender's data directory.
 	Identity uint64 `json:"identity"`
-	// Standby replaces Identity if the sender joins as a standby. So release 0.5.0 refuses it, and gives it no vote.
+	// Standby replaces Identity if the sender joins as a standby. Release 0.5.0 knows no standbys. It refuses a
+	// request without Identity, and so can't admit a standby as a voter.
 	Standby uint64 `json:"standby,omitempty"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
@@ -41,9 +43,11 @@ type joinRequest struct {
 	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
 	// was removed. In that case, all other fields except Name and Next are ignored.
 	Member uint64 `json:"member,omitempty"`
-	// Next is the sender's memberlist.Members.Next, if it also asks whether it has missed a join. Release 0.5.0 ignores it.
+	// Next is set if the sender also asks whether it has missed a join. It is the number that the next joining
+	// broker would get according to the sender's member list, and grows with each join. Release 0.5.0 ignores it.
 	Next uint64 `json:"next,omitempty"`
-	// Founders holds the sender's list of brokers if the request is only a survey. It uses Name and Identity.
+	// Founders holds the sender's list of brokers if the request is only a survey. A survey also sets Name and
+	// Identity.
 	Founders []string `json:"founders,omitempty"`
 	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
 	FoundedBy []string `json:"founded_by,omitempty"`
@@ -130,7 +134,8 @@ func parseJoinAnswer(reply []byte) (*memberlist.Members, error) {
 	return answer.Members, nil
 }
 
-// enter stores the members of the cluster that has admitted this broker. The given addresses override theirs.
+// enter stores the members of the cluster that has admitted this broker. The given addresses override the addresses
+// in the member list.
 func (l *Endpoint) enter(given map[string]string, members *memberlist.Members, identity uint64) (err error) {
 	config := l.Config()
 	if err := datadir.JoinAs(l.data, config.Name, members, identity); err != nil {
@@ -174,7 +179,10 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
+// admit adds the sender of a join request to the member list, and returns the list.
 func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
+	// Only a ready member of a cluster answers. External NATS servers may also deliver requests for other clusters,
+	// so there the request must name the address of one of this cluster's brokers.
 	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Roster.Address(name)) })) {
 		return nil, errNotForThisBroker
 	}

@@ -10,12 +10,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// An in-memory queue exists on one broker only. If that broker is gone, the queue must be deleted from the
+// topology, or requests for it would wait forever. But an unreachable broker may be back in a moment, with its
+// queues. So it gets a grace period (Config.MemoryQueueGrace).
+
 const (
 	// maxGraceStep is the most that the time between two checks adds to the grace period. A longer gap
 	// means that this process was paused or starved, so the other broker had no chance to reconnect.
 	maxGraceStep = 4 * raftgroup.TickInterval
-	// deleteTimeout is how long the topology's leader waits for such a deletion before it checks
-	// whether the broker is back.
+	// deleteTimeout is how long the topology's leader waits for the deletion of the queues before it checks whether
+	// the broker is back.
 	deleteTimeout = time.Second
 )
 
@@ -23,27 +27,27 @@ const (
 // requests for those queues. If the broker comes back first, the method returns without deleting, so
 // a broker that was briefly partitioned keeps its queues.
 //
-// The queues end after the full grace period, or at once if the broker has announced its stop. A broker
-// that starts again deletes its former queues itself. A refused connection proves nothing: a living
-// broker closes its port while it restarts its NATS server, and a firewall may refuse in its place.
+// The queues end after the full grace period, or at once if the broker has announced its stop. A broker that starts
+// again deletes its former queues itself. A refused connection doesn't prove a stop: a living broker closes its
+// port while it restarts its NATS server, and a firewall may refuse in its place.
 //
-// Only the topology's leader deletes the queues, because any other broker may merely have lost its own
-// DeleteMemoryQueues to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
-// Nothing is deleted without a majority either: the deletion would commit only after the missing
-// brokers had returned, and those brokers would still have their queues.
+// Only the topology's leader deletes the queues, because any other broker may merely have lost its own route to the
+// unreachable broker. Nothing is deleted while any broker can still reach the queues' broker. Nothing is deleted
+// without a majority either: the deletion would commit only after the missing brokers had returned, and those
+// brokers would still have their queues.
 //
 // A removed broker never comes back, so its queues end at once. Another broker may have taken its name, but not its group.
 func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 	var waited grace
 	for {
-		term := m.Metadata.LeadingTerm() // Read the term before the facts on which the deletion rests.
+		term := m.Metadata.LeadingTerm() // 0 unless this broker leads. Read it before the facts on which the deletion rests.
 		removed := !slices.Contains(m.Layout.Names(), name) || m.Layout.VolatileGroup(name) != group
 		if !removed && m.Cluster.Peers.Trusted(name) {
 			return
 		}
 		switch gone := removed || m.isGone(name, &waited); {
 		case !gone:
-		case m.Metadata.MemoryQueues.GiveUpIfEmpty(group):
+		case m.Metadata.MemoryQueues.GiveUpIfEmpty(group): // If no queue is left, this ends the pending requests.
 			return
 		case term != 0:
 			ctx, cancel := context.WithTimeout(m.Life.Context(), deleteTimeout)
@@ -56,8 +60,10 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 	}
 }
 
-// WatchReturned is like DeleteMemoryQueues, for a broker that is back, but that this one has not reached yet. It may
-// be lost once more before that. It first gets the whole grace, because the stop that it has announced is an earlier one.
+// WatchReturned is called when a broker that counted as gone has declared a new in-memory queue. That broker is
+// back, but may be lost again before this broker ever reaches it. So WatchReturned runs DeleteMemoryQueues again.
+// It first waits a whole grace period, because a stop that the broker announced before its return would otherwise
+// end the new queues at once.
 func (m *Member) WatchReturned(name string, group entry.GroupID) {
 	if base.Sleep(m.Life.Context(), m.MemoryQueueGrace) == nil {
 		m.DeleteMemoryQueues(name, group)

@@ -117,8 +117,9 @@ func (m *Member) Follow() {
 	}
 }
 
-// ChooseGroups applies an operator's number of queue groups, unless n is 0. It adds groups until the cluster has
-// at least n, and records the choice. It retries until the broker stops.
+// ChooseGroups applies an operator's number of queue groups, unless n is 0. It adds groups until the cluster has at
+// least n, and records that an operator has chosen the number, so that the cluster adds no groups by itself. It
+// retries until the broker stops.
 func (m *Member) ChooseGroups(n int) {
 	for n > 0 {
 		err := m.change(m.Life.Context(), func(members *memberlist.Members) (*memberlist.Members, error) {
@@ -134,7 +135,7 @@ func (m *Member) ChooseGroups(n int) {
 	}
 }
 
-// change makes one attempt to change the member list in the topology.
+// change replaces the topology's member list by the result of f. It gives up after changeTimeout.
 func (m *Member) change(ctx context.Context, f func(*memberlist.Members) (*memberlist.Members, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()

@@ -23,8 +23,9 @@ const removalInterval = 3 * time.Second
 // majority of their old cluster and serve clients again. The callback passes a request to
 // Member.Answer on another broker, and returns nil if no broker replies.
 //
-// While the topology has no leader, it also asks for members that have joined meanwhile. Usually the leader brings that
-// news. But such a member may be the only one that can become the leader, and need this broker's vote.
+// If the topology has no leader in two checks in a row, WatchRemoval also asks for members that have joined without
+// this broker's knowledge. Usually the leader's log brings that news. But a new member may be the only broker that
+// can become the leader, and it may need this broker's vote.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	var lackedLeader bool
 	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
@@ -34,8 +35,11 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		if !starts && !isStuck && m.Life.Partitioned() == nil {
 			continue
 		}
+		// With Member set, the request doesn't ask to join. It asks whether that raft id was removed.
 		question := joinRequest{Name: m.name, Member: m.Layout.ID()}
 		if isStuck && !m.Cluster.Founding.AwaitsFirstEntry() {
+			// Next is the number for the next joining broker. A receiver with a higher number knows of a join that
+			// this broker has missed, and answers with its member list.
 			question.Next = m.Layout.Members().Next
 		}
 		request, _ := json.Marshal(question) // A joinRequest always encodes.
@@ -45,10 +49,10 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		case answer.Removed:
 			m.end(answer.Members)
 			return
-		case answer.Lost:
+		case answer.Lost: // The cluster was recovered, or its standby was promoted, without this broker.
 			m.endLost(answer.Members)
 			return
-		case answer.Members != nil:
+		case answer.Members != nil: // This broker has missed a join. It uses the list before the log delivers it.
 			m.Metadata.AnticipateMembers(answer.Members)
 		}
 	}

@@ -14,8 +14,8 @@ type Replicas interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
-	// Forget removes a group from the log. It records the last position that this broker's replica had
-	// reached; replicate.Config.Promised explains how that position is used.
+	// Forget removes a group from the log. It records the last position that this broker's replica had reached,
+	// because the replica's acks still count if this broker regains the group: see replicate.Config.Promised.
 	Forget(g entry.GroupID, reached entry.Position) error
 }
 
@@ -56,10 +56,11 @@ func (m *Member) openReplica(id entry.GroupID) error {
 	return err
 }
 
-// closeReplica drops this broker's replica of a group after another broker has taken the replica over. Dropping
-// the replica discards entries that this broker has acked, so the group must no longer depend on it.
-// closeReplica therefore first stops acking entries, and then asks the leader to confirm that this broker
-// is not a member. If the leader does not confirm that, closeReplica reopens the replica.
+// closeReplica drops this broker's replica of a group after another broker has taken the replica over. Dropping the
+// replica discards entries that this broker has acked, so the group must no longer depend on it. closeReplica
+// therefore asks the leader twice to confirm that this broker is not a member: before it stops the replica, and
+// again afterwards, when the replica can ack nothing more. Without the second confirmation, closeReplica reopens
+// the replica.
 func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the replica.
 		return err
@@ -71,7 +72,7 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 	m.Groups.Delete(id) // From now on, this broker fetches the group's message bodies from other brokers.
 	g.Loop().Stop()
 	g.Checkpoints().Wait()
-	g.Node().Ring().Release()
+	g.Node().Ring().Release() // Free the entries that the replica keeps in memory.
 	m.Cluster.Elections.RemoveGroup(id)
 	m.Servers.Delete(id)
 	err := m.checkRemoved(ctx, id)
@@ -91,6 +92,7 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 // errStillMember means that a replica must stay open.
 var errStillMember = errors.New("the group still counts on this broker's replica")
 
+// checkRemoved returns nil if the group's leader confirms that this broker is no member of the group.
 func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {
 	member, err := m.Gateways.Get(id).Requests.HasMember(ctx, m.Layout.ID())
 	if member {

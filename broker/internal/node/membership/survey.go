@@ -16,6 +16,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
+// Before an empty broker founds a cluster, it must rule out that one exists. The backbone doesn't connect brokers
+// whose --cluster lists differ, so the broker asks the unconnected ones directly. This survey travels as a
+// joinRequest. It goes to listed brokers, and to all addresses behind Founding.Service, a DNS name. In Kubernetes,
+// those addresses are the pods of a Service.
+
 const (
 	// surveyInterval is the pause between two surveys.
 	surveyInterval = time.Second
@@ -27,7 +32,7 @@ const (
 	noMember = 1<<64 - 1
 )
 
-// standing is a broker's answer to a survey.
+// standing is a broker's answer to a survey. Below, "the broker" answers, and "the sender" has asked.
 type standing struct {
 	Name string `json:"name"`
 	// IsEmpty is true if the broker belongs to no cluster yet.
@@ -44,7 +49,7 @@ type standing struct {
 
 // survey holds the answers of brokers that are not connected to this one, such as those with another list.
 type survey struct {
-	// clusters holds the addresses of the brokers whose cluster this broker can only join.
+	// clusters holds the addresses of the brokers that have a cluster of which this broker is no founder.
 	clusters []string
 	// empty holds the names of the listed brokers that belong to no cluster.
 	empty []string
@@ -111,6 +116,8 @@ func (l *Endpoint) survey(ctx context.Context, f Founding, names []string) (s su
 	return s
 }
 
+// add records the reply or the error from one address. The name says which listed broker should be at that address.
+// It is "" for an address of the Service.
 func (s *survey) add(at, name string, reply []byte, err error) {
 	var answer joinAnswer
 	isListed := name != ""
@@ -120,9 +127,9 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 	switch {
 	case isListed && errors.Is(err, backbone.ErrRefused): // The broker runs, with another secret for example.
 		s.mayHaveData = true
-		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error()) // The same one in each survey, so that it is logged once.
+		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error()) // Each survey picks the same text, so it is logged once.
 	case err != nil && !errors.Is(err, backbone.ErrNoAnswer): // The broker is silent.
-	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil:
+	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil: // The broker runs, but gave no usable answer.
 		s.mayHaveData = s.mayHaveData || isListed
 	case isListed && answer.Standing.Name != name: // The address is stale.
 	case answer.Standing.IsEmpty:
@@ -134,8 +141,8 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 	}
 }
 
-// otherPods returns the Service's addresses without this broker's. It returns none if the Service lacks this
-// broker, because its name may then be an ordinary domain.
+// otherPods returns the Service's addresses without this broker's. It returns none if this broker's address is not
+// among them, because the Service's name may then be an ordinary domain, whose hosts are no brokers.
 func otherPods(pods, own []string) []string {
 	isOwn := func(at string) bool { return slices.Contains(own, at) }
 	if !slices.ContainsFunc(pods, isOwn) {

@@ -15,8 +15,10 @@ import (
 // takeoverInterval is how often a broker asks the standbys that it isn't connected to.
 const takeoverInterval = 2 * time.Second
 
-// watchTakeover stops this broker once a standby of its cluster has been promoted. That standby has left the backbone,
-// so it seems to be away. Only a question from outside still reaches it.
+// watchTakeover stops this broker once a standby of its cluster has been promoted, so that the two sites don't both
+// go on serving clients. A promoted standby has a new cluster and has left this backbone, so it only seems to be
+// down. watchTakeover therefore connects to the absent standbys as a non-member, and asks what has become of this
+// broker's raft id. A promoted standby answers Lost: the cluster continues without this broker.
 func (m *Member) watchTakeover(ctx context.Context) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // It always encodes.
 	config := m.Endpoint.Config()
@@ -36,7 +38,7 @@ func (m *Member) watchTakeover(ctx context.Context) {
 	}
 }
 
-// absentStandbys returns their addresses.
+// absentStandbys returns the backbone addresses of the other standbys that are not connected and trusted.
 func (m *Member) absentStandbys() (addresses []string) {
 	for _, name := range m.Layout.Standbys() {
 		if name != m.name && !m.Cluster.Peers.Trusted(name) {
@@ -46,7 +48,9 @@ func (m *Member) absentStandbys() (addresses []string) {
 	return addresses
 }
 
-// endLost stops this broker, because another cluster has succeeded its own. Release 0.5.0 doesn't send the members.
+// endLost stops this broker, because a new cluster has taken the place of this broker's cluster. The argument is
+// the new cluster's member list, or nil if the answer came from release 0.5.0. If that list records a takeover of
+// this broker's cluster, a standby was promoted. Otherwise an operator has run "mirrormq recover".
 func (m *Member) endLost(successor *memberlist.Members) {
 	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {
 		m.OnTakeover(successor)

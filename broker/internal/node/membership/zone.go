@@ -7,6 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
+// A zone names a set of brokers that may fail together. The cluster spreads each group's replicas over the zones.
+
 // MaxZone is the maximum length of a zone's name. Kubernetes has the same limit for a label's value.
 const MaxZone = 63
 

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// This file maps each message to a frame and back. A frame has general-purpose fields (call, seq, n, m, code, text,
+// data and numbers), whose names say nothing about their content. Each kind of message uses them in its own way.
+
 // The kinds share their numbers with gateway.Kind. A new kind takes the next free number there.
 const (
 	kindApplied      = 24
@@ -22,7 +25,7 @@ const (
 	kindSiteQuestion = 50
 )
 
-// diskNearlyFullBit is a flag in the field n of a Status.
+// diskNearlyFullBit is a flag in the field n of the frame that carries a Status.
 const diskNearlyFullBit = 1
 
 // Is reports whether b begins like a message of this package, and so is no gateway.Message.
@@ -38,7 +41,8 @@ func Is(b []byte) bool {
 	return false
 }
 
-// Append appends the encoding of a message to dst. A method for each type would move the message to the heap.
+// Append appends the encoding of a message to dst. It uses a type switch, because a call of an interface method
+// would make the message escape to the heap.
 func Append(dst []byte, message Message) []byte {
 	var f frame
 	switch m := message.(type) {

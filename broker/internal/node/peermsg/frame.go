@@ -36,7 +36,7 @@ const (
 	headerFields = 19
 )
 
-// trailingLists is the number of empty lists that end a frame.
+// trailingLists is the number of empty lists that end a frame. Only a gateway.Message fills them.
 const trailingLists = 4
 
 func (f *frame) append(dst []byte) []byte {
@@ -67,7 +67,7 @@ func parseFrame(b []byte) (frame, error) {
 	f := frame{kind: b[1], call: header[atCall], seq: header[atSeq], n: header[atN], m: header[atM], code: header[atCode]}
 	f.text, f.data = r.Text(), r.Bytes()
 	readEmptyList(&r)
-	count := r.Count(1)
+	count := r.Count(1) // Each number takes at least 1 byte.
 	f.numbers = slices.Grow(f.numbers, count)
 	for range count {
 		f.numbers = append(f.numbers, r.Uvarint())
@@ -87,7 +87,7 @@ func readEmptyList(r *varint.Reader) {
 	}
 }
 
-// firstNumber returns 0 if the frame has no numbers.
+// firstNumber returns the first of the frame's numbers, or 0 if the frame has no numbers.
 func (f *frame) firstNumber() uint64 {
 	if len(f.numbers) == 0 {
 		return 0

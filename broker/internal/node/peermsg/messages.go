@@ -12,9 +12,10 @@ type Applied struct {
 	// Flushed is also an index. If a queue was relocated at or before it, the sender has no publish in
 	// flight to the queue's former group.
 	Flushed uint64
-	// Phase is the sender's peers.Phase. FormatLevel is the highest format level that it can read.
+	// Phase is the sender's startup phase, a peers.Phase. FormatLevel is the highest format level that it can read.
 	Phase, FormatLevel uint64
-	Replicas, Groups   int
+	// Replicas and Groups are the sender's numbers of replicas for each queue, and of queue groups.
+	Replicas, Groups int
 }
 
 // Status announces the sender's addresses, alarm and load.
@@ -23,7 +24,8 @@ type Status struct {
 	Addresses []string
 	// Alarm is the reason why the sender blocks publishers, or "".
 	Alarm string
-	// IsDiskNearlyFull counts only beside a disk alarm. Releases up to 0.6.0 ignore it.
+	// IsDiskNearlyFull says that the sender has used up much of the space that was left when its disk alarm began.
+	// It has no meaning without a disk alarm. Releases up to 0.6.0 ignore it.
 	IsDiskNearlyFull bool
 	// Sent is the sender's clock, in Unix milliseconds.
 	Sent int64
@@ -34,7 +36,8 @@ type Status struct {
 // Wiped tells the receiver that it has lost its data.
 type Wiped struct {
 	// Incarnation is the receiver's current incarnation.
-	Incarnation      uint64
+	Incarnation uint64
+	// Replicas and Groups are as in Applied. The receiver needs them only if Members is empty.
 	Replicas, Groups int
 	// Members is the sender's encoded member list. It is empty below format level 1.
 	Members []byte
@@ -68,13 +71,14 @@ type Answer struct {
 	Payload []byte
 }
 
-// CatchUp announces that the sender helps a mirror to catch up, and rests after the time Left.
+// CatchUp announces that the sender helps a mirror to catch up. The sender transfers data with regular pauses, and
+// Left is the time until the next pause.
 type CatchUp struct{ Left time.Duration }
 
 // SlowDown asks the sender of a CatchUp to lower its rate, and not to raise it for the time Hold.
 type SlowDown struct{ Hold time.Duration }
 
-// Vouch is a question to a voter of the topology: see package freshness.
+// Vouch is a question to a voter of the topology, which asks for the voter's last landmark: see package freshness.
 type Vouch struct {
 	// Boot identifies the asking process, and Round numbers its questions.
 	Boot, Round uint64

@@ -2,16 +2,21 @@ package peers
 
 import "github.com/mirrormq/mirrormq/broker/internal/node/placement"
 
+// A broker with an empty log is "founding": it can't know whether its cluster is new, or whether it has lost its
+// data. So it doesn't vote until the other brokers listed in --cluster have accepted it. A broker accepts another
+// broker unless it remembers that name with a different data directory.
+
 // Acceptance sorts the other listed brokers by what a founding broker knows of them.
 type Acceptance struct {
 	// Agreed brokers have accepted this one, and it has accepted them. Missing lists all others.
 	Agreed, Missing []string
 	// Away lists the missing brokers that are not connected.
 	Away []string
-	// IsDoubted is true if a connected broker has not accepted this one, or is a replacement. Only a cluster
-	// that exists has replacements.
+	// IsDoubted is true if a connected broker has not accepted this one, or replaces a broker that lost its data.
+	// Both suggest that a cluster exists already.
 	IsDoubted bool
-	// IsExpected is true if a broker with data has accepted this one. So the cluster exists already.
+	// IsExpected is true if a broker with data has accepted this one. So the cluster exists already, and takes this
+	// broker for one of its founders.
 	IsExpected bool
 }
 
@@ -36,12 +41,14 @@ func (t *Table) Acceptance() (a Acceptance) {
 	return a
 }
 
-// AcceptedBy records that a peer has accepted this founding broker. applied is the peer's index in the topology's log.
+// AcceptedBy records that a peer has accepted this founding broker. The second argument is the peer's applied index
+// in the topology's log.
 func (t *Table) AcceptedBy(name string, applied uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.byName[name]; p != nil {
-		// A peer that this broker has met with other data may have accepted it while both were empty.
+		// If this broker remembers the peer with another data directory, the peer has lost its data too. It may
+		// have accepted this broker while both were empty, so it doesn't count as a broker with data.
 		wasReplaced := p.state == peerWiped && t.mu.incarnations[name] != 0
 		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}

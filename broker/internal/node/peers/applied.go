@@ -31,7 +31,8 @@ type AppliedIndexes struct {
 	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
 	// before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
-	// overdue holds the index for which a change has waited in vain, by broker.
+	// overdue holds, for each broker, the index of the last wait that timed out. AwaitApplied skips a broker whose
+	// applied index is still below that index.
 	overdue map[string]uint64
 }
 
@@ -94,8 +95,9 @@ func isBehind(in map[string]uint64, index uint64, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
 }
 
-// Announce sends this broker's applied index, flushed index and startup phase to all other
-// brokers. See AppliedIndexes. Only trusted brokers may get it, because founding relies on that (cluster.Founding).
+// Announce sends this broker's applied index, flushed index and startup phase to all other brokers. Only trusted
+// brokers may get the message, because an empty broker takes it as proof that the sender has accepted its data
+// directory (see cluster.Founding).
 func (a *AppliedIndexes) Announce(index, flushed uint64, phase Phase) {
 	a.Set(a.layout.Self(), index, flushed, phase)
 	for _, name := range a.peers.Others() {
@@ -112,6 +114,7 @@ func (a *AppliedIndexes) AwaitApplied(ctx context.Context, index uint64) {
 	a.awaitPunctual(ctx, index, a.peers.Living)
 }
 
+// awaitPunctual implements AwaitApplied. A broker is punctual if it has reached its index in a.overdue.
 func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living func() []string) {
 	punctual := func() []string {
 		return slices.DeleteFunc(slices.Clone(living()), func(name string) bool { return a.byName[name] < a.overdue[name] })

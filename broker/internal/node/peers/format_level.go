@@ -2,8 +2,8 @@ package peers
 
 import "github.com/mirrormq/mirrormq/internal/model/topology"
 
-// SetLevel records a broker's number of queue groups, and the highest format level that the broker
-// can read. It reports whether the level is news.
+// SetLevel records a broker's number of queue groups, and the highest format level that the broker can read. It
+// reports whether the level differs from the recorded one.
 func (t *Table) SetLevel(name string, level uint64, groups int) (isNews bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,7 +44,8 @@ func (t *Table) FormatLevel() uint64 {
 // LevelOf returns the highest format level that another broker reads, or 0 if it can't be reached.
 func (t *Table) LevelOf(name string) uint64 { return t.get(name).level }
 
-// BelowLowestLevel returns the other brokers that have not announced that they read topology.LowestLevel.
+// BelowLowestLevel returns the other brokers that have not announced that they read topology.LowestLevel, the
+// lowest format level that this release works with.
 func (t *Table) BelowLowestLevel() []string {
 	return t.names(func(p *peer, self bool) bool { return !self && p.level < topology.LowestLevel })
 }

@@ -32,7 +32,8 @@ type PeerInfo struct {
 	// Since is when the broker last came up or went down; zero if it never connected.
 	Since time.Time
 	Alarm apitypes.Alarm
-	// IsDiskNearlyFull counts only beside a disk alarm.
+	// IsDiskNearlyFull says that the broker has used up much of the space that was left when its disk alarm began.
+	// It has no meaning without a disk alarm.
 	IsDiskNearlyFull bool
 	// DeadLane names a lane that stays closed although the broker is alive, or is "". A broker with a
 	// dead lane counts as unreachable.
@@ -76,8 +77,8 @@ func (h *Health) MayHaveClients() []string {
 	})
 }
 
-// ReachedOnlyByOthers returns the brokers to which this one has no direct connection, except those that
-// all living brokers miss.
+// ReachedOnlyByOthers returns the brokers to which this one has no direct connection. It omits a broker that all
+// living brokers report as unreachable, because that broker is simply down.
 func (h *Health) ReachedOnlyByOthers() (names []string) {
 	peers := h.Peers()
 	h.routes.mu.Lock()

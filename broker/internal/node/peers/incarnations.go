@@ -6,8 +6,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 )
 
-// Save persists the incarnations. It fsyncs, so it must not be called under a lock or on a group's
-// loop.
+// The Table remembers each broker's incarnation, also across restarts. A broker that later connects with another
+// incarnation has lost its data, and is not trusted.
+
+// Save persists the incarnations if they have changed, and logs a failure. It fsyncs, so it must not be called
+// under a lock or on a group's loop.
 func (t *Table) Save() {
 	if err := t.Store(); err != nil {
 		t.logger.Error("can't save the incarnations of other brokers", "err", err)
@@ -36,7 +39,7 @@ func (t *Table) KnownIncarnations() map[string]uint64 {
 	return maps.Clone(t.mu.incarnations)
 }
 
-// Record stores a broker's incarnation unless one is already known. It returns the previously known
+// Record notes a broker's incarnation in memory, unless one is already known. It returns the previously known
 // incarnation, or 0.
 func (t *Table) Record(name string, incarnation uint64) (known uint64) {
 	t.mu.Lock()

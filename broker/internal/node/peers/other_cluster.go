@@ -1,9 +1,14 @@
 package peers
 
+// A broker that is listed in --cluster may belong to another cluster. If both clusters were founded by brokers of
+// the same names, that broker connects, and is marked as "foreign". If the founders differ, it never connects, and
+// package membership finds it by asking it directly.
+
 // OtherClusterText is logged for a listed broker that belongs to another cluster.
 const OtherClusterText = "a listed broker belongs to another cluster: choose the cluster to keep, and empty the data directories of the other"
 
-// MarkForeign stops trusting a connected broker, and reports whether the mark is new.
+// MarkForeign stops trusting a connected broker of another cluster: the broker is shut out like one that has lost
+// its data (peerWiped). MarkForeign reports whether the mark is new.
 func (t *Table) MarkForeign(name string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -14,6 +14,7 @@ const (
 	PhaseUnknown Phase = iota
 	// PhaseStarts means that the broker has served no clients since it started.
 	PhaseStarts
+	// PhaseServes means that the broker has begun to serve clients.
 	PhaseServes
 )
 
@@ -33,6 +34,7 @@ func (a *AppliedIndexes) AllRestarting(ctx context.Context, index uint64) bool {
 
 func (a *AppliedIndexes) allRestarting(ctx context.Context, index uint64, others []string) bool {
 	serves := false
+	// The answer is clear once any broker serves clients, or all have applied the index and are still starting.
 	decided := a.waitUntil(ctx, func() bool {
 		serves = slices.ContainsFunc(others, func(name string) bool { return a.phases[name] == PhaseServes })
 		return serves || !slices.ContainsFunc(others, func(name string) bool {

@@ -82,9 +82,9 @@ func (t *Table) Lost(number uint64) bool {
 // failures count as simultaneous even if the first lane recovers before the last one breaks.
 const LanesBreakWithin = time.Second
 
-// AllLanesBroke reports whether every lane to another broker was down at some time in the last
-// second (LanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
-// the only sign of the pause.
+// AllLanesBroke reports whether every other broker is down, or has reconnected only in the last second
+// (LanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is the only sign of the
+// pause.
 func (t *Table) AllLanesBroke() bool {
 	return !slices.ContainsFunc(t.Others(), func(name string) bool {
 		return time.Since(t.get(name).since) > LanesBreakWithin

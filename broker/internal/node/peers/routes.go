@@ -26,8 +26,8 @@ const (
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// doubtAfter is the silence after which another broker may already miss the silent one. Brokers get
-	// their last frames from it, and look at its silence, at different times.
+	// doubtAfter is how long a broker B must be silent here before a third broker may already miss B. It is shorter
+	// than missAfter, because the brokers get B's last frames, and check for silence, at different times.
 	doubtAfter = missAfter / 2
 	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
 	// are retried about once a second. During meetTime, a missing connection does not indicate a broken route.
@@ -43,7 +43,7 @@ const (
 	busyFor = 10 * time.Second
 )
 
-// brokenRoute says that one broker misses another.
+// brokenRoute says that the broker in the field "by" misses the broker in the field "name".
 type brokenRoute struct{ by, name string }
 
 // Routes owns the brokers' reports of broken routes. Only one goroutine may call Tick.
@@ -56,8 +56,8 @@ type Routes struct {
 	// pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
-	// silentAt holds the last Tick at which each broker had been silent for doubtAfter, or was quiet. A quiet
-	// broker is only presumed to be alive.
+	// silentAt holds the last Tick at which each broker had been silent for doubtAfter, or was quiet. A broker is
+	// quiet if the backbone saves most signs of life between it and this broker, and only presumes it to be alive.
 	silentAt map[string]time.Time
 
 	mu struct {
@@ -92,7 +92,7 @@ func (r *Routes) Tick(now time.Time) {
 		r.awake, r.busyUntil = now, now.Add(busyFor)
 	}
 	if pause > meetTime { // This broker has just started, or its pause may have cost it its connections.
-		r.awake = now.Add(meetTime - missAfter)
+		r.awake = now.Add(meetTime - missAfter) // So no broker is missed until meetTime from now.
 	}
 	r.ticked = now
 	r.noteSilent(now)
@@ -148,9 +148,11 @@ func (r *Routes) noteSilent(now time.Time) {
 
 // isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
 //
-// A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker
-// must therefore never count as established. Asking misses would not ensure that: a busy broker misses no silent
-// one, and the others' reports stay valid after the silence has ended.
+// A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker must
+// therefore never count as established, or the healthy brokers that miss it would give up their groups. The method
+// misses can't rule that out, for two reasons: it ignores silence while this machine is busy, and it forgets a
+// silence at once, while the other brokers' reports of that silence are still valid. So isEstablished uses
+// silentAt.
 func (r *Routes) isEstablished(now time.Time, name string) bool {
 	if name == r.layout.Self() {
 		return now.Sub(r.awake) > missAfter
@@ -195,7 +197,7 @@ func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	route := brokenRoute{m.Name, missed[0]}
-	if m.Name == from || !r.mu.routes[route].directly {
+	if m.Name == from || !r.mu.routes[route].directly { // A relayed report never replaces a direct one.
 		r.mu.routes[route] = heardOf{now, m.Name == from}
 	}
 }

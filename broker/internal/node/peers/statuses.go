@@ -16,8 +16,8 @@ import (
 const (
 	// StatusInterval is how often a broker announces its status again.
 	StatusInterval = 5 * time.Second
-	// AlarmInterval replaces StatusInterval during an alarm, and until the duration alarmMemory has
-	// passed after the alarm, so that one lost announcement can't keep publishers blocked.
+	// AlarmInterval replaces StatusInterval during an alarm, and for a further 30 s (alarmMemory), so that one lost
+	// announcement can't keep publishers blocked.
 	AlarmInterval = time.Second
 	alarmMemory   = 30 * time.Second
 	// announceDelay is how long a broker waits before it announces a change in its connection and
@@ -52,7 +52,7 @@ type Statuses struct {
 		sync.Mutex
 		addresses map[string][]string                // URLs, by broker
 		alarms    map[string]apitypes.Alarm          // by broker
-		fullDisks map[string]bool                    // by broker; counts only beside a disk alarm
+		fullDisks map[string]bool                    // by broker: whether a disk with an alarm is nearly full
 		uses      map[string]map[uint64]topology.Use // by broker, then by hash of the vhost or user
 		clocks    map[string]bool                    // true for the brokers whose wall clock differs from the local one
 		announced time.Time                          // time of this broker's last periodic announcement
@@ -111,7 +111,8 @@ func (s *Statuses) setDiskNearlyFull(name string, is bool) {
 	s.mu.fullDisks[name] = is
 }
 
-// isDue reports whether it is time to announce this broker's status.
+// isDue reports whether it is time to announce this broker's status, and if so records the announcement. It allows
+// half a tick of slack, so that a slightly early tick doesn't postpone the announcement.
 func (s *Statuses) isDue(self string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -29,15 +29,16 @@ type peer struct {
 	state peerState
 	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// joined is true if the peer's raft messages show that the peer has not lost its data since it
-	// joined the cluster, although the local member list still has an earlier broker of that name.
+	// joined is true if the peer only seems to be wiped. It has joined the cluster under the name of a removed
+	// broker, and the local member list still has that removed broker. The peer's raft id reveals this case.
 	joined bool
 	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
 	isForeign bool
 	// hasOtherFounders is true if the peer is away because its cluster has other founders.
 	hasOtherFounders bool
-	// accepts is true if the peer has accepted this founding broker on its current connection. hasData
-	// says whether the peer had applied any entry then.
+	// accepts matters while this broker is empty, and waits to found a cluster. It is true if the peer has accepted
+	// this broker's data directory on its current connection. hasData says whether the peer had applied any entry
+	// then.
 	accepts, hasData bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
@@ -93,9 +94,9 @@ func (t *Table) Add(name string) {
 	}
 }
 
-// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its
-// incarnation matches the known one. If no incarnation is known and the broker is not a
-// replacement, this method persists the incarnation and then trusts the broker.
+// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its incarnation matches
+// the known one. If no incarnation is known and the broker is not a replacement, this method persists the
+// incarnation and then trusts the broker. The second result is the incarnation that was expected, or 0.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
 	joined := t.layout.JoinedIncarnation(name)
 	t.mu.Lock()

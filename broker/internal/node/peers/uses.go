@@ -32,6 +32,7 @@ func (s *Statuses) usesHere() (numbers []uint64) {
 	return numbers
 }
 
+// setUses records another broker's usage. The numbers come in threes, as usesHere returns them.
 func (s *Statuses) setUses(name string, numbers []uint64) {
 	uses := make(map[uint64]topology.Use)
 	for ; len(numbers) >= 3; numbers = numbers[3:] {

@@ -78,7 +78,9 @@ func (t *Table) Replacements(now time.Time) map[string]uint64 {
 	return ids
 }
 
-// Admit marks as trusted the wiped brokers that have become members again, and returns their names.
+// Admit marks as trusted the wiped brokers that have become members again, and returns their names. The argument
+// holds the topology's raft members. A replacement is found among them by its incarnation, which is also its raft
+// id. A broker that has joined under a former member's name is found in the layout.
 func (t *Table) Admit(m replicate.Members) (admitted []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,8 +94,10 @@ func (t *Table) Admit(m replicate.Members) (admitted []string) {
 	return admitted
 }
 
-// HearsJoined reports whether the raft id proves that a seemingly wiped peer has in fact joined the
-// cluster and kept its data since. If so, it sets peer.joined.
+// HearsJoined checks the sender's raft id in a message from a peer that seems to be wiped. The peer may instead be
+// a new member with a former member's name, of whose join this broker doesn't know yet. A joining broker derives
+// its raft id from its incarnation. So if the two match, the peer has joined and kept its data since. HearsJoined
+// then sets peer.joined, and returns true.
 func (t *Table) HearsJoined(name string, id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

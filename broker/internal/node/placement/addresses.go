@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// maxAnnounced is how many announced addresses are stored for each member.
+// maxAnnounced is how many announced addresses are stored for each member, in Member.Announced, oldest first. This
+// history lets other brokers recognize an outdated address in their flags.
 const maxAnnounced = 8
 
 // WithAddress returns a copy of the member list in which the broker with the given raft id has a
@@ -40,7 +41,7 @@ var ErrNotAlone = errors.New("this broker is already in a cluster: others join i
 // argument replicas is the number of replicas per queue once there are enough brokers, and groups is the
 // number of queue groups. For both, 0 selects the default for a cluster.
 func WithBackbone(m *memberlist.Members, address string, replicas, groups int) (*memberlist.Members, error) {
-	have := len(m.Groups) - 1
+	have := len(m.Groups) - 1 // the queue groups, without the topology
 	switch {
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
@@ -57,6 +58,8 @@ func WithBackbone(m *memberlist.Members, address string, replicas, groups int) (
 	if groups > 0 {
 		next.GroupsBy = memberlist.ByOperator
 	}
+	// Add the missing groups; the only broker is reachable. If WithGroups adds any, it also raises the list's
+	// version.
 	if more := WithGroups(&next, cmp.Or(groups, max(have, leastGroups)), func(uint64) bool { return true }); more != nil {
 		return more, nil
 	}

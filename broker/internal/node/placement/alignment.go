@@ -20,9 +20,9 @@ type Announced struct {
 	Groups int
 }
 
-// Align returns the topology's members, updated to match the topology's raft configuration and the
-// brokers' announcements. It returns nil if the members already match both. known is the current
-// member list, or nil if the topology has none yet. The topology's leader calls Align.
+// Align returns the topology's members, updated to match the topology's raft configuration and the brokers'
+// announcements. It returns nil if the members already match both. The first argument is the current member list,
+// or nil if the topology has none yet. The topology's leader calls Align.
 func (m *Layout) Align(known *memberlist.Members, raft replicate.Members, told Announced) *memberlist.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)
@@ -56,8 +56,8 @@ func (m *Layout) Align(known *memberlist.Members, raft replicate.Members, told A
 	return next
 }
 
-// raftIDs returns b's raft ids, including those that are in the raft configuration but not yet in
-// the given member list.
+// raftIDs returns b's raft ids, including those that are in the raft configuration but not yet in the given member
+// list. A broker gets such a new id when it is replaced after losing its data.
 func (m *Layout) raftIDs(known *memberlist.Members, b *memberlist.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {

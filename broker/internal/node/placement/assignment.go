@@ -13,11 +13,12 @@ const (
 	unevenShare = 4
 )
 
-// localAdvantage favors groups whose preferred leader is this broker. A queue that is declared here goes to such
-// a group, unless that group's queue count exceeds the emptiest group's by more than the result.
+// localAdvantage returns how many more queues than the emptiest group a local group may have, and still get a queue
+// that is declared on this broker. A group is local if this broker is its preferred leader. The argument is the
+// emptiest group's queue count.
 //
 // In a small cluster every broker stores every message, so a few more queues in one group matter little. In a
-// larger one they would leave other brokers without work.
+// larger cluster, the extra queues would leave other brokers without work.
 func (m *Layout) localAdvantage(emptiest int) int {
 	if len(m.Names()) <= defaultReplicas {
 		return maxLocalAdvantage
@@ -25,17 +26,20 @@ func (m *Layout) localAdvantage(emptiest int) int {
 	return min(emptiest/unevenShare, maxLocalAdvantage)
 }
 
-// IsUneven reports whether two groups' queue counts differ enough to advise moving queues. A difference that
-// ChooseGroup makes by default is too small for that.
+// IsUneven reports whether two groups' queue counts differ enough to advise moving queues. The threshold is above
+// any difference that localAdvantage causes.
 func (m *Layout) IsUneven(emptiest, fullest int) bool {
 	return fullest > emptiest+1+max(m.localAdvantage(emptiest), emptiest/unevenShare)
 }
 
-// ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its
-// leader, such as "client-local", and may be nil. Ties go to a group with a replica on this broker, which
-// saves its consumers a transfer of each body, and then to the lowest group id. Only groups that
-// have had a leader are considered; if no group has had a leader, all groups are considered. The two
-// callbacks describe a group: whether it has had a leader, and how many queues it holds.
+// ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its leader.
+// "client-local" selects the emptiest local group, nil does so within the limit of localAdvantage, and any other
+// value selects the emptiest of all groups.
+//
+// Ties go to a group with a replica on this broker, which saves this broker's consumers a transfer of each body,
+// and then to the lowest group id. Only groups that have had a leader are considered; if no group has had a leader,
+// all groups are considered. The two callbacks describe a group: whether it has had a leader, and how many queues
+// it holds.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
 	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {

@@ -3,6 +3,10 @@
 // Functions such as [Join], [Drain] and [BeginSwitch] take a member list and return its next version. The caller
 // commits that version in the topology.
 //
+// The list identifies each broker by a number. Its Groups[0] is the topology, and the queue groups follow. For each
+// group, Brokers lists the assigned brokers, the preferred leader first. While the group's replicas move, Before
+// lists the previous brokers. A callback named "up" reports whether the broker with a given number is reachable.
+//
 // # Which brokers have a replica of a group?
 //
 // The topology's member list records this as the group's placement, and [Layout] is this broker's

@@ -20,6 +20,8 @@ func placeGroups[T any](brokers []T, replicas, groups int) [][]T {
 		for i := range order {
 			order[i] = (g + 1 + i) % len(brokers)
 		}
+		// chosen[0] leads. The others are in the order in which they lead next, so reversing them before the stable
+		// sort breaks ties as described above.
 		chosen := slices.Clone(order)
 		slices.Reverse(chosen[1:])
 		base.SortStable(chosen[1:], func(a, b int) int { return cmp.Compare(has[a], has[b]) })

@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// FoundingMembers returns the members of a new cluster. Every broker computes the same result
-// without contacting the others. Align adds the cluster's id and the addresses later.
+// FoundingMembers returns the members of a new cluster. Every broker computes the same result without contacting
+// the others. Layout.Align adds the cluster's id and the addresses later. The identity is the id of this broker's
+// data directory, which a standalone broker uses as its raft id.
 func FoundingMembers(c LayoutConfig, identity uint64) *memberlist.Members {
 	names, groups := []string{c.Self}, 1
 	if len(c.Cluster) > 0 {
@@ -18,7 +19,7 @@ func FoundingMembers(c LayoutConfig, identity uint64) *memberlist.Members {
 	}
 	replicas := cmp.Or(c.Replicas, min(len(names), defaultReplicas))
 	m := &memberlist.Members{Founders: names, Next: uint64(len(names)) + 1, Replicas: uint64(replicas)}
-	everywhere := memberlist.Placement{}
+	everywhere := memberlist.Placement{} // the topology's placement: every broker has a replica
 	for i, name := range names {
 		id := identity
 		if len(c.Cluster) > 0 {
@@ -32,6 +33,9 @@ func FoundingMembers(c LayoutConfig, identity uint64) *memberlist.Members {
 	return withGroups(m, cmp.Or(c.Groups, groups))
 }
 
+// initialID returns a founder's raft id. It hashes all founders' names, the number of replicas (unless every broker
+// has one), and the founder's own name. So brokers with different settings compute different ids, and can't form a
+// cluster by mistake. The id is never 0. Its top bit is clear, because that bit marks joined and replaced brokers.
 func initialID(names []string, replicas int, name string) uint64 {
 	h := fnv.New64a()
 	for _, n := range names {
@@ -66,7 +70,7 @@ func withGroups(m *memberlist.Members, groups int) *memberlist.Members {
 		for _, b := range chosen {
 			p.Brokers = append(p.Brokers, b.Number)
 		}
-		for _, b := range brokers { // p.Founders keeps the order of the member list.
+		for _, b := range brokers { // p.Founders, the group's first raft voters, keeps the order of the member list.
 			if slices.Contains(chosen, b) {
 				p.Founders = append(p.Founders, b.RaftIDs[0])
 			}

@@ -6,23 +6,27 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// leastGroups is the default number of queue groups of up to three brokers, chosen with bench/compare-groups.
-// With 100 busy queues, three groups have 1.5 times the throughput of one group, and six groups are no
-// faster than three. A standalone broker has one group: more groups would only split its batches.
+// The number of queue groups can grow, but never shrink. The member list's field GroupsBy says who chooses it: an
+// operator, or the cluster, which then adds groups as brokers join. While GroupsBy is "", the cluster adds none.
+
+// leastGroups is the default number of queue groups in a cluster of up to three brokers, chosen with
+// bench/compare-groups. With 100 busy queues, three groups have 1.5 times the throughput of one group, and six
+// groups are no faster than three. A standalone broker has one group: more groups would only split its batches.
 const leastGroups = 3
 
 // defaultGroups returns a cluster's default number of queue groups: one for each broker to lead. A broker then
 // has as many replicas in a large cluster as in a small one. More groups would make the batches smaller.
 func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 
-// GroupsChooser decides whether the operator or the cluster chooses the number of groups. The result is the
-// value for next.GroupsBy, or "" if that is still open. Align has made next from known.
+// GroupsChooser decides whether the operator or the cluster chooses the number of groups. The result is the value
+// for next.GroupsBy, or "" if that is still open. The first argument is the topology's current member list, or nil
+// in a new cluster. The second is the version that is about to replace it.
 //
 // Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
 // from an operator. A cluster with that default begins to choose only when a broker joins. An upgrade alone must
 // not add groups, because they can't be removed again.
 func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Chooser {
-	groups, active := len(next.Groups)-1, len(sharesOf(next))
+	groups, active := len(next.Groups)-1, len(sharesOf(next)) // sharesOf has one element for each active broker.
 	switch {
 	case next.GroupsBy != "":
 		return next.GroupsBy
@@ -39,8 +43,10 @@ func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Choos
 // withDefaultGroups adds the groups that a cluster of this size should have, unless an operator chooses their
 // number. It returns nil if none is missing. No queue moves to the new groups.
 //
-// Only active, reachable brokers count. So the successor of a dead or drained broker adds no group.
+// Only active, reachable brokers count. So a broker that joins in place of a dead or drained broker causes no new
+// group.
 func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
+	// The last condition means that there is a queue group for each broker already: Groups[0] lists all brokers.
 	if m.GroupsBy != memberlist.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
 		return nil
 	}
@@ -52,13 +58,13 @@ func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memb
 	}
 	next := WithGroups(m, defaultGroups(working), up)
 	if next != nil {
-		next.Spreading = m.Spreading
+		next.Spreading = m.Spreading // WithGroups has set this flag, which would move queues to the new groups.
 	}
 	return next
 }
 
-// WithChosenGroups is like WithGroups, and also records that an operator has chosen the number. It returns
-// nil if nothing changes, or if groups is 0.
+// WithChosenGroups adds queue groups up to the given number, as WithGroups does, and also records that an operator
+// has chosen the number. It returns nil if nothing changes, or if groups is 0.
 func WithChosenGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
 	next := WithGroups(m, groups, up)
 	if next == nil {

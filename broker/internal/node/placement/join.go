@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// joinedBits are set in the raft id of a broker that joined an existing cluster. Initial and
-// replacement ids never have both bits set.
+// joinedBits are set in the raft id of a broker that joined an existing cluster. The ids of founders, and of
+// replacements for brokers that lost their data, never have both bits set.
 const joinedBits = 0b11 << 62
 
 // JoinedID returns the raft id of a broker that joins with the given data directory.
@@ -43,14 +43,16 @@ func Join(m *memberlist.Members, name, address string, identity uint64) (*member
 	}
 	next := m.NextVersion()
 	number := next.Next
-	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) { // The founders' slots (see BackboneSlot) are reserved.
+	// Broker numbers are never reused, but each maps to one of the backbone's 64 slots, which two current brokers
+	// can't share. Skip the numbers whose slot is taken, or is reserved for a founder (see BackboneSlot).
+	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) {
 		if number++; number == next.Next+slots {
 			return nil, fmt.Errorf("the cluster has %d brokers, and can't have more", len(taken))
 		}
 	}
 	next.Next = number + 1
 	next.Brokers = append(next.Brokers, memberlist.Member{Number: number, Name: name, State: memberlist.Joining, RaftIDs: []uint64{id}, Backbone: address})
-	all := &next.Groups[0]
+	all := &next.Groups[0] // The new broker gets a replica of the topology.
 	all.Brokers = append(slices.Clone(all.Brokers), number)
 	return next, nil
 }

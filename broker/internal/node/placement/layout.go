@@ -29,9 +29,10 @@ type LayoutConfig struct {
 // Layout describes a cluster's brokers, their raft ids, and which groups each broker holds. Its
 // methods always reflect the current members. A standalone broker is a cluster of one.
 //
-// A broker has one of two kinds of raft ids:
+// A broker that joins an existing cluster derives its raft id from its data directory (see JoinedID). There are two
+// other kinds of raft ids:
 //
-//   - An initial id is a hash of two settings with which the cluster was created: the broker names
+//   - A founder's initial id is a hash of two settings with which the cluster was created: the broker names
 //     and the number of replicas. So brokers that have never connected agree on all ids, and brokers
 //     that were started with different configurations don't understand each other's raft messages.
 //
@@ -77,6 +78,8 @@ type view struct {
 }
 
 const (
+	// These three describe a replacement id (see Layout): its top bits, the bit offset of its slot, and its low
+	// bits.
 	replacementBits = 0b10 << 62
 	replacementSlot = 56
 	identityMask    = 1<<replacementSlot - 1
@@ -241,6 +244,7 @@ func (m *Layout) Name(id uint64) string {
 	if name, known := v.owners[id]; known || !IsReplacement(id) {
 		return name
 	}
+	// The member list doesn't have this replacement id yet. The slot within the id identifies the broker.
 	for name, number := range v.number {
 		if slot(number) == id&^replacementBits>>replacementSlot {
 			return name
@@ -314,8 +318,9 @@ func (m *Layout) Placement(g entry.GroupID) (p memberlist.Placement, rebalancing
 	return p, len(p.Before) > 0
 }
 
-// UniqueID turns the local sequence number n into an id that is unique in the cluster. A group's
-// leader identifies the channels and consumers of all brokers by these ids.
+// UniqueID turns the local sequence number n into an id that is unique in the cluster. A group's leader identifies
+// the channels and consumers of all brokers by these ids. The founders interleave their ids, and a broker that
+// joined later puts its number into the high bits.
 func (m *Layout) UniqueID(n uint64) uint64 {
 	founders := uint64(len(m.Members().Founders))
 	if m.number > founders {

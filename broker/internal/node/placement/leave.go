@@ -30,8 +30,9 @@ func WasRemoved(m *memberlist.Members, name string) bool {
 	return m.Named(name) == nil && slices.ContainsFunc(m.Brokers, func(b memberlist.Member) bool { return b.Name == name })
 }
 
-// Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
-// If leaves is set, the broker is removed once it is drained.
+// Drain returns the member list with the named broker marked as draining, or nil if nothing changes. Rebalance then
+// moves the broker's replicas to other brokers. If the argument "leaves" is true, the broker is removed once it is
+// drained. A standby has nothing to hand over, and is removed at once.
 func Drain(m *memberlist.Members, name string, leaves bool) (*memberlist.Members, error) {
 	return withMember(m, name, func(b *memberlist.Member) error {
 		if b.State == memberlist.Standby && !leaves {
@@ -66,6 +67,8 @@ func Undrain(m *memberlist.Members, name string) (*memberlist.Members, error) {
 	})
 }
 
+// withMember returns the next version of the member list, in which the callback has changed the named broker. It
+// returns nil if the broker's State and Leaves stay the same.
 func withMember(m *memberlist.Members, name string, change func(*memberlist.Member) error) (*memberlist.Members, error) {
 	next := m.NextVersion()
 	b := next.Named(name)

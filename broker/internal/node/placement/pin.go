@@ -24,7 +24,7 @@ func Pin(m *memberlist.Members, g entry.GroupID, names []string, up func(number 
 	next := m.NextVersion()
 	p := &next.Groups[g]
 	if len(names) == 0 {
-		if !p.Fixed {
+		if !p.Fixed { // Fixed marks a pinned group.
 			return nil, nil
 		}
 		p.Fixed = false
@@ -38,7 +38,7 @@ func Pin(m *memberlist.Members, g entry.GroupID, names []string, up func(number 
 	case p.Fixed && slices.Equal(to, p.Brokers):
 		return nil, nil
 	case !same && len(p.Before) == 0:
-		p.Before = p.Brokers
+		p.Before = p.Brokers // This starts a rebalancing. A new order of the same brokers needs none.
 	}
 	p.Brokers, p.Fixed = to, true
 	return next, nil

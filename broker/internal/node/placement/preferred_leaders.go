@@ -7,6 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
+// This file holds the last steps of Rebalance, which even out how many groups each broker leads. They only reorder
+// a group's brokers, of which the first is the preferred leader, and they skip pinned (Fixed) groups. Each active
+// broker has a share, whose field "leads" counts the groups that prefer this broker.
+
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
 // returns the new member list, or nil if no such change helps. No replica is moved.
 func withLeadersSpread(m *memberlist.Members, active []*share) *memberlist.Members {
@@ -16,7 +20,7 @@ func withLeadersSpread(m *memberlist.Members, active []*share) *memberlist.Membe
 			if i := slices.IndexFunc(active, func(s *share) bool { return s.number == number }); i >= 0 {
 				return active[i].leads
 			}
-			return len(m.Groups)
+			return len(m.Groups) // higher than any real count, so that an inactive broker is not chosen
 		}
 		least := slices.MinFunc(brokers, func(a, b uint64) int { return cmp.Compare(leads(a), leads(b)) })
 		if m.Groups[g].Fixed || leads(brokers[0]) <= leads(least)+1 {
@@ -34,9 +38,10 @@ func prefer(p *memberlist.Placement, number uint64) {
 	p.Brokers = slices.Insert(withoutBroker(p.Brokers, number), 0, number)
 }
 
-// withLeadersPassedOn evens out the leadership of two brokers that share no suitable group. The busier one
-// passes a group to a third broker, which passes on one of its own, and so on. Without that, one broker could
-// lead two groups while another leads none. It returns the new member list, or nil if no such chain exists.
+// withLeadersPassedOn evens out the leadership of two brokers when the less busy one has no replica of a group that
+// the busier one could pass to it. The busier broker passes a group's leadership to a third broker, which passes on
+// the leadership of another group, and so on. Without such a chain, one broker could lead two groups while another
+// leads none. It returns the new member list, or nil if no such chain exists.
 func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Members {
 	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
 	for _, from := range active {
@@ -48,6 +53,7 @@ func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Mem
 			continue
 		}
 		next := m.NextVersion()
+		// Walk the chain backwards: each broker takes its group, and that group's former leader comes next.
 		for to != from.number {
 			g := takes[to]
 			prefer(&next.Groups[g], to)

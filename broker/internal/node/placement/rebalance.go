@@ -13,20 +13,22 @@ import (
 // brokers with the fewest replicas. Among those brokers, the one that leads the fewest groups becomes
 // the preferred leader.
 //
-// The group's log begins with the current raft ids of the group's brokers. The callback reports whether a
-// broker is reachable. Unreachable brokers get a replica only as a last resort, and drained ones after them.
+// The group's log begins with the current raft ids of the group's brokers. The callback reports whether a broker is
+// reachable. An unreachable broker gets a replica only if there are too few reachable ones, and a draining broker
+// only if there are still too few.
 func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
 	if groups < len(m.Groups) {
 		return nil
 	}
 	next := m.NextVersion()
-	next.Spreading = true
+	next.Spreading = true // Existing queues will be relocated until they are spread over all groups.
 	for len(next.Groups) <= groups {
 		next.Groups = append(next.Groups, newGroup(next, up))
 	}
 	return next
 }
 
+// newGroup returns the placement of one more queue group, by the rules of WithGroups.
 func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.Placement) {
 	all := sharesOf(m)
 	away := func(s *share) int {
@@ -46,7 +48,8 @@ func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.
 	for _, s := range chosen {
 		p.Brokers = append(p.Brokers, s.number)
 	}
-	// With too few replicas, the group might not survive the loss of one disk.
+	// Fill up with draining brokers that stay in the cluster. With too few replicas, the group might not survive
+	// the loss of one disk.
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
 		if b.State == memberlist.Draining && !b.Leaves && len(p.Brokers) < int(m.Replicas) {
@@ -97,10 +100,10 @@ func sharesOf(m *memberlist.Members) (all []*share) {
 	return all
 }
 
-// Rebalance returns the member list after the next step toward an even spread of queue groups over
-// the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// callback up() reports whether a broker is reachable; an unreachable broker gets no new replica. The
-// callback lost() reports whether a broker is lost.
+// Rebalance returns the member list after the next step toward an even spread of queue groups over the active
+// brokers. It returns nil if the spread is even or a group is still being rebalanced. The callback up() reports
+// whether a broker is reachable; an unreachable broker gets no new replica. The callback lost() reports whether a
+// broker has been unreachable for so long that a move to it should be given up.
 //
 // A group is rebalanced for these reasons, in order of priority:
 //   - One of the group's brokers is draining. However, that broker keeps its replica if the broker will
@@ -111,7 +114,8 @@ func sharesOf(m *memberlist.Members) (all []*share) {
 //     least two more groups.
 //
 // Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
-// Missing groups are added first, even during a step, because each empty replica on a new broker saves a move.
+// Missing groups are added first, even during a step, because a new group gives a new broker a replica without
+// copying any data.
 func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *memberlist.Members {
 	if next := withDefaultGroups(m, up); next != nil {
 		return next
@@ -218,6 +222,8 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
+	// Find the index of the broker that should give up its replica first: an unreachable broker that leaves the
+	// cluster, or else any broker that leaves, or else any that is not active.
 	leaving := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
 	if leaving < 0 {
 		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
@@ -232,7 +238,7 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 		return nil
 	}
 	free := freeOf(active, brokers)
-	next := leastOf(free, up, byZoneThenReplicas(m, staying))
+	next := leastOf(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
 	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	wanted := slices.Clone(brokers)
 	switch {
@@ -258,7 +264,8 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 }
 
 // worstPlaced returns the active broker that should be the first to give up its replica of a group, or nil if none
-// of the group's brokers is active. In the group's fullest zone, it is the last broker with the most replicas.
+// of the group's brokers is active. It picks from the zone with the most replicas of the group, and there the
+// broker with the most replicas overall. A tie goes to the later broker in the list.
 func worstPlaced(m *memberlist.Members, active []*share, brokers []uint64) (worst *share) {
 	compare := byZoneThenReplicas(m, brokers)
 	for _, number := range brokers {
@@ -340,6 +347,7 @@ func withReplicaReassigned(m *memberlist.Members, g int, from, to *share) *membe
 	return withPlacement(m, g, brokers)
 }
 
+// withPlacement returns the member list in which a group begins to move to the given brokers.
 func withPlacement(m *memberlist.Members, g int, to []uint64) *memberlist.Members {
 	next := m.NextVersion()
 	p := &next.Groups[g]

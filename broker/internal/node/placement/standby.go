@@ -8,7 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// A standby is a member that no placement lists. Each group's leader keeps it as a learner. Package standby has the rest.
+// A standby is a member that no placement lists. Each group's leader keeps the standby as a raft learner, which
+// gets the log but has no vote. Package standby decides how much of each log a standby applies.
 
 // Standbys returns the names of the standbys, ordered by number. The caller must not modify the slice.
 func (m *Layout) Standbys() []string { return m.at.Load().standbys }
@@ -30,8 +31,9 @@ func (m *Layout) WantsReplica(g entry.GroupID) bool {
 	return m.HasReplica(m.self, g) || slices.Contains(m.LearnerIDs(g), m.id)
 }
 
-// LearnerIDs returns the raft ids that a group should have without a vote. During a switch of sites, no broker gives
-// up a replica, because its next role may need it.
+// LearnerIDs returns the raft ids that a group should have without a vote. Usually these are the standbys. During a
+// planned switch of sites, they also include every staying broker outside the group's placement. Such a broker is
+// about to get a vote or to become a standby, and needs the replica in both cases.
 func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
 	members := m.Members()
 	isSwitching := members.IsSwitching()
@@ -61,7 +63,7 @@ func JoinStandby(m *memberlist.Members, name, address string, identity uint64) (
 	next, err := Join(&before, name, address, identity)
 	if next != nil {
 		next.Named(name).State = memberlist.Standby
-		next.Groups[0] = m.Groups[0] // It gets no vote in the topology.
+		next.Groups[0] = m.Groups[0] // Join has added the broker to the topology's placement. Undo that: a standby has no vote.
 	}
 	return next, err
 }

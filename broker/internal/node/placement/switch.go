@@ -8,13 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// A planned switch of sites is a series of ordinary changes of raft's members, so it loses nothing:
+// In a planned switch of sites, the standbys and the active brokers exchange their roles. The switch is a series of
+// ordinary changes of raft's members, so it loses nothing:
 //
 //  1. BeginSwitch marks all brokers (Member.Switches).
-//  2. Each standby applies its whole logs from now on, and joins the active brokers (WithStandbyJoining).
-//     That clears its mark, so only the brokers of the former site stay marked.
-//  3. Once they all vote in the topology, the marked brokers drain. All groups move at once, because the new
-//     brokers have the replicas already. A broker that loses its vote stays a learner.
+//  2. Each standby applies its logs to their ends from now on, not just up to a cut, and joins the active brokers
+//     (WithStandbyJoining). That clears its mark, so only the brokers of the former site stay marked.
+//  3. Once all former standbys vote in the topology, the marked brokers drain. All groups move at once, because
+//     the new brokers have the replicas already. A broker that loses its vote stays a learner.
 //  4. The marked brokers become standbys, lose their vote in the topology, and start again.
 
 // BeginSwitch returns the member list with which a switch begins, or nil if one is under way.
@@ -70,20 +71,21 @@ func nextOfSwitch(m *memberlist.Members, up func(number uint64) bool) *memberlis
 			return nil
 		}
 	}
-	if len(sharesOf(next)) == 0 { // An operator has removed the new site.
+	if len(sharesOf(next)) == 0 { // No broker would be active: an operator has removed the new site. Call the switch off.
 		endSwitch(former, memberlist.Active)
 		return next
 	}
-	if placeAtNewSite(next, up) {
+	if placeAtNewSite(next, up) { // step 3
 		return next
 	}
-	endSwitch(former, memberlist.Standby)
+	endSwitch(former, memberlist.Standby) // step 4
 	all := &next.Groups[0]
 	all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return !next.Member(number).Serves() })
 	return next
 }
 
-// placeAtNewSite moves the groups that have a marked broker, and reports whether there are any.
+// placeAtNewSite assigns each queue group that still has a marked broker to the new site, as if the group were new,
+// and unpins it. It reports whether there was such a group.
 func placeAtNewSite(m *memberlist.Members, up func(number uint64) bool) (moves bool) {
 	isMarked := func(number uint64) bool { return m.Member(number).Switches }
 	for g := 1; g < len(m.Groups); g++ {
@@ -97,6 +99,8 @@ func placeAtNewSite(m *memberlist.Members, up func(number uint64) bool) (moves b
 	return moves
 }
 
+// endSwitch clears the marks of the former site's brokers, and gives them the new state. A broker that is leaving
+// the cluster keeps draining.
 func endSwitch(former []*memberlist.Member, state memberlist.MemberState) {
 	for _, b := range former {
 		b.Switches = false

@@ -36,8 +36,8 @@ func hasZones(m *memberlist.Members) bool {
 const (
 	// sharedZoneCost is the cost of each other replica in a broker's zone.
 	sharedZoneCost = 2
-	// unknownZoneCost is the cost of a broker without a zone. It may be about to announce any zone, so it
-	// is worse than a broker in an unused zone, and better than one in a used zone.
+	// unknownZoneCost is the cost of a broker without a zone. Such a broker may be about to announce any zone, so
+	// it is worse than a broker in an unused zone, and better than one in a used zone.
 	unknownZoneCost = 1
 )
 
@@ -56,22 +56,24 @@ func zoneCost(m *memberlist.Members, brokers []uint64, number uint64) (cost int)
 	return cost
 }
 
-// zoneGain returns how much a group's cost falls if one of its replicas moves. Steps that spread a group over
-// zones have a gain, and steps that even out the shares have no loss. So they never undo each other.
+// zoneGain returns how much a group's cost falls if one of its replicas moves. Rebalance moves a replica for the
+// sake of zones only if the gain is positive, and to even out the brokers' replica counts only if the gain is not
+// negative. So the two kinds of moves never undo each other.
 func zoneGain(m *memberlist.Members, brokers []uint64, from, to uint64) int {
 	return zoneCost(m, brokers, from) - zoneCost(m, withoutBroker(brokers, from), to)
 }
 
-// byZoneThenReplicas orders brokers as places for a replica beside those on the given brokers, the best first.
+// byZoneThenReplicas returns a comparison of candidates for a group's next replica, given the brokers that hold the
+// group's other replicas. The lower zoneCost comes first, and then the candidate with fewer replicas.
 func byZoneThenReplicas(m *memberlist.Members, brokers []uint64) func(a, b *share) int {
 	return func(a, b *share) int {
 		return cmp.Or(cmp.Compare(zoneCost(m, brokers, a.number), zoneCost(m, brokers, b.number)), byReplicas(a, b))
 	}
 }
 
-// withZonesSpread moves one replica to a zone that has at least two replicas fewer of its group. It returns the
-// new member list, or nil if there is no such step. It skips pinned groups, and groups with an unreachable
-// broker: a step that can't finish would hold up all others.
+// withZonesSpread moves one replica of a group to a zone that holds at least two fewer of that group's replicas. It
+// returns the new member list, or nil if there is no such step. It skips pinned groups, and groups with an
+// unreachable broker: a step that can't finish would hold up all others.
 func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
