@@ -17,7 +17,7 @@ const (
 	ReasonMQTTLimit      = "mqtt_limit" // its cases have only Case.MQTTLimit
 	ReasonStandbyLags    = "standby_lags"
 	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
-	ReasonOtherCluster   = "other_cluster" // does too
+	ReasonOtherCluster   = "other_cluster" // also concerns the cluster
 )
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
@@ -45,18 +45,18 @@ type Case struct {
 	Messages uint64 `json:"messages,omitempty"`
 	Returns  uint32 `json:"returns,omitempty"` // how often one message was returned to the queue
 	Age      int64  `json:"age,omitempty"`     // for how long the broker has seen the case, in ms
-	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be. For
-	// ReasonWaitsForRoom, it is the name of a figures.Shortage.
+	// Cause says why messages are discarded, or why dead letters would be (a figures.Discard). For
+	// ReasonWaitsForRoom, it says why the queue's messages can't go on to other queues (a figures.Shortage).
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
-	// MQTTLimit is nearly reached.
+	// MQTTLimit is the limit that is nearly reached, for ReasonMQTTLimit.
 	MQTTLimit *MQTTLimit `json:"mqtt_limit,omitempty"`
 	// Reader is the name of a stream's reader, if it has one. Messages is then its lag.
 	Reader string `json:"reader,omitempty"`
-	Missed uint64 `json:"missed,omitempty"` // see StreamReader
-	// Broker belongs to another cluster.
+	Missed uint64 `json:"missed,omitempty"` // the messages that the stream removed before the reader got them
+	// Broker names the broker that belongs to another cluster, or the standby that lags.
 	Broker string `json:"broker,omitempty"`
-	// Zone and Groups come from a ZoneRisk.
+	// For ReasonZoneRisk, Groups lists the groups that would have no majority without Zone.
 	Zone   string   `json:"zone,omitempty"`
 	Groups []uint32 `json:"groups,omitempty"`
 }

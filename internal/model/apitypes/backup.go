@@ -23,10 +23,11 @@ type Restored struct {
 	Gaps StreamGaps `json:"gaps,omitempty"`
 }
 
-// StreamGaps lists gaps. Those of one stream are adjacent, and in the order of their offsets.
+// StreamGaps lists ranges of messages that streams lack. The gaps of one stream follow one another in the list, in
+// the order of their offsets.
 type StreamGaps []StreamGap
 
-// With appends a gap, or joins it to the last one.
+// With appends a gap, or extends the last gap if the new one continues it.
 func (all StreamGaps) With(gap StreamGap) StreamGaps {
 	if n := len(all); n > 0 && all[n-1].Vhost == gap.Vhost && all[n-1].Queue == gap.Queue && all[n-1].Last+1 == gap.First {
 		all[n-1].Last = gap.Last

@@ -37,7 +37,9 @@ type Moved struct {
 	Until        string  `json:"until"` // the last selected id; pass it with the next request
 }
 
-// DelayedRequest selects delayed messages to cancel or release. It is a MirrorMQ extension.
+// DelayedRequest selects delayed messages to cancel, or to release before their time. It selects by ids, by a text
+// (Match), or all. One request handles one batch; After and Until come from the previous batch's DelaysEnded. It is
+// a MirrorMQ extension.
 type DelayedRequest struct {
 	IDs   []string `json:"ids,omitempty"`
 	Match string   `json:"match,omitempty"`
@@ -59,5 +61,5 @@ func (r *DelayedRequest) SelectsOneWay() bool {
 type DelaysEnded struct {
 	Messages uint64  `json:"messages"`
 	Next     *string `json:"next"`  // value of "after" for the next request; null at the end
-	Until    string  `json:"until"` // pass it with the next request, so that later publishes stay
+	Until    string  `json:"until"` // pass it with the next request, which then spares the messages published since
 }

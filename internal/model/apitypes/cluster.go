@@ -24,7 +24,7 @@ type Cluster struct {
 	// while the old group forwards the remaining messages.
 	QueuesRelocating int `json:"queues_moving"`
 	// QueuesToSpread counts the queues that must change groups to make the groups even. They move only while
-	// Spreading is set. At other times, small differences count as 0.
+	// Spreading is set. While it is not set, the count is 0 if the groups are nearly even.
 	QueuesToSpread int  `json:"queues_to_spread,omitempty"`
 	Spreading      bool `json:"spreading,omitempty"`
 	// GroupsBy is "cluster" if the number of groups follows the brokers, and "operator" if it was chosen.
@@ -72,8 +72,8 @@ type Broker struct {
 	DataLost bool `json:"data_lost,omitempty"`
 	// OtherCluster is set if the broker is excluded because it belongs to another cluster.
 	OtherCluster bool `json:"other_cluster,omitempty"`
-	// DeadLane names a link that the responding broker can't open to this member: "beats", "replication",
-	// "gateway" or "transfer". In that case Running is false, although the member is alive.
+	// DeadLane names a lane that the responding broker can't open to this member: "beats", "replication", "gateway"
+	// or "transfer". In that case Running is false, although the member is alive.
 	DeadLane string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
 	// to this broker is cut.

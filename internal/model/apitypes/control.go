@@ -2,8 +2,8 @@ package apitypes
 
 import "log/slog"
 
-// Settings holds changes to the settings of the broker that answers the request. They last until that
-// broker restarts. A zero field changes nothing. Settings is a MirrorMQ extension.
+// Settings holds changes to the settings of the broker that answers the request. The changes last until that broker
+// restarts. A zero field changes nothing. Settings is a MirrorMQ extension.
 type Settings struct {
 	MemoryLimit   *Size       `json:"memory_limit,omitempty"`
 	DiskFreeLimit *Size       `json:"disk_free_limit,omitempty"`

@@ -12,7 +12,8 @@ type ErrorAnswer struct {
 	Error string `json:"error"`
 	// Reason is for people. It quotes names that users choose, so programs read Kind.
 	Reason string `json:"reason"`
-	// Kind is an extension. It is absent if the status says all that a program needs.
+	// Kind is a fixed word for the error's cause, and a MirrorMQ extension. It is absent if the status says all
+	// that a program needs.
 	Kind amqp.Kind `json:"kind,omitempty"`
 }
 
@@ -48,7 +49,7 @@ func (e *kindError) Unwrap() error { return e.error }
 // WithKind returns an error that wraps err, and has the same text and the given kind.
 func WithKind(kind amqp.Kind, err error) error { return &kindError{err, kind} }
 
-// KindOf returns the kind that WithKind gave to err, or else that of the amqp.Error in it, or else "".
+// KindOf returns the kind that WithKind gave to err, or else the kind of an amqp.Error that err wraps, or else "".
 func KindOf(err error) amqp.Kind {
 	if e, is := errors.AsType[*kindError](err); is {
 		return e.kind

@@ -21,7 +21,8 @@ type Event struct {
 type Events struct {
 	Items []Event `json:"items"` // newest first
 	More  bool    `json:"more"`  // older events match too
-	// Last is the id of the cluster's newest event. Ask for the events after it to follow the history.
+	// Last is the id of the cluster's newest event. A client that follows the history asks next for the events
+	// after this id.
 	Last uint64 `json:"last"`
 	// Missed counts the events in the searched range that the history no longer has.
 	Missed uint64 `json:"missed"`

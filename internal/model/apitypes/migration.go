@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// A migration brings definitions and messages from an old broker, such as RabbitMQ, to this cluster while clients
+// keep working. The old broker and this cluster are its two sides. Each queue exists on both sides, and is
+// "bridged": the migration carries its messages to the side that has consumers.
+
 // MigrationSource names the old broker, and holds the options of a migration. It is a MirrorMQ
 // extension. It holds passwords, so no answer of the API contains it.
 type MigrationSource struct {
@@ -16,10 +20,10 @@ type MigrationSource struct {
 	API string `json:"api,omitempty"`
 	// Vhosts selects vhosts. The default is all vhosts.
 	Vhosts []string `json:"vhosts,omitempty"`
-	// Ordered names the queues that are bridged one way only, in any vhost.
+	// Ordered names the queues that are bridged one way only, to keep their order. A name applies in every vhost.
 	Ordered []string `json:"ordered,omitempty"`
-	// Definitions is a definitions file of the old broker, and Queues lists names of its queues. AMQP
-	// alone needs one of them.
+	// Definitions is a definitions file of the old broker, and Queues lists names of its queues. AMQP can't list
+	// queues, so a migration without the management API needs one of these two fields.
 	Definitions json.RawMessage `json:"definitions,omitempty"`
 	Queues      []string        `json:"queues,omitempty"`
 	// QuietMillis is how long a side must have no clients before it is drained. The default is 10,000.
@@ -35,7 +39,7 @@ const (
 	StepMake    = "make"    // the definitions are copied
 	StepBridge  = "bridge"  // messages go to the side that has consumers
 	StepDrain   = "drain"   // all messages go to the side that stays
-	StepCompare = "compare" // the side that is left must stay empty for a while
+	StepCompare = "compare" // the drained side must stay empty for a while
 	StepReady   = "ready"   // the migration waits for the request to finish
 	StepFinish  = "finish"  // the last drain runs, and the helper objects are removed
 	StepDone    = "done"
@@ -45,9 +49,11 @@ const (
 // The command migrate recognizes these words in the texts of a broker, which may be of another release. So
 // they must not change.
 const (
-	// LinkObstacle begins Migration.Waiting, and is a part of the finish's refusal, if a link blocks the finish.
+	// LinkObstacle says that a link of the old broker keeps the migration from finishing. Migration.Waiting then
+	// begins with these words, and the error for a request to finish contains them.
 	LinkObstacle = "the finish can't take over"
-	// ArrivesStopped is a part of an item of Migration.LeftOut if that link was copied, but does not run.
+	// ArrivesStopped occurs in an item of Migration.LeftOut that describes a link which was copied, but does not
+	// run.
 	ArrivesStopped = "it arrives stopped"
 )
 
@@ -69,7 +75,8 @@ type Migration struct {
 	Back bool `json:"back"`
 	// DrainRequested is set if the drain does not wait for clients to leave.
 	DrainRequested bool `json:"drain_requested"`
-	// Live is false if the figures are the stored ones. Then only the counts of the queues are known.
+	// Live is false if the figures come from the stored progress, and not from the running migration. Each queue
+	// then has only its MigrationCounts.
 	Live bool `json:"live"`
 	// Waiting says what the step waits for, and Problem says why the migration can't work at present.
 	Waiting string `json:"waiting,omitempty"`
@@ -77,8 +84,8 @@ type Migration struct {
 	// Warnings lists trouble that does not stop the migration.
 	Warnings []string `json:"warnings,omitempty"`
 
-	// Made counts the objects of the step make. LeftOut lists what that step left out, each with its
-	// reason, and MoreLeftOut is the number of further objects.
+	// Made counts the objects that StepMake has copied. LeftOut lists what that step left out, each with its
+	// reason, and MoreLeftOut is the number of further objects, for which the list has no room.
 	Made        MigrationTotals `json:"made"`
 	LeftOut     []string        `json:"left_out,omitempty"`
 	MoreLeftOut int             `json:"more_left_out,omitempty"`
@@ -101,7 +108,7 @@ type MigrationQueue struct {
 	Checked time.Time `json:"checked,omitzero"`
 	There   uint64    `json:"there"` // ready messages
 	Here    uint64    `json:"here"`
-	// InFlight counts the messages that the bridge has taken from one side, and not yet acked there.
+	// InFlight counts the messages that the bridge has taken from one side, and not yet acked on that side.
 	InFlight uint64 `json:"in_flight"`
 	// The numbers of consumers don't include the migration's own.
 	ConsumersThere int `json:"consumers_there"`
@@ -116,7 +123,7 @@ type MigrationQueue struct {
 type MigrationCounts struct {
 	Moved    uint64 `json:"moved"`    // messages from the old broker to this cluster
 	Returned uint64 `json:"returned"` // messages from this cluster to the old broker
-	Twice    uint64 `json:"twice"`    // an upper bound of the extra copies
+	Twice    uint64 `json:"twice"`    // an upper bound of the duplicates that the bridge has caused
 }
 
 // MigrationClient is a connection that has not moved yet.

@@ -8,7 +8,8 @@ type MQTTSession struct {
 	Node *string `json:"node"`
 	// AwaySeconds is the time since the last connection ended. It is null while the client is connected.
 	AwaySeconds *int64 `json:"away_seconds"`
-	// LeftBecause is absent while the client is connected, and after a failure of its broker.
+	// LeftBecause says why the last connection ended. It is absent while the client is connected, and after a
+	// failure of its broker.
 	LeftBecause string `json:"left_because,omitempty"`
 	// ExpirySeconds is how long the session outlasts its connection: 0 for a clean session, and null for ever.
 	ExpirySeconds *uint32 `json:"expiry_seconds"`
@@ -17,16 +18,17 @@ type MQTTSession struct {
 	Address       string `json:"address"`
 	Subscriptions int    `json:"subscriptions"`
 	HasWill       bool   `json:"has_will"`
-	// Messages wait for the client, or for its acknowledgement. Those of shared subscriptions don't count.
+	// Messages counts the messages that wait for the client, or for its acknowledgement. The messages of shared
+	// subscriptions don't count.
 	Messages uint64 `json:"messages"`
 	// Incomplete is set if a broker has not answered. Messages and Subscriptions may then be too low.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
-// MQTTSessionDetails is a session with all that its list leaves out.
+// MQTTSessionDetails is a session with the details that the list of sessions omits.
 type MQTTSessionDetails struct {
 	MQTTSession
-	Connection string `json:"connection,omitempty"` // its name
+	Connection string `json:"connection,omitempty"` // the name of the client's connection
 	// Filters and Will lack the topics that the viewer may not read.
 	Filters          []MQTTFilter      `json:"filters"`
 	Will             *MQTTMessage      `json:"will,omitempty"`
@@ -43,12 +45,13 @@ type MQTTFilter struct {
 // MQTTConnected is the part of a session that only its connection's broker knows.
 type MQTTConnected struct {
 	Subscriptions int          `json:"subscriptions"`
-	Messages      uint64       `json:"messages"` // those that no queue holds
+	Messages      uint64       `json:"messages"` // the waiting messages that the connection holds outside any queue
 	Connection    string       `json:"connection,omitempty"`
 	Filters       []MQTTFilter `json:"filters,omitempty"`
 }
 
-// MQTTOrigins has the users, the addresses and the stems of client ids with the most sessions.
+// MQTTOrigins lists the users, the addresses and the stems that have the most sessions. A stem is a client id
+// without its generated end, such as a UUID or a number.
 type MQTTOrigins struct {
 	Users     []MQTTOrigin `json:"user"`
 	Addresses []MQTTOrigin `json:"address"`
@@ -73,7 +76,8 @@ type MQTTMessage struct {
 	// Truncated is set if Payload is only the beginning.
 	Truncated bool  `json:"truncated,omitempty"`
 	Expires   int64 `json:"expires,omitempty"` // in Unix milliseconds
-	// Properties has names and values: the content type, the response topic, and the user's. Lists omit it.
+	// Properties has names and values: the content type, the response topic, and MQTT 5's user properties. Lists of
+	// messages omit this field.
 	Properties [][2]string `json:"properties,omitempty"`
 }
 
@@ -87,7 +91,8 @@ type MQTTBranch struct {
 // MaxMQTTTargets bounds the targets of one MQTTDeletion.
 const MaxMQTTTargets = 256
 
-// MQTTTarget is a session or a retained message, as a preview has found it.
+// MQTTTarget is a session or a retained message to delete. Deleting takes two requests: an MQTTPreview lists the
+// targets, and an MQTTDeletion sends them back. A target whose Version has changed in between is not deleted.
 type MQTTTarget struct {
 	Name    string `json:"name"` // the client id, or the topic
 	Version uint64 `json:"version,string"`

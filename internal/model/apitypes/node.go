@@ -85,7 +85,8 @@ type Log struct {
 	// damage was found in them.
 	StreamBytes  int64  `json:"stream_bytes"`
 	StreamDamage uint64 `json:"stream_damage"`
-	// StreamMissing counts the messages in the gaps of this broker's replicas. StreamGaps lists the first gaps.
+	// StreamMissing counts the messages that this broker's replicas of streams lack. StreamGaps lists the first
+	// ranges of those messages.
 	StreamMissing uint64      `json:"stream_missing_messages"`
 	StreamGaps    []StreamGap `json:"stream_gaps,omitempty"`
 	// StreamCopying lists the groups whose streams this broker is fetching from other brokers.

@@ -7,9 +7,10 @@ type Sites struct {
 	Standbys []Standby `json:"standbys,omitempty"`
 	// StandbyRate limits what each broker sends to each standby, in bytes per second.
 	StandbyRate int64 `json:"standby_rate,omitempty"`
-	// Switching lists the brokers whose role a planned switch has yet to change.
+	// Switching lists the brokers that still have their old role while the active and the standby site swap roles.
 	Switching []string `json:"switching,omitempty"`
-	// Takeovers lists the promotions of standbys, the latest first.
+	// Takeovers lists the promotions of standbys, the latest first. LinksStopped is set from a promotion until an
+	// operator starts the links.
 	Takeovers    []Takeover `json:"takeovers,omitempty"`
 	LinksStopped bool       `json:"links_stopped,omitempty"`
 }
@@ -18,8 +19,8 @@ type Sites struct {
 type Standby struct {
 	Name    string `json:"name"`
 	Running bool   `json:"running"`
-	// CompleteUpTo is a time before which the standby has all confirmed messages, and Lag the seconds since. Both are
-	// absent if it has never been complete, or has not reported to this broker.
+	// The standby has all messages that were confirmed before CompleteUpTo. Lag is the seconds since that time.
+	// Both are absent if the standby has never caught up, or has not reported to this broker.
 	CompleteUpTo time.Time `json:"complete_up_to,omitzero"`
 	Lag          *float64  `json:"lag_seconds,omitempty"`
 	CatchingUp   bool      `json:"catching_up"`
@@ -41,7 +42,8 @@ type Takeover struct {
 	Broker       string    `json:"broker"`
 	At           time.Time `json:"at"`
 	CompleteUpTo time.Time `json:"complete_up_to"`
-	// From is the id of the former cluster. Indexes has the last entry that the standby took of each of its groups.
+	// From is the id of the former cluster. Indexes maps each group to the last log entry that the standby took
+	// over from that cluster.
 	From    uint64            `json:"from_cluster,string"`
 	Indexes map[uint32]uint64 `json:"indexes"`
 }

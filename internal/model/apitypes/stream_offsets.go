@@ -2,7 +2,8 @@ package apitypes
 
 import "time"
 
-// StoredOffsets lists what a stream remembers under names, in the order of the names.
+// StoredOffsets lists the offsets that a stream stores for named readers, and the sequence numbers that it stores
+// for named producers. Both lists are sorted by name.
 type StoredOffsets struct {
 	StreamID  string           `json:"stream_id"` // see OffsetRequest
 	First     uint64           `json:"first_offset"`
@@ -21,25 +22,29 @@ type StoredOffset struct {
 	BeyondEnd bool `json:"beyond_end,omitempty"`
 }
 
-// NewStoredOffset describes an offset in a stream whose messages have the offsets from first up to next.
+// NewStoredOffset describes a reader's stored offset. The parameter "first" is the offset of the stream's oldest
+// message, and "next" is the offset that the stream's next message will get.
 func NewStoredOffset(name string, offset, first, next uint64) StoredOffset {
 	wanted := min(offset+1, next)
 	available := max(wanted, first)
 	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted, BeyondEnd: offset+1 > next}
 }
 
-// StoredSequence is the highest id of a named producer of the stream protocol.
+// StoredSequence is the highest publishing id that a named producer has sent over the stream protocol.
 type StoredSequence struct {
 	Name     string `json:"name"`
 	Sequence uint64 `json:"sequence"`
 }
 
-// OffsetRequest names an offset to store, or the first offset that a cut keeps.
+// OffsetRequest names an offset to store, or the first offset to keep when a stream's oldest messages are removed
+// (a cut).
 type OffsetRequest struct {
 	Offset *int64 `json:"offset"`
-	// Time may replace Offset for a reader, which then continues with the first message that is not older.
+	// Time may replace Offset for a reader, which then continues with the first message that is not older than
+	// Time.
 	Time time.Time `json:"time,omitzero"`
-	// StreamID, if set, comes from an earlier answer. A later stream of the same name refuses the request.
+	// StreamID, if set, comes from an earlier answer. The request is then refused if the stream has been deleted
+	// and declared again since.
 	StreamID string `json:"stream_id,omitempty"`
 }
 
@@ -53,7 +58,7 @@ type StreamCut struct {
 	Unanswered []string `json:"unanswered,omitempty"`
 }
 
-// CutReader is a reader that has not read all messages of a StreamCut.
+// CutReader is a reader that has not read all messages that a StreamCut removes. Loses counts the unread ones.
 type CutReader struct {
 	Name       string `json:"name"`
 	Connection string `json:"connection,omitempty"` // "" for a stored offset

@@ -10,8 +10,8 @@ const (
 // StreamProtocol is the value of Connection.Protocol for the stream protocol.
 const StreamProtocol = "stream"
 
-// StreamReader is a consumer of a stream, or a name with a stored offset. It is a MirrorMQ extension.
-// A figure is nil if the reader waits, or if the stream's leader has not answered.
+// StreamReader is a consumer of a stream, or a name with a stored offset. It is a MirrorMQ extension. The numbers
+// that are pointers are nil if the reader waits, or if the stream's leader has not answered.
 type StreamReader struct {
 	Vhost  string `json:"vhost"`
 	Stream string `json:"stream"`
@@ -23,7 +23,8 @@ type StreamReader struct {
 	Lag          *uint64 `json:"lag"`     // the retained messages after Offset
 	LagAge       *int64  `json:"lag_age"` // the age of the oldest of them, in ms
 	Missed       uint64  `json:"missed"`  // the messages after Offset that the stream no longer has
-	// RetentionUsed rises from 0 to 1, at which retention removes the reader's next message.
+	// RetentionUsed says how close the reader is to losing messages, from 0 to 1. At 1, the stream's limits on size
+	// or age remove the reader's next message.
 	RetentionUsed *float64 `json:"retention_used"`
 
 	// An absent reader lacks these fields.

@@ -2,6 +2,9 @@ package apitypes
 
 import "time"
 
+// A trace records the steps of selected messages, such as a publish, a delivery or an ack. All steps of one message
+// form its story.
+
 // TraceFilter selects the messages that meet all its conditions. An empty field is no condition.
 type TraceFilter struct {
 	MessageID string `json:"message_id,omitempty"`
@@ -41,17 +44,18 @@ type Stories struct {
 	Stories []Story `json:"stories"` // newest first
 	// Before continues the search with older steps. It is nil if there are none.
 	Before *uint64 `json:"before"`
-	// End is the position of the next step, from which a follower continues.
+	// End is the position of the next step, where a client that follows the trace continues.
 	End     uint64 `json:"end"`
 	Running bool   `json:"running"`
-	// Steps and Bytes are what the trace holds. Removed counts the steps that its bounds have removed.
+	// Steps and Bytes are what the trace holds. Removed counts the steps that were removed because of KeepSeconds
+	// or MaxBytes.
 	Steps   uint64     `json:"steps"`
 	Bytes   uint64     `json:"bytes"`
 	Removed uint64     `json:"removed"`
 	Gaps    []TraceGap `json:"gaps"` // all of them, oldest first
 }
 
-// TraceGap says that steps of one broker are missing.
+// TraceGap says that the trace lacks some steps that happened at one broker.
 type TraceGap struct {
 	Broker string `json:"broker"`
 	Steps  uint64 `json:"steps"` // 0 if the number is unknown

@@ -1,6 +1,7 @@
 package apitypes
 
-// ZoneRisk names the groups that would have no majority without one zone. Group 0 is the topology.
+// ZoneRisk names the groups that would have no majority without one zone. A zone is a failure domain of brokers,
+// such as a data centre. Group 0 is the topology.
 type ZoneRisk struct {
 	Zone   string   `json:"zone"`
 	Groups []uint32 `json:"groups"`

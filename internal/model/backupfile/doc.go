@@ -1,9 +1,9 @@
-// Package backupfile writes and reads the backup format: one stream with a cluster's topology and the
-// messages of its durable queues. It does not depend on the broker, so the command line can use it
-// to check a file. Making and restoring backups is the job of the broker's package "backups".
+// Package backupfile writes and reads the backup format: one file with a cluster's topology and the messages of its
+// durable queues. It does not depend on the broker, so the command line can use it to check a file. Making and
+// restoring backups is the job of the broker's package "backups".
 //
-// A stream is written and read in one pass, in constant memory except for the topology. Cumulative
-// checksums and an end mark detect truncation and corruption, and errors give the offset.
+// A backup is written and read in one pass, in constant memory except for the topology. Cumulative checksums and an
+// end mark detect truncation and corruption, and errors give the offset.
 //
 // # Format
 //
@@ -17,12 +17,12 @@
 //	     5 broken    text: why the backup failed; written instead of the end section
 //	     6 stream    a chunks.Part: some chunks of a stream, or its stored offsets and producers.
 //	                 These sections precede all messages, and don't count in the end section.
-//	                 A part with a lost chunk is a gap; release 0.4.0 refuses it as malformed
+//	                 A gap is a part for messages that no running replica had; release 0.4.0 refuses it
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
 //	   129 MQTT      { vhost size(v) | vhost | 0(1) and a mqttstate.Change, or 1(1) and a mqttstate.Retained }…;
 //	                 MQTT's persistent sessions and retained messages, between the topology and the messages
-//	   130 AMQP 1.0  like 128, for entry.Content.Sections
+//	   130 AMQP 1.0  like 128, for what only AMQP 1.0 messages have (entry.Content.Sections)
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires |
@@ -30,15 +30,15 @@
 //	flags:    1 the message may have been delivered; 2 it waits to be dead-lettered; 4 it expires;
 //	          8 it is delayed; 16 the delay is the pause before a retry; 32 its returns are counted
 //
-//	stream  = queue(8) | what follows the expected offset in the op RestoreStream of package queue
+//	stream  = queue(8) | the fields of package queue's op RestoreStream that follow its expected offset
 //
 // The version is 3 if the topology has a stream, else 2 if the backup needs the flags from 8 on, and else 1.
 //
-// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of
-// all preceding bytes except earlier sums. There is one head, then the topology, then messages.
-// A message has one "copy" for each queue that holds it, and refers to the queues by their ids in the
-// topology. If the topology lacks an id, that queue was deleted during the backup. The content is an
-// encoded entry.Content without BCC keys and sections.
+// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of all preceding
+// bytes except earlier sums. There is one head, then the topology, then messages. A message has one "copy" for each
+// queue that holds it, and refers to the queues by their ids in the topology. If the topology lacks an id, that
+// queue was deleted during the backup. The content is an encoded entry.Content without the parts that the kinds 128
+// and 130 hold.
 //
 // A message without copies carries deduplication keys if its content has the exchange "keys". The
 // content's routing key is then an encoded queue.SeenKeys. Older releases skip such a message.

@@ -6,17 +6,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Two parts of a message's content are hidden from consumers: its BCC keys, and its sections of AMQP 1.0. Each
-// is kept in a section of its own, which older releases skip. Within the content, those releases would restore
-// such a part and send it to consumers.
+// Two parts of a message's content are hidden from consumers: its BCC keys, and the data that only AMQP 1.0 has
+// (Content.Sections). If these parts stayed in the content, an older release would restore them and send them to
+// consumers. So each part goes into an optional section of the backup, which older releases skip.
 
-// hidden holds the hidden parts of a message, or the payloads of their sections.
+// hidden holds the hidden parts of a message, or the payloads of their sections. Index 0 is for the BCC keys, and
+// index 1 for AMQP 1.0.
 type hidden [len(hiddenKinds)][]byte
 
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
-// cutHidden removes the hidden parts from the message's content, and returns them. It also drops the
-// content's origin, which a restored message doesn't need. An inherited message's mark becomes the redelivered flag.
+// cutHidden removes the hidden parts from the message's content, and returns them. The result "found" says whether
+// the content has changed. Two more fields are removed from the content:
+//   - Origin identifies a message across a relocation, which a restored message doesn't need.
+//   - IsInherited says that a lost site may have delivered the message. The redelivered flag replaces it.
 func (m *Message) cutHidden() (parts hidden, found bool) {
 	c, err := entry.ParseContent(m.Content)
 	if err != nil || (len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) && !c.IsInherited) {
@@ -40,6 +43,7 @@ func splitHidden(encoded []byte) (messages []byte, sections hidden) {
 		encoded, _ = cutMessage(encoded, &m)
 		parts, _ := m.cutHidden()
 		for i, part := range parts {
+			// A section needs an item for every message, even an empty one. It is returned once any item has bytes.
 			all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...)
 			if len(part) > 0 || sections[i] != nil {
 				sections[i] = all[i]

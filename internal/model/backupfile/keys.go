@@ -2,8 +2,9 @@ package backupfile
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// The deduplication keys of queues travel as messages that no queue holds. So they pass between
-// brokers like all messages, and older releases skip them.
+// A deduplicating queue remembers the keys of the messages that it has seen, and a backup must keep those keys.
+// They are wrapped in pseudo-messages that no queue holds. So the keys need no transport of their own between
+// brokers, and older releases skip them.
 
 // keysExchange is the exchange in the content of such a message.
 const keysExchange = "keys"

@@ -25,12 +25,12 @@ type Copy struct {
 	// Expires is true if the message has a TTL. Copy.Left is then the remaining time.
 	Expires bool
 	Left    time.Duration
-	// Due is when a delayed message becomes ready, in Unix milliseconds of the calendar, or 0. Copy.Retry
-	// is true if the message waits for a retry. Otherwise the message has not been ready yet, and
-	// Copy.Left starts at the due time.
+	// Due is when a delayed message becomes ready, in Unix milliseconds, or 0. Copy.Retry is true if the message
+	// waits for a retry. Otherwise the message has not been ready yet, and Copy.Left starts at the due time.
 	Due   int64
 	Retry bool
-	// Acquired counts all returns of the message, if its queue keeps that count: see queue.RetryState.
+	// Acquired counts each time that the message came back to its queue, including the times that Deliveries omits.
+	// It is 0 unless the queue keeps that count, as it does for delayed retries.
 	Acquired uint16
 }
 
@@ -50,6 +50,7 @@ func AppendMessage(dst []byte, m *Message) []byte {
 		c := &m.Copies[i]
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(c.Queue))
 		flags := byte(0)
+		// The list is in the order of the flag constants.
 		for bit, is := range []bool{c.Redelivered, c.Dropped, c.Expires, c.Due != 0, c.Retry, c.Acquired > 0} {
 			if is {
 				flags |= 1 << bit
@@ -84,7 +85,7 @@ func cutMessage(b []byte, m *Message) (rest []byte, err error) {
 	}
 	m.Copies = m.Copies[:0]
 	for copies := number(); copies > 0 && err == nil; copies-- {
-		if len(b) < 9 {
+		if len(b) < 9 { // 8 bytes of the queue's id, and 1 byte of flags
 			return nil, errMessage
 		}
 		c, flags := Copy{Queue: entry.QueueID(binary.LittleEndian.Uint64(b))}, b[8]

@@ -15,7 +15,9 @@ type MQTTState struct {
 	Retained []*mqttstate.Retained
 }
 
-// MQTTState writes the MQTT sessions and retained messages, by vhost. Call it before Messages.
+// MQTTState writes the MQTT sessions and retained messages, by vhost. Call it before Messages. Each record has the
+// vhost and a flag: false for a session, and true for a retained message. A session is encoded as the change that
+// creates it, whose HolderPart carries the expiry.
 func (w *Writer) MQTTState(byVhost map[string]MQTTState) error {
 	pieces := &pieceWriter{sections: &w.sections, kind: kindMQTT}
 	var record []byte
@@ -24,7 +26,7 @@ func (w *Writer) MQTTState(byVhost map[string]MQTTState) error {
 			c := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart}
 			c.Client, c.Expiry, c.Subscriptions = s.Client, s.Expiry, s.Subscriptions
 			record = c.Append(varint.AppendFlags(varint.AppendBytes(record[:0], vhost), false))
-			_, _ = pieces.Write(record) // The error is sticky.
+			_, _ = pieces.Write(record) // The writer keeps its first error, which is returned below.
 		}
 		for _, m := range byVhost[vhost].Retained {
 			record = m.Append(varint.AppendFlags(varint.AppendBytes(record[:0], vhost), true))

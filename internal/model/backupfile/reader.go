@@ -20,9 +20,9 @@ type Reader struct {
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
-	hidden   hidden // the hidden parts of the unread messages, if any
-	atStream bool   // more parts of streams may follow
-	stream   []byte // the unread part of a stream, if any
+	hidden   hidden // the unread messages' BCC keys and AMQP 1.0 data, which have sections of their own
+	atStream bool   // more sections of stream queues may follow: see NextStreamPart
+	stream   []byte // such a section, if NextStreamPart has yet to return it
 	counts   counts
 	err      error // once set, Next keeps returning this error
 }
@@ -55,6 +55,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if b.Topology, err = topology.Restore(&state); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
+	// The loop has read one section beyond the topology. Keep it for NextStreamPart or Next.
 	b.begin(k, payload)
 	return b, nil
 }
@@ -131,7 +132,7 @@ func (r *Reader) end(payload []byte) error {
 	return io.EOF
 }
 
-// IsFault reports whether err means that the stream is not a complete, readable backup.
+// IsFault reports whether err means that the input is not a complete, readable backup.
 func IsFault(err error) bool {
 	for _, fault := range []error{ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken} {
 		if errors.Is(err, fault) {

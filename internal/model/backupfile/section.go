@@ -39,7 +39,7 @@ const (
 )
 
 var (
-	// ErrNoBackup is returned when a stream does not begin like a backup.
+	// ErrNoBackup is returned when the input does not begin like a backup.
 	ErrNoBackup = errors.New("this is not a MirrorMQ backup")
 	// ErrNewer is returned for an unknown format version.
 	ErrNewer = errors.New("the backup was made by a later release")
@@ -143,7 +143,7 @@ func (r *sectionReader) next() (kind, []byte, error) {
 	return kind(r.head[0]), payload, nil
 }
 
-// atEnd returns an error if the stream has more bytes.
+// atEnd returns an error if the input has more bytes.
 func (r *sectionReader) atEnd() error {
 	n, err := io.ReadFull(r.r, r.head[:1])
 	switch {

@@ -8,8 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// streamMark begins a part of a stream on its way between brokers. No encoded messages begin like this, because
-// it would be a message without copies and without content.
+// A backup holds each stream queue as a series of parts (chunks.Part), one in each section. A part has consecutive
+// chunks of messages, or the stream's stored offsets and producers. A gap is a part that stands for messages which
+// no running replica had.
+
+// Parts and encoded messages travel between brokers in the same way. streamMark precedes a part, to tell the two
+// apart. Encoded messages never begin with these bytes, which would mean a message without copies and without
+// content.
 const streamMark = "\x00\x00"
 
 // AppendStreamPart appends a part of a stream, for Writer.Messages. REQUIRES: dst is empty.
@@ -22,7 +27,7 @@ func IsStreamPart(encoded []byte) bool { return bytes.HasPrefix(encoded, []byte(
 
 // GapPart returns the part that AppendStreamPart has written, if it is a gap. Otherwise it returns nil.
 func GapPart(encoded []byte) *chunks.Part {
-	const maxGapBytes = 2 * chunks.HeaderSize // Parsing a larger part would verify all its chunks in vain.
+	const maxGapBytes = 2 * chunks.HeaderSize // A larger part is no gap, and parsing it would verify all its chunks.
 	if !IsStreamPart(encoded) || len(encoded) > maxGapBytes {
 		return nil
 	}
@@ -37,8 +42,9 @@ func GapOf(q *topology.Queue, p *chunks.Part) apitypes.StreamGap {
 	return apitypes.StreamGap{Vhost: q.Vhost, Queue: q.Name, First: p.First, Last: p.Next - 1}
 }
 
-// NextStreamPart returns the next part of a stream, which is valid until the next call, or nil after the last
-// one. Call it until then before Next. The errors are the same as for NewReader.
+// NextStreamPart returns the next part of a stream, which is valid until the next call, or nil after the last one.
+// The parts precede the messages, so read all parts before the first call of Next. The errors are the same as for
+// NewReader.
 func (r *Reader) NextStreamPart() (*chunks.Part, error) {
 	if !r.atStream {
 		return nil, nil
@@ -63,7 +69,8 @@ func (r *Reader) NextStreamPart() (*chunks.Part, error) {
 	return p, nil
 }
 
-// begin processes a section that may still belong to the streams.
+// begin processes the section that follows the topology or a stream's part. It keeps a further part for
+// NextStreamPart. Any other section ends the streams, and is kept for Next.
 func (r *Reader) begin(k kind, payload []byte) {
 	if r.atStream = k == kindStream; r.atStream {
 		r.stream = payload

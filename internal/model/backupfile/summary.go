@@ -13,7 +13,7 @@ import (
 // Summary describes the contents of a backup.
 type Summary struct {
 	Head
-	Size      int64   `json:"size"` // the stream's length in bytes
+	Size      int64   `json:"size"` // the backup's length in bytes
 	Vhosts    int     `json:"vhosts"`
 	Exchanges int     `json:"exchanges"`
 	Bindings  int     `json:"bindings"`
@@ -22,7 +22,8 @@ type Summary struct {
 	// Sessions and Retained count MQTT's persistent sessions and retained messages.
 	Sessions int `json:"mqtt_sessions,omitempty"`
 	Retained int `json:"mqtt_retained_messages,omitempty"`
-	// Gaps lists the messages of streams that no running copy had. The counts leave them out.
+	// Gaps lists the messages of streams that no running replica had, so that the backup lacks them. The counts
+	// leave them out.
 	Gaps apitypes.StreamGaps `json:"gaps,omitempty"`
 }
 
@@ -95,7 +96,9 @@ func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progres
 	for ; p != nil; p, err = r.NextStreamPart() {
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if q := byID[p.Queue]; q != nil {
-			if p.First != next { // A restore drops the stream's earlier parts.
+			// A stream's part normally begins where its previous part ended. If not, retention removed messages
+			// during the backup. A restore then drops the stream's earlier parts, so they don't count.
+			if p.First != next {
 				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages-q.Messages, s.Bytes-q.Bytes, 0, 0
 				s.Gaps = s.Gaps.Without(q.Vhost, q.Name)
 			}

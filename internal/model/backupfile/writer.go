@@ -25,7 +25,8 @@ type Head struct {
 	// counts once for each queue that holds it.
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
-	// Delayed is how many of those messages have a due time. Head.Returned is how many have Copy.Acquired.
+	// Delayed is how many of those messages have a due time. Head.Returned is how many have a count of their
+	// returns to the queue (Copy.Acquired).
 	Delayed  uint64 `json:"delayed,omitempty"`
 	Returned uint64 `json:"returned,omitempty"`
 	// LeftOut is the number of queues that the backup omits: exclusive and other in-memory queues.
@@ -87,6 +88,7 @@ func (w *Writer) Messages(encoded []byte) error {
 		return w.sections.write(kindStream, encoded[len(streamMark):])
 	}
 	var m Message
+	// The hidden parts of messages, BCC keys and AMQP 1.0 data, go into sections of their own, before the messages.
 	hasHidden := false
 	for rest := encoded; len(rest) > 0; {
 		var err error

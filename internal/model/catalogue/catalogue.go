@@ -1,13 +1,15 @@
-// Package catalogue holds the one table of the arguments of queues and exchanges, and of the keys of
-// policies. Package topology validates, compares and merges by it. The command line and the web page build
-// their flags, forms and warnings from it.
+// Package catalogue holds the one table of the arguments of queues and exchanges, and of the keys of policies. Each
+// row is one setting, and has a column for each queue type. The topology uses the table to validate declarations,
+// to compare redeclarations, and to merge policies. The command line and the web page build their flags, forms and
+// warnings from the table.
 //
 // To add an argument, add a row to table.go, and give the argument its meaning in package queueargs. The
 // arguments of an exchange's type are the exception: the code of that type validates them.
 // Then run `make generate` for docs/reference/arguments.md.
 //
-// Every broker reads the table when it applies a stored policy. So a change of a policy key's columns, or
-// of its trait Limit, needs a new format level: see policies.Policy.Revise for an example.
+// Every broker reads the table when it applies a stored policy. All brokers must get the same result. So it takes a
+// new format level to change which queue types a policy key applies to, or whether the key has the trait Limit: see
+// policies.Policy.Revise for an example.
 package catalogue
 
 import (
@@ -41,12 +43,12 @@ const (
 // Use says what a queue type does with a setting. It is a cell of the table.
 type Use uint8
 
-// These are the uses.
+// These are the uses. Their order matters: a queue type accepts the argument from Taken on.
 const (
 	Refused   Use = iota // A declaration with the argument fails. A policy with the key skips the queue.
-	Tolerated            // Like Refused, but the policy applies to the queue.
-	Taken                // A redeclaration may have another value, and changes nothing.
-	Compared             // A redeclaration must repeat the value.
+	Tolerated            // A declaration with the argument fails, but a policy with the key still applies to the queue.
+	Taken                // The argument is accepted. A redeclaration may have another value, which is ignored.
+	Compared             // The argument is accepted, and a redeclaration must repeat its value.
 )
 
 // Traits is a set of rules that only some settings have.
@@ -55,11 +57,11 @@ type Traits uint16
 // These are the traits.
 const (
 	Limit       Traits = 1 << iota // The smaller of a policy's and an operator policy's value applies.
-	Warned                         // A redeclaration with another value gets a warning, so that old programs keep working.
-	OnceIgnored                    // Release 0.2.0 stored any value.
-	Unchecked                      // Kind and the columns restrict only a stream's declaration. Deduplication has its own check.
-	AnyValue                       // Kind doesn't restrict a declaration.
-	Dependent                      // A declaration without the argument in Needs gets the Refusal.
+	Warned                         // A redeclaration with another value gets a warning. An error would break old programs.
+	OnceIgnored                    // Release 0.2.0 ignored the argument, so its exports may have invalid values.
+	Unchecked                      // Only a stream's declaration is checked against the row. Deduplication has its own check.
+	AnyValue                       // A declaration may give any value, whatever the row's Kind.
+	Dependent                      // A declaration fails unless it also has the argument that Argument.Needs names.
 	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
 	AckQuorum                      // The value may also be a number of replicas.
 	HeaderName                     // The text has 1 to 255 bytes.
@@ -98,10 +100,10 @@ type Argument struct {
 // Has reports whether the setting has the trait.
 func (a *Argument) Has(trait Traits) bool { return a.Traits&trait != 0 }
 
-// In returns the cell for a queue type.
+// In returns what a queue type does with the setting.
 func (a *Argument) In(queueType string) Use {
 	switch {
-	case a.Of[0] == Exchange: // A policy with an exchange's setting still applies to queues.
+	case a.Of[0] == Exchange: // Only exchanges take the setting, but a policy with it still applies to queues.
 		return Tolerated
 	case queueType == "quorum":
 		return a.Quorum

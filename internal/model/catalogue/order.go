@@ -7,9 +7,11 @@ import (
 	"sync"
 )
 
-// If a client gets several arguments wrong, the error names the first one. So the order of the checks is
-// visible, and it must be RabbitMQ's. A row that an order does not name comes last: a new row needs no entry.
+// If a client gets several arguments wrong, the error names the first one. So the order of the checks is visible,
+// and it must be RabbitMQ's. Each constant below lists arguments in one order. An argument that a list omits comes
+// last, so a new row of the table needs no entry here.
 const (
+	// checkOrder is for validating a new queue.
 	checkOrder = `
 		x-queue-type x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
 		x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority x-overflow
@@ -17,6 +19,7 @@ const (
 		x-stream-max-segment-size-bytes x-initial-cluster-size x-queue-leader-locator
 		x-queue-master-locator x-delivery-limit x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max
 		x-delayed-retry-multiplier x-consumer-timeout x-ack-quorum x-copies x-group-header`
+	// The next three are for comparing a redeclaration with the existing queue.
 	classicOrder = `
 		x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-max-length x-max-length-bytes
 		x-max-priority x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
@@ -28,6 +31,7 @@ const (
 	streamOrder = `
 		x-max-length-bytes x-queue-type x-max-age x-stream-max-segment-size-bytes x-initial-cluster-size
 		x-queue-leader-locator`
+	// warningOrder is for the warnings about a redeclaration.
 	warningOrder = `
 		x-group-header x-message-deduplication x-cache-size x-cache-ttl x-deduplication-header x-delayed-retry-type
 		x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier x-consumer-timeout`
@@ -43,7 +47,7 @@ const (
 
 // These functions return parts of the table, each in its own order. The caller must not change the rows.
 var (
-	// WarnedOf returns the arguments with the trait Warned.
+	// WarnedOf returns the arguments for which a redeclaration with another value gets a warning, and no error.
 	WarnedOf = ordered(warningOrder, func(a *Argument) bool { return a.Has(Warned) })
 	// WithFlags returns the settings that have a flag.
 	WithFlags = ordered(flagOrder, func(a *Argument) bool { return a.Flag != "" })
@@ -52,6 +56,7 @@ var (
 	comparedInQuorum  = ordered(quorumOrder, func(a *Argument) bool { return a.Quorum == Compared })
 	comparedInStream  = ordered(streamOrder, func(a *Argument) bool { return a.Stream == Compared })
 
+	// These select the rows that are arguments of queues. Only streams check the rows with the trait Unchecked.
 	checkedInQueue  = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue && !a.Has(Unchecked) })
 	checkedInStream = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue })
 )
@@ -75,6 +80,7 @@ func ComparedIn(queueType string) []*Argument {
 	return comparedInClassic()
 }
 
+// ordered returns a function that lists the wanted rows in the given order. The list is built at the first call.
 func ordered(order string, wanted func(*Argument) bool) func() []*Argument {
 	return sync.OnceValue(func() (rows []*Argument) {
 		for name := range strings.FieldsSeq(order) {

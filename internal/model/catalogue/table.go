@@ -2,7 +2,32 @@ package catalogue
 
 import "slices"
 
-// The parts of the table are functions, so that a program that never asks for it spends nothing at its start.
+// Each row is one setting. Name is its argument in a declaration, and PolicyKey is its key in a policy; a row may
+// lack either. The columns Classic, Quorum and Stream say what each queue type does with the setting:
+//
+//	Compared   accepts it, and a redeclaration must repeat the value
+//	Taken      accepts it, and ignores another value in a redeclaration
+//	Tolerated  refuses the argument, but a policy with the key still applies to the queue
+//	(omitted)  refuses the argument, and a policy with the key skips the queue, unless the row is only for exchanges
+//
+// The column Exchange names the exchange type that accepts the setting. Traits adds special rules:
+//
+//	Limit        the smaller of a policy's and an operator policy's value applies
+//	Warned       a redeclaration with another value gets a warning
+//	OnceIgnored  release 0.2.0 ignored the argument, so its exports may have invalid values
+//	Unchecked    only a stream's declaration is checked against the row
+//	AnyValue     a declaration may give any value
+//	Dependent    a declaration must also have the argument that Needs names
+//	OrDigits     a declaration may write the number as text
+//	AckQuorum    the value may also be a number of replicas
+//	HeaderName   the value is a text of 1 to 255 bytes
+//	Age          the value is a number and a unit, such as 7D
+//
+// Refusal and PolicyRefusal are RabbitMQ's error texts for an invalid value in a declaration and in a policy. The
+// field Also is a choice that is accepted, but not offered. Title and Help describe the setting to users, and Flag
+// and Usage define its command-line flag. NoEffect is the reason in the warning that a policy's key does nothing.
+//
+// The parts of the table are functions, so that a program that never reads the table doesn't build it at its start.
 
 // notValid begins most of RabbitMQ's errors about a policy's value.
 const notValid = "is not a valid "

@@ -12,12 +12,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// This file checks a value against its argument's row in package catalogue. A row gives the kind of the value, its
+// range or choices, and RabbitMQ's error texts: Refusal for a declaration, and PolicyRefusal for a policy. A row
+// may also have traits, which are special rules that Argument.Has tests for.
+
 // CheckArgument returns "" if a declaration may give the argument this value. Otherwise it returns the
 // Erlang term with which RabbitMQ's error text ends.
 func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 	_, hasNeeded := arguments[a.Needs]
 	switch {
-	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v):
+	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v): // OrDigits allows a number as text.
 	case a.Has(catalogue.AckQuorum):
 		if _, ok := AckQuorum(v); !ok {
 			return "invalid_ack_quorum"
@@ -28,7 +32,7 @@ func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 		return CheckNumber(a, v)
 	case !hasType(a.Kind, v):
 		return Unacceptable(v)
-	case !isChoice(a, v), a.Has(catalogue.Dependent) && !hasNeeded:
+	case !isChoice(a, v), a.Has(catalogue.Dependent) && !hasNeeded: // A dependent argument requires the argument a.Needs.
 		return strings.Replace(a.Refusal, "%v", fmt.Sprint(v), 1)
 	}
 	return ""
@@ -37,11 +41,11 @@ func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 // SuitsPolicy reports whether a policy may give the setting this value.
 func SuitsPolicy(a *catalogue.Argument, v any) bool {
 	switch {
-	case a.PolicyRefusal == "":
+	case a.PolicyRefusal == "": // A row without an error text allows any value.
 		return true
 	case a.Has(catalogue.HeaderName):
 		return isHeaderName(v)
-	case a.Kind == catalogue.Milliseconds: // RabbitMQ has no longest time for a policy.
+	case a.Kind == catalogue.Milliseconds: // In a policy, RabbitMQ accepts times above a.Max.
 		n, ok := amqp.Integer(v)
 		return ok && n >= a.Min
 	case a.Kind.IsNumber():
@@ -95,7 +99,8 @@ func hasType(kind catalogue.Kind, v any) bool {
 	return isText
 }
 
-// isChoice reports whether v is among the argument's choices, or is a valid age. It is true for all other texts.
+// isChoice reports whether the argument allows the text v. An age, such as 7D, must be valid. An argument of the
+// kind Choice needs one of a.Choices, or a.Also, which is accepted but not offered. Other arguments allow any text.
 func isChoice(a *catalogue.Argument, v any) bool {
 	text, _ := v.(string)
 	if a.Has(catalogue.Age) {

@@ -12,7 +12,7 @@ import (
 
 // A value's encoding begins with a tag, so that values of different kinds never encode alike.
 const (
-	// UnusedTag begins the encoding of no value, so a caller may give it a meaning of its own.
+	// No value's encoding begins with UnusedTag, so a caller may give this tag a meaning of its own.
 	UnusedTag = '?'
 	voidTag   = 'v'
 	boolTag   = 't'

@@ -24,8 +24,9 @@ func AckQuorum(v any) (string, bool) {
 	return strconv.FormatInt(n, 10), ok && n > 0
 }
 
-// ParseAge parses an age as x-max-age and x-stream-offset give it: a positive number and one of the
-// units Y, M, D, h, m and s. As in RabbitMQ, a month has 30 days and a year 365.
+// ParseAge parses an age as x-max-age and x-stream-offset give it: a positive number and one of the units Y, M, D,
+// h, m and s. As in RabbitMQ, a month has 30 days and a year 365. An age is capped at half of the longest Duration,
+// about 146 years.
 func ParseAge(text string) (time.Duration, bool) {
 	if text == "" {
 		return 0, false

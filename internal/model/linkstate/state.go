@@ -40,7 +40,7 @@ func (s *State) Assignment(id LinkID) Assignment { return s.assigned[id] }
 func (s *State) Len() int { return len(s.assigned) }
 
 // Assign replaces a link's assignment, or deletes it if next.Broker is "". A late decision must not replace a newer
-// one. So replaces must be the number of the current assignment, or 0 if there is none.
+// one. So the parameter "replaces" must be the number of the current assignment, or 0 if there is none.
 func (s *State) Assign(id LinkID, replaces uint64, next Assignment) error {
 	switch old, there := s.assigned[id]; {
 	case old.Number != replaces:
@@ -70,11 +70,13 @@ func (s *State) SetWithdrawn(broker string, withdrawn bool) (changed bool) {
 	return true
 }
 
-// Clear forgets all assignments and withdrawn brokers. It keeps the version, so s must have no readers yet.
+// Clear forgets all assignments and withdrawn brokers. It doesn't raise Version, so a reader would miss the change.
+// Call it only before s has readers.
 func (s *State) Clear() {
 	clear(s.assigned)
 	clear(s.withdrawn)
 }
 
-// Replace prepares s, which was restored from a checkpoint, to replace old. It raises the version above old's.
+// Replace prepares s, which was restored from a checkpoint, to replace the old state. It raises Version above the
+// old state's, so that readers notice the change.
 func (s *State) Replace(old *State) { s.version += old.version + 1 }

@@ -67,7 +67,8 @@ func (m *Headers) AllIn(table amqp.Table) bool {
 	return true
 }
 
-// AppendKey appends the key of the pair that asks for a header with the value v. If v is nil, that pair accepts any value.
+// AppendKey appends the index key for a message's header, which finds the pairs that require this name and the
+// value v. If v is nil, the key finds the pairs that require only the name.
 func AppendKey(dst []byte, name string, v any) []byte {
 	dst = varint.AppendBytes(dst, name)
 	if v == nil {

@@ -96,7 +96,8 @@ func (n *TopicTrie[V]) Insert(pattern string) *V {
 	return &n.value
 }
 
-// Remove passes the value of a pattern to remove. Then it prunes the nodes that have become empty: see IsEmpty.
+// Remove calls the function "remove" with a pattern's value, so that the caller can take something out of that
+// value. Then it prunes the nodes that have become empty: see IsEmpty.
 // REQUIRES: the pattern was inserted.
 func (n *TopicTrie[V]) Remove(pattern string, remove func(*V), isEmpty func(*V) bool) {
 	path := splitPattern(pattern)

@@ -27,8 +27,8 @@ type Members struct {
 	Brokers []Member `json:"brokers"`
 	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
-	// Spreading is set from the time that an operator adds groups, or asks for it, until the queues are spread
-	// over all groups.
+	// Spreading is set while the cluster relocates queues to spread them evenly over all groups. An operator starts
+	// that by adding groups, or by a command.
 	Spreading bool `json:"spreading,omitempty"`
 	// GroupsBy says who chooses the number of groups. While it is empty, the cluster adds no groups by itself.
 	GroupsBy Chooser `json:"groups_by,omitempty"`
@@ -74,7 +74,8 @@ type Member struct {
 	Announced []string `json:"announced,omitempty"`
 	// Zone is the broker's failure domain, or "" if it has none.
 	Zone string `json:"zone,omitempty"`
-	// Switches is set while a planned switch of sites has yet to change this broker's role.
+	// Switches is set while the active site and the standby site are swapping their roles as planned, until this
+	// broker has its new role.
 	Switches bool `json:"switches,omitempty"`
 }
 

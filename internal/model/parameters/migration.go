@@ -2,8 +2,10 @@ package parameters
 
 import "github.com/mirrormq/mirrormq/internal/model/migrationstate"
 
-// A migration's record is a parameter of MigrationComponent that belongs to no vhost. It has an owner, and defines the
-// migration's link. State.All does not list it, so it appears in no answer of the API, no export and no backup.
+// A migration brings queues and messages over from another broker, and runs as a link. Its record defines that
+// link, and names an owner: the user with whose rights the link runs. The record is a parameter of
+// MigrationComponent that belongs to no vhost. State.All does not list the record, so it appears in no answer of
+// the API, no export and no backup.
 
 var migrationKey = parameterKey{MigrationComponent, migrationstate.RecordName}
 
@@ -13,8 +15,8 @@ func (s *State) MigrationRecord() Parameter {
 	return Parameter{Component: MigrationComponent, Name: migrationstate.RecordName, Value: stored.Value, Owner: stored.Owner}
 }
 
-// PutMigrationRecord creates or replaces the record. An empty owner keeps the present one. Only a new owner gives the
-// record the new revision.
+// PutMigrationRecord creates or replaces the record. An empty owner keeps the present owner. A new revision number
+// restarts the link, so the record takes the given revision only if its owner changes.
 func (s *State) PutMigrationRecord(value, owner string, revision uint64) {
 	stored := s.migration[migrationKey]
 	stored.Value = value
@@ -24,5 +26,6 @@ func (s *State) PutMigrationRecord(value, owner string, revision uint64) {
 	s.migration = table{migrationKey: stored}
 }
 
-// DeleteMigrationRecord deletes the record. State.Put can't bring it back.
+// DeleteMigrationRecord deletes the record. It deletes the record's table too, so that a late State.Put fails
+// instead of bringing the record back.
 func (s *State) DeleteMigrationRecord() { s.migration = nil }

@@ -19,13 +19,14 @@ type Parameter struct {
 	Owner string
 }
 
-// These are the components of the parameters that define links.
+// These are the components of the parameters that define links. A component is the kind of a parameter. The last
+// two are reserved for the brokers, although older releases let users store any component.
 const (
 	ShovelComponent      = "shovel"
 	UpstreamComponent    = "federation-upstream"
 	UpstreamSetComponent = "federation-upstream-set"
-	RecordComponent      = "mirrormq-move"      // reserved; older releases let users store any component
-	MigrationComponent   = "mirrormq-migration" // reserved; see State.MigrationRecord
+	RecordComponent      = "mirrormq-move"      // moves, shovels' positions and static shovels; see record.go
+	MigrationComponent   = "mirrormq-migration" // see State.MigrationRecord
 )
 
 // ClusterName is the global parameter with the cluster's name, as text.

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A record is a hidden parameter that the broker keeps for its own work: for a move of messages, a shovel's position,
-// or a static shovel. All three have the component RecordComponent, although its text mentions only moves. Package
-// links gives them their meaning.
+// A record is a hidden parameter that the broker keeps for its own work: for a move of messages, a shovel's
+// position, or a static shovel (one from a broker's configuration). All three have the component RecordComponent,
+// although that constant's value, "mirrormq-move", mentions only moves. Package links gives them their meaning.
 
 // Records returns the records of all vhosts, sorted by vhost and name. O(vhosts + parameters).
 func (s *State) Records() (list []Parameter) {

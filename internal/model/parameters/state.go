@@ -30,7 +30,7 @@ type parameterKey struct{ component, name string }
 
 func (p *Parameter) key() parameterKey { return parameterKey{p.Component, p.Name} }
 
-// Stored is a parameter without its key.
+// Stored is a parameter without its key. Owner is the user with whose rights the parameter's link runs, or "".
 type Stored struct {
 	Value, Owner string
 	// Revision is the index of the entry that stored the owner. Invariant: it is 0 without an owner.
@@ -86,7 +86,8 @@ func (s *State) Put(p *Parameter, stored Stored) error {
 // an owner. It returns 0 if the parameter is missing or has no owner.
 func (s *State) Revision(p Parameter) uint64 { return s.tableOf(&p)[p.key()].Revision }
 
-// Disown clears the selected owners. O(vhosts + parameters).
+// Disown removes the owner from each parameter whose owner is selected, which stops the parameter's links. O(vhosts
+// + parameters).
 func (s *State) Disown(selected func(owner string) bool) {
 	s.eachTable(func(in table) {
 		for key, p := range in {
@@ -124,7 +125,7 @@ func (s *State) Global(name string) string {
 	return s.global[parameterKey{"", name}].Value
 }
 
-// All lists all parameters: the global ones, and then those of vhosts.
+// All lists all parameters except the migration's record: the global ones, and then those of vhosts.
 func (s *State) All() []Parameter {
 	list := listParameters(nil, "", s.global)
 	for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {

@@ -13,9 +13,9 @@ import (
 type Applied struct {
 	Policy, Operator string     // the policies' names, "" for none
 	Definition       amqp.Table // both policies merged
-	of               [2]*policy
-	federates        bool // Definition names federation upstreams
-	overrules        bool // a revised policy has set the overflow in Definition
+	of               [2]*policy // the ordinary policy and the operator policy; one of them may be nil
+	federates        bool       // Definition names federation upstreams
+	overrules        bool       // the overflow in Definition wins over a quorum queue's own x-overflow
 }
 
 // merge combines a policy and an operator policy. The smaller of two limits wins. For other
@@ -37,6 +37,7 @@ func merge(of [2]*policy) *Applied {
 	}
 	for _, p := range of {
 		if p != nil && p.Definition["overflow"] != nil {
+			// Only a policy under RabbitMQ 4.2's rules (Revised) overrules the queue: see revision.go.
 			a.overrules = p.Revised
 		}
 	}
@@ -54,8 +55,8 @@ func smaller(a, b any) any {
 	return a
 }
 
-// Argument returns the effective value of a queue's argument such as "x-max-length", or nil. own is the declared
-// value, or nil. a may be nil.
+// Argument returns the effective value of a queue's argument such as "x-max-length", or nil. The parameter "own" is
+// the queue's declared value, or nil. The receiver may be nil.
 //
 // If both the queue and a policy set the argument, the smaller number wins. For other values the queue's wins.
 // As in RabbitMQ, there are two exceptions: the policy wins for a stream, and for a quorum queue's x-overflow.

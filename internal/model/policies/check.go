@@ -25,7 +25,8 @@ func (p *Policy) WithoutEffect() string {
 	return strings.Join(list, "; ")
 }
 
-// UnknownSettings returns the sorted names of the settings that MirrorMQ does not know in such a policy.
+// UnknownSettings returns the sorted names of the settings that MirrorMQ does not know. For an operator policy, the
+// result also has the settings that only an ordinary policy may set.
 func (p *Policy) UnknownSettings() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Definition)), func(name string) bool {
 		a := catalogue.OfPolicyKey(name)
@@ -64,7 +65,7 @@ func Check(p *Policy) string {
 	return cmp.Or(checkFederation(p.Definition), checkMirroring(p.Definition))
 }
 
-// checkMirroring validates the settings of mirrored queues. They have no effect in MirrorMQ, but
+// checkMirroring validates the settings of mirrored queues. They don't choose a queue's replicas in MirrorMQ, but
 // MirrorMQ should refuse a definitions file that RabbitMQ refuses.
 func checkMirroring(d amqp.Table) string {
 	mode, given := d["ha-mode"]

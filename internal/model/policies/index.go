@@ -58,6 +58,7 @@ func (x *policyIndex) candidates(name string, visit func(*policy)) {
 	for length, count := range &x.lengths {
 		for at := 0; count > 0 && at+length <= len(name); at++ {
 			part := name[at : at+length]
+			// A literal may occur in the name several times. Only its first occurrence counts.
 			if list := x.byLiteral[part]; list != nil && strings.Index(name, part) == at {
 				for _, p := range list {
 					visit(p)

@@ -22,7 +22,7 @@ type Policy struct {
 	ApplyTo    string // "all", "queues", "exchanges", "classic_queues", "quorum_queues" or "streams"
 	Priority   int64
 	Definition amqp.Table // keys are queue arguments without the "x-"
-	Revised    bool       // the policy follows RabbitMQ 4.2's rules: see revision.go
+	Revised    bool       // the policy follows RabbitMQ 4.2's rules, and not those of release 0.3.0: see revision.go
 }
 
 // Key identifies the policy.
@@ -34,7 +34,7 @@ func (p Policy) Key() objects.Key {
 type policy struct {
 	Policy
 	matcher *pattern.Matcher
-	literal string // see policyIndex
+	literal string // a text that every matching name contains; see policyIndex
 	// These fields say whether the queue type supports all of the policy's settings.
 	classic, quorum, stream bool
 }

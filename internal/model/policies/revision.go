@@ -7,12 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
-// A new or changed policy follows RabbitMQ 4.2's rules.
+// Rules decide which queue types a policy applies to, and whether its values win over a queue's own arguments. A
+// new or changed policy follows RabbitMQ 4.2's rules, and is called revised.
 //
-// For a few settings, these rules differ from those of release 0.3.0. Applied to an old policy, they could drop
-// messages: the policy could begin to apply to a full queue, give way to a stricter policy, or turn reject-publish
-// into drop-head. So each policy records its rules in Policy.Revised, and keeps them until somebody changes it.
-// Storing the same policy again is no change, because start scripts do that unattended.
+// For a few settings, these rules differ from those of release 0.3.0. Applied to an old policy, the new rules could
+// drop messages: the policy could begin to apply to a full queue, give way to a stricter policy, or turn
+// reject-publish into drop-head. So each policy records its rules in Policy.Revised, and keeps them until somebody
+// changes the policy. Storing the same policy again is no change, because start scripts do that unattended.
 
 // formerRules has the settings whose rules differ, with the queue types that took them in release 0.3.0.
 var formerRules = map[string][]string{
@@ -37,7 +38,7 @@ func (p *Policy) suits(queueType string) bool {
 	return true
 }
 
-// HasFormerRules reports whether the policy is not revised, and has a setting for which that matters.
+// HasFormerRules reports whether the policy is not revised, and has a setting whose rules differ.
 func (p *Policy) HasFormerRules() bool {
 	for name := range formerRules {
 		if p.Definition[name] != nil {
@@ -47,13 +48,13 @@ func (p *Policy) HasFormerRules() bool {
 	return false
 }
 
-// Revise prepares a policy that a user has written. It marks
-// the policy only if the rules differ, so that release 0.3.0 can read the backups of all others.
+// Revise gives the new rules to a policy that a user has just written. Release 0.3.0 can't read a backup with the
+// flag Revised. So Revise sets the flag only if the policy has a setting whose rules differ.
 func (p *Policy) Revise() {
 	p.Revised = p.Revised || p.HasFormerRules()
 }
 
-// SameAs reports whether two policies are equal in all that a user writes.
+// SameAs reports whether two policies are equal, apart from the flag Revised.
 func (p Policy) SameAs(other Policy) bool {
 	p.Revised = other.Revised
 	return reflect.DeepEqual(p, other)

@@ -39,8 +39,11 @@ func (ps *Set) Delete(name string, operator bool) bool {
 	return removed != nil
 }
 
-// put adds a policy. It returns the replaced policy of the same name, if any. A policy that
-// is only repeated keeps its rules: see revision.go.
+// put adds a policy. It returns the replaced policy of the same name, if any.
+//
+// If the two policies differ only in the flag Revised, the stored one stays. That flag selects newer rules for
+// applying the policy, which could drop messages. A start script that merely stores an old policy again must not
+// switch the rules: see revision.go.
 func (ps *Set) put(p *policy) (replaced *policy) {
 	if old := ps.byKey[p.key()]; old != nil && old.Revised != p.Revised && old.SameAs(p.Policy) {
 		return nil
@@ -64,8 +67,9 @@ func (ps *Set) remove(key policyKey) *policy {
 	return removed
 }
 
-// Of returns the policies that apply to a queue, or to an exchange if queueType is "". It returns nil if none apply.
-// The same policies always give the same pointer. Of fills a cache for that, so readers must use Peek.
+// Of returns the policies that apply to a queue, or to an exchange if queueType is "". It returns nil if none
+// apply. The same policies always give the same pointer. To achieve that, Of writes to a cache in the set. So only
+// the set's one writer may call Of. A goroutine that holds only the topology's read lock must call Peek.
 func (ps *Set) Of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {
@@ -112,8 +116,9 @@ func (ps *Set) All(yield func(*Policy) bool) {
 	}
 }
 
-// TakeChanges returns a test for the queues and exchanges that the changes since its last call may affect. The test
-// takes the arguments of Of. TakeChanges also drops the cached results that contain a removed policy.
+// TakeChanges returns a function that reports whether a queue or an exchange matches a policy that was added or
+// removed since the last call of TakeChanges. As in Of, the queue type "" means an exchange. TakeChanges also drops
+// the cached results that contain a removed policy.
 func (ps *Set) TakeChanges() (affects func(queueType, name string) bool) {
 	isRemoved := func(p *policy) bool { return p != nil && ps.byKey[p.key()] != p }
 	maps.DeleteFunc(ps.merged, func(of [2]*policy, _ *Applied) bool { return slices.ContainsFunc(of[:], isRemoved) })

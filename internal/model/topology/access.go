@@ -53,6 +53,8 @@ func (s *State) CheckClientTopics(user, client string, action users.Action, x *E
 		return nil
 	}
 	access := users.TopicAccess{User: user, Client: client, Action: action, Vhost: x.Vhost, Exchange: x.Name}
+	// A permission may contain names, such as {username}. They must be spelled as in MQTT's keys: see
+	// topic_keys.go.
 	access.LiteralDots = s.mqtt.topicKeys.hasLiteralDots(x.Name)
 	if refused, found := s.users.RefusedKey(access, key, more...); found {
 		return TopicRefused(refused, x.Name, x.Vhost, user)
@@ -60,7 +62,8 @@ func (s *State) CheckClientTopics(user, client string, action users.Action, x *E
 	return nil
 }
 
-// TopicRule returns a user's present topic permission for an exchange, as a test of routing keys that needs no lock.
+// TopicRule returns a function that reports whether a user's topic permission for an exchange allows a routing key.
+// The function keeps a copy of the present permission, so it may be called without the State's lock.
 func (s *State) TopicRule(user string, action users.Action, vhost, exchange string) func(key string) bool {
 	access := users.TopicAccess{User: user, Action: action, Vhost: vhost, Exchange: exchange}
 	access.LiteralDots = s.mqtt.topicKeys.hasLiteralDots(exchange)

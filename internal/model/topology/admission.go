@@ -19,12 +19,14 @@ type setAdmission struct {
 	token  uint64
 }
 
-// AppendAdmit admits a broker. Each admission needs a new token other than 0. The op must begin its submission.
+// AppendAdmit admits a broker. Each admission needs a new token other than 0. The op must be the first of its
+// submission, because ChangesAdmissions looks only there.
 func AppendAdmit(dst []byte, broker string, token uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opSetAdmission)), broker), token)
 }
 
-// AppendSkip ends a broker's admission. Only ops of this kind may precede it in its submission.
+// AppendSkip ends a broker's admission, so that changes no longer wait for that broker. Only other ops on
+// admissions may precede this op in its submission.
 func AppendSkip(dst []byte, broker string) []byte { return AppendAdmit(dst, broker, 0) }
 
 func (o setAdmission) apply(s *State, _ *Effects) OpResult {
@@ -42,7 +44,8 @@ func (s *State) Admission(broker string) uint64 { return s.admissions[broker] }
 // Admitted returns the admitted brokers, sorted. Some may no longer be members.
 func (s *State) Admitted() []string { return slices.Sorted(maps.Keys(s.admissions)) }
 
-// ChangesAdmissions reports whether an entry begins or ends an admission. It decodes no op.
+// ChangesAdmissions reports whether an entry begins or ends an admission. It reads only the code of each
+// submission's first op.
 func ChangesAdmissions(payload []byte) bool {
 	r := varint.NewReader(payload)
 	r.Byte()   // the version

@@ -7,6 +7,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/objects"
 )
 
+// This file applies the ops that create and delete vhosts, exchanges, queues and bindings. Each type is one decoded
+// op; ops.go encodes and describes them. An op also keeps these counters up to date:
+//
+//	State.access     rises when cached checks of permissions become invalid
+//	vhost.additions  rises with each new queue or exchange, which invalidates the cached routes that missed one
+//	vhost.size       estimates the vhost's memory; accountOf counts MQTT sessions' queues separately
+//
+// An op lists the queues that it deletes in Effects. State.carryOut then removes them from the registry.
+
 type putVhost struct{ vhost Vhost }
 
 func (o putVhost) apply(s *State, _ *Effects) OpResult {
@@ -107,6 +116,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if !objects.ValidName(q.Name) || q.ID == 0 || s.registry.byID[q.ID] != nil || q.Exclusive != (q.Owner != "") {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
+	// A history queue keeps the latest messages of an x-recent-history exchange, so that exchange must still exist.
 	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {
 		return orphan
 	}
@@ -169,6 +179,7 @@ func (o bind) apply(s *State, fx *Effects) OpResult {
 	if !h.bind(b) {
 		return OpResult{Code: Exists}
 	}
+	// If the source keeps its latest messages in a history queue, the new binding must get those messages.
 	if q := h.queues[b.source.history]; q != nil {
 		fx.HistoriesBound = append(fx.HistoriesBound, q)
 	}
@@ -216,6 +227,7 @@ func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
 	}, fx)
 }
 
+// deleteOwned deletes the exclusive queues of one connection.
 type deleteOwned struct{ owner string }
 
 func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
@@ -225,6 +237,7 @@ func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
 	return s.vhosts.removeQueues(maps.Values(s.registry.owned[o.owner]), fx)
 }
 
+// deleteTransient deletes all exchanges that are not durable.
 type deleteTransient struct{}
 
 func (deleteTransient) apply(s *State, fx *Effects) OpResult {

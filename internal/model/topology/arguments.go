@@ -13,6 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// This file validates the arguments of queues, bindings and consumers. Package catalogue rates each argument for
+// each queue type: the type accepts the argument if the rating is catalogue.Taken or higher. In an error, "what"
+// names the object, and "term" is the Erlang term with which RabbitMQ's text ends.
+
 // CheckNewQueue validates the arguments and properties of a new queue. It returns nil, or the same
 // 406 error as RabbitMQ 3.10. It reads the fields Vhost, Name, Arguments, Durable, Exclusive and
 // AutoDelete. An empty Name means a server-named queue. For an existing queue, use
@@ -150,7 +154,7 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	}
 	foreign := "x-stream-offset"
 	if q.IsStream() {
-		foreign = "x-priority" // So the link of a federated queue can't read a stream either.
+		foreign = "x-priority" // A federated queue's link consumes with a priority, so it can't read a stream.
 	}
 	if _, found := arguments[foreign]; found {
 		return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", foreign, what, QueueType(q.Arguments)).

@@ -2,6 +2,10 @@ package topology
 
 import "sync/atomic"
 
+// A publisher caches its routes, and must notice when the topology changes one of them. A single version for the
+// whole topology would invalidate all routes whenever a client declares a queue. So each part has a counter of its
+// own, called a stamp. A route remembers the values of the stamps that it depends on, and is valid while they stay.
+
 // A stamp counts the changes of one part of the State that routes depend on:
 //
 //	exchange.stamp   the exchange gains or loses a binding, or is deleted
@@ -9,8 +13,8 @@ import "sync/atomic"
 //	vhost.additions  the vhost gains a queue or an exchange
 //	State.stamp      any op for which stampsItsChanges is false is applied, or the State is replaced
 //
-// Stamps are atomic, so that publishers read them without the State's lock. Each is allocated on its
-// own, so that a cached route does not keep a deleted object in memory. They are in no checkpoint.
+// Stamps are atomic, so that publishers read them without the State's lock. Each stamp is allocated on its own, so
+// that a cached route does not keep a deleted object in memory. No checkpoint stores stamps.
 type stamp = atomic.Uint64
 
 // stampsItsChanges reports whether an op raises the stamps of all that it changes. These are the ops
@@ -49,7 +53,7 @@ func (b *Basis) note(s *stamp) {
 
 // Holds reports whether the route is still right. It needs no lock. It costs one comparison if the
 // version equals the last one passed, and otherwise one load for each exchange on the route.
-// REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after Replace.
+// REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after State.Replace.
 func (b *Basis) Holds(version uint64) bool {
 	if version != b.version {
 		if !b.IsCurrent() {
@@ -70,10 +74,11 @@ func (b *Basis) IsCurrent() bool {
 	return b.readings != nil
 }
 
-// Size returns the bytes that b has allocated.
+// Size returns the bytes that b has allocated: 16 for each reading.
 func (b *Basis) Size() int { return 16 * cap(b.readings) }
 
-// noteQueue records the result of looking a queue up by its name. q is nil if there was none.
+// noteQueue records the result of looking a queue up by its name. q is nil if there was none. The route then
+// depends on the vhost's additions, because a later declaration may create the queue.
 func (b *Basis) noteQueue(v *vhost, q *Queue) {
 	if q == nil {
 		b.note(v.additions)

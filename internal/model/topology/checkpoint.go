@@ -50,9 +50,10 @@ func (w *checkpointWriter) recordChecked(op []byte, err error) {
 // Equal states produce equal bytes. O(n log n).
 func (s *State) Checkpoint(to io.Writer) error { return s.Snapshot()(to) }
 
-// Snapshot returns a function that writes the present state as Checkpoint does. Any goroutine may call it
-// while the state changes. Snapshot encodes all but MQTT's state at once. That can be far larger than the
-// rest, so it only takes pointers to them.
+// Snapshot returns a function that writes the present state as Checkpoint does. Any goroutine may call that
+// function while the state changes. Snapshot encodes most of the state before it returns. But MQTT's sessions and
+// retained messages can be far larger than the rest. They are immutable, so Snapshot only takes pointers to them,
+// and the returned function encodes them.
 func (s *State) Snapshot() func(io.Writer) error {
 	var encoded bytes.Buffer
 	first := &checkpointWriter{w: &encoded}
@@ -120,6 +121,7 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 		w.record(AppendRaiseFormatLevel(w.op, s.formatLevel))
 	}
 	if s.restarts > 0 {
+		// This op sets the number of restarts to its argument plus one.
 		w.record(AppendForgetTransient(w.op, s.restarts-1))
 	}
 	if s.repairEpoch > 0 {

@@ -19,7 +19,7 @@ type choices []choice
 
 type choice struct {
 	binding *binding
-	seed    uint64  // hash of the destination's name
+	seed    uint64  // hash of the destination's name, plus 1 for an exchange, which may share a queue's name
 	weight  float64 // used only by consistentHash
 }
 
@@ -39,7 +39,8 @@ func (c *choices) remove(b *binding) {
 	*c = slices.Delete(*c, i, i+1)
 }
 
-// choose adds the one destination that x chooses for the message, if x has bindings.
+// choose adds the one destination that x chooses for the message, if x has bindings. The walk w holds the message,
+// and collects its destinations.
 func (x *exchange) choose(w *walk) {
 	c := x.choices
 	if len(c) == 0 {
@@ -60,10 +61,10 @@ func (x *exchange) choose(w *walk) {
 }
 
 // rendezvous returns the binding with the highest score for a hash (Schindelhauer and Schomaker, "Weighted
-// distributed hash tables", 2005). A score depends on no other binding, so a new destination takes keys from
-// the others, and no key changes between those. Of several bindings to one destination, only the one with
-// the largest weight can win. A ring would be faster for thousands of bindings, but needs memory for each
-// unit of weight. O(n).
+// distributed hash tables", 2005). A score depends on no other binding, so a new destination takes some keys from
+// the old destinations, but no key moves from one old destination to another. Of several bindings to one
+// destination, only the one with the largest weight can win. A hash ring would be faster for thousands of bindings,
+// but needs memory for each unit of weight. O(n).
 func (c choices) rendezvous(hash uint64) (best *binding) {
 	highest := 0.0
 	for _, one := range c {
@@ -75,13 +76,14 @@ func (c choices) rendezvous(hash uint64) (best *binding) {
 	return best
 }
 
-// preferLocal returns a random binding to a local queue, or any random binding if no queue is local.
-// RabbitMQ drops the message in that case. But here the cluster, not the client, chooses the broker that
-// leads a durable queue. O(n).
+// preferLocal returns a random binding to a local queue, or any random binding if no queue is local. A queue is
+// local if this broker leads it. Without a local queue, RabbitMQ drops the message. That would be unsafe here,
+// because the cluster chooses a durable queue's leader, so a client can't ensure that a queue is local. O(n).
 func (c choices) preferLocal(w *walk) *binding {
 	chosen, local := c[w.draw()%uint64(len(c))].binding, uint64(0)
 	for _, one := range c {
 		if w.IsLocal != nil && w.IsLocal(one.binding.queue) {
+			// The n-th local queue wins with the probability 1/n, so all local queues are equally likely.
 			if local++; w.draw()%local == 0 {
 				chosen = one.binding
 			}
@@ -90,7 +92,8 @@ func (c choices) preferLocal(w *walk) *binding {
 	return chosen
 }
 
-// draw returns the next of the pseudo-random numbers that follow from Message.Chance (SplitMix64).
+// draw returns the next of the pseudo-random numbers that follow from Message.Chance (SplitMix64). It sets
+// w.varies, which says that the route depends on more than the routing keys, and must not be cached.
 func (w *walk) draw() uint64 {
 	w.varies = true
 	w.Chance += 0x9e3779b97f4a7c15

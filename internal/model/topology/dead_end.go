@@ -2,8 +2,9 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/model/matching"
 
-// IsDeadEnd reports whether the named exchange exists, and has neither a binding nor an alternate
-// exchange with one. Such an exchange routes no message, whatever its keys and headers are.
+// IsDeadEnd reports whether the named exchange exists, and has neither a binding nor an alternate exchange with
+// one. Such an exchange routes no message, whatever the message's keys and headers are. An exchange of
+// RecentHistoryKind is never a dead end, because it routes to its history queue.
 func (s *State) IsDeadEnd(vhost, name string) bool {
 	v := s.vhosts[vhost]
 	if v == nil || name == "" || v.exchanges[name] == nil {

@@ -7,6 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// Deduplication drops a message whose key, the value of a header, was seen before. A queue or an exchange can ask
+// for it, but the queues always do the dropping. For an exchange, routing therefore reports which queues the
+// message reaches through that exchange: see Deduplicated.
+
 // These arguments configure deduplication, for queues and for exchanges. The names come from
 // RabbitMQ's plugin and from LavinMQ.
 const (
@@ -23,9 +27,9 @@ type Deduplication struct {
 	Size, TTL int64  // a number of keys, and milliseconds; 0 if the argument is absent
 }
 
-// parseDeduplication reads the arguments of an object that deduplicates. If one of them is invalid,
-// it returns the zero value with the name and the fault of that argument. An earlier release may
-// have stored such an object, which then works as it did before.
+// parseDeduplication reads the arguments of an object that deduplicates. If one of them is invalid, it returns the
+// zero value with the name and the fault of that argument. An earlier release may have stored such an object, which
+// then works without deduplication.
 func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
 	d.Header = keyHeaderArgument
 	if v := argument(keyHeaderArgument); v != nil {
@@ -75,7 +79,7 @@ func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Er
 func (q *Queue) Deduplication() (d Deduplication) {
 	on := q.Argument(deduplicationArgument)
 	if applied := q.Policies(); on == nil && applied != nil {
-		on = applied.Definition[deduplicationArgument] // The plugin's policy keeps the "x-".
+		on = applied.Definition[deduplicationArgument] // Unlike other policy keys, the plugin's key begins with "x-".
 	}
 	if on == true {
 		d, _, _ = parseDeduplication(q.Argument)
@@ -102,7 +106,9 @@ type Deduplicated struct {
 	Queues []*Queue
 }
 
-// visitDeduplicating continues a walk at the deduplicating exchanges that it has put off.
+// visitDeduplicating finishes routing a message. RouteMessage has skipped the given deduplicating exchanges, so
+// w.dst holds the queues that the message reaches without deduplication. The result lists the further queues that
+// each skipped exchange adds.
 func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Deduplicated) {
 	reached := make(map[*Queue]bool)
 	for _, q := range w.dst {
@@ -110,6 +116,7 @@ func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Dedu
 	}
 	for _, x := range exchanges {
 		before, next := len(w.dst), w.exchanges.Len()
+		// Visit x, and then each exchange that these visits add to the walk.
 		for v.visit(x, w); next < w.exchanges.Len(); next++ {
 			v.visit(w.exchanges.At(next), w)
 		}

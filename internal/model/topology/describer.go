@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-// describer turns an op into its events. It runs before the op, because an event may depend on what the op
-// replaces or deletes. It only reads its fields.
+// describer turns an op into the events that the journal and the event exchange report. It runs before the op is
+// applied, because an event may depend on what the op replaces or deletes. Its fields point to parts of the State,
+// which it only reads.
 type describer struct {
 	vhosts     vhosts
 	users      *users.State
@@ -19,9 +20,10 @@ type describer struct {
 }
 
 // expectedEvents returns the events that an op causes if it succeeds, except for deleted queues and exchanges.
+// State.carryOutObserved takes those from the op's Effects.
 func (d *describer) expectedEvents(o op) []Event {
 	switch o := o.(type) {
-	case ifHolder:
+	case ifHolder: // a condition on an MQTT session, wrapped around the op o.then
 		return d.expectedEvents(o.then)
 	case declareQueue:
 		return queueEvent(QueueCreated, o.queue)
@@ -67,6 +69,8 @@ func (d *describer) expectedEvents(o op) []Event {
 	return nil
 }
 
+// bindingEvent returns the event for a binding, or none if it leads to a queue that the broker uses for its own
+// work.
 func (d *describer) bindingEvent(kind string, b Binding) []Event {
 	if q := d.vhosts.queue(b.Vhost, b.Destination); q != nil && !b.ToExchange && q.IsInternal() {
 		return nil
@@ -126,7 +130,8 @@ func (d *describer) limitEvent(o putLimit) []Event {
 	return event("vhost.limits."+verb, o.of.Name, o.of.Name, limits)
 }
 
-// parameterEvent returns the event for a changed parameter. The brokers' own records cause no event.
+// parameterEvent returns the event for a changed parameter. The parameters that the brokers keep for their own
+// work, whose components begin with "mirrormq-", cause no event.
 func parameterEvent(p parameters.Parameter) []Event {
 	switch {
 	case strings.HasPrefix(p.Component, "mirrormq-"):
@@ -137,7 +142,8 @@ func parameterEvent(p parameters.Parameter) []Event {
 	return event("parameter.set", p.Vhost, p.Name, p)
 }
 
-// watchVhostEnd notes the end of a vhost's contents, except for its queues and exchanges.
+// watchVhostEnd runs before a vhost is deleted. It adds an event to fx for each permission, policy, parameter and
+// binding that is deleted with the vhost.
 func (d *describer) watchVhostEnd(name string, fx *Effects) {
 	h := d.vhosts[name]
 	if h == nil {

@@ -10,8 +10,8 @@
 //
 // # Parts
 //
-// This package has the bytes of the log and of the checkpoint, and it has the routing. An op decodes its fields,
-// calls the parts that it changes, and reports the effects. These parts are packages, and know nothing of routing:
+// This package encodes the log and the checkpoint, and routes messages. Other parts of the state have packages of
+// their own, which know nothing of routing. An op calls the parts that it changes, and reports the effects:
 //
 //	users           users, passwords and permissions
 //	policies        a vhost's policies, and how they merge with a queue's arguments
@@ -51,10 +51,15 @@
 //	op:         code (1 byte) | fields, see the op types
 //	table:      as AMQP encodes it, 4 bytes of length first
 //
-// A submission can also carry fences (fence.go), and the limits on MQTT's state (mqtt_limits.go).
+// A function such as AppendBind only encodes an op, and appends it to dst. The function's comment says what the op
+// does once it is applied, and "the result" there means the op's result Code.
 //
-// Apply drops a submission if a submission of the same session with an equal or higher sequence number
-// was already applied. An empty payload is an entry without ops, such as a new leader's first entry.
+// A submission can also carry fences, which are conditions for its later ops (fence.go), and the limits on MQTT's
+// state (mqtt_limits.go).
+//
+// A submission's session identifies its sender, and has nothing to do with MQTT's sessions or web sessions. Apply
+// drops a submission if a submission of the same session with an equal or higher sequence number was already
+// applied. An empty payload is an entry without ops, such as a new leader's first entry.
 //
 // # Checkpoint
 //
@@ -62,6 +67,6 @@
 // only on the state, so equal states have equal checkpoints:
 //
 //	magic "MQTOPO" | version (1 byte) | applied index
-//	record: kind (1 byte: an op's code, or the code for a session or an arrival) | length | fields
+//	record: kind (1 byte: an op's code, or a code that only checkpoints use) | length | fields
 //	end:    kind 0 | number of records
 package topology

@@ -25,7 +25,8 @@ const (
 	NoExchange
 	NoQueue
 	NoUser
-	// InUse: the delete has the if-unused flag, and the exchange has bindings.
+	// InUse: the delete has the if-unused flag, and the exchange has bindings. MQTT's conditional ops also have
+	// this result if their condition fails.
 	InUse
 	// Refused: the op would change the default exchange or a predeclared one, or remove the last
 	// administrator.
@@ -36,7 +37,7 @@ const (
 	// Full: the vhost has reached its queue limit, or the op would exceed the limits of its submission
 	// (AppendMQTTLimits). The result's Name holds the error text for the client.
 	Full
-	// Fenced: the epoch of a Fence is over, so the rest of the submission was skipped.
+	// Fenced: a condition of the submission (a Fence) no longer holds, so the rest of the submission was skipped.
 	Fenced
 )
 
@@ -53,8 +54,9 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
-	// Journaled is set if the op has entered a setting or a removal into the journal. Other entries may be mere
-	// side effects of a request.
+	// Journaled is set if the journal, the history of changes, has recorded this op as a changed setting or as a
+	// removal. Other entries, such as declarations, don't count, because they may be mere side effects of a
+	// request.
 	Journaled bool
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
 	// Other brokers receive only Code and Name.
@@ -100,20 +102,21 @@ type Result struct {
 
 // Effects collects the results of State.Apply. It may be reused: Effects.Reset keeps the slices' capacity.
 type Effects struct {
-	// Journaled gets the journal's new entries from the session Audited, which the caller sets.
+	// The caller sets Audited to a session, or to 0 for none. Journaled then gets the entries that this session's
+	// submissions add to the journal.
 	Audited    entry.SessionID
 	Journaled  []journal.Entry
-	isAuditing bool
+	isAuditing bool // the current submission belongs to the session Audited
 
 	// Results holds one result per submission of the batch, in order.
 	Results []Result
 	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was
 	// added and deleted within the batch is in both.
 	QueuesAdded, QueuesDeleted []*Queue
-	// QueuesRelocated lists the queues whose Home has changed.
+	// QueuesRelocated lists the queues that have made a step of a relocation: see Home.
 	QueuesRelocated []RelocatedQueue
-	// HistoriesBound lists the history queues of the exchanges that got a new binding. The caller may
-	// keep this slice.
+	// HistoriesBound has an element for each new binding from an x-recent-history exchange: the queue that keeps
+	// the exchange's latest messages. Reset doesn't reuse this slice, so the caller may keep it.
 	HistoriesBound []*Queue
 	// QueuesConfigured lists the queues whose effective policies may have changed. See policy.go.
 	QueuesConfigured []*Queue
@@ -128,14 +131,15 @@ type Effects struct {
 	LimitsChanged bool
 	// TracesChanged is set if the parameter or the stream of a trace may have changed.
 	TracesChanged bool
-	// MQTTChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the
-	// holders that have lost their sessions.
+	// MQTTChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the ids of the
+	// holders, normally connections, that no longer own their MQTT sessions.
 	MQTTChanged   bool
 	FormerHolders []uint64
-	// Changed is set if anything has changed, except MQTT's state and a session's sequence number.
+	// Changed is set if anything has changed, except MQTT's state, the journal, admissions and sequence numbers.
 	Changed bool
 
-	// Events lists the changes by the submissions of the session Watched, which the caller sets; 0 for none.
+	// The caller sets Watched to a session, or to 0 for none. Events then gets the changes that this session's
+	// submissions make.
 	Events     []Event
 	Watched    entry.SessionID
 	isWatching bool // the current submission is watched

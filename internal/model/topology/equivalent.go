@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// IgnoredArguments returns the arguments that a valid redeclaration of a queue or an exchange tries
-// to add or change. The existing object keeps its own arguments. An error would break programs that work
-// with RabbitMQ or with release 0.2.0.
+// IgnoredArguments returns the arguments that a valid redeclaration of a queue or an exchange tries to add or
+// change. The existing object keeps its own arguments, so the caller should warn of these. Refusing the
+// redeclaration would break programs that work with RabbitMQ or with release 0.2.0.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {
 	for _, a := range catalogue.WarnedOf() {
 		if v := wanted[a.Name]; v != nil && !fieldvalue.SameArgument(existing[a.Name], v) {
@@ -50,7 +50,9 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 // (docs/contributing/behaviours.md 3). If not, it returns error 406, which names the first difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)
-	// LavinMQ exports a type with its argument for delays as DelayedKind, and its clients may use either form.
+	// A delayed exchange has two forms: the type DelayedKind, or an ordinary type with the argument
+	// x-delayed-exchange. LavinMQ exports the second form as the first, and its clients may use either. So the two
+	// are equivalent.
 	sameDelayed := existing.Delays() && wanted.Delays() && existing.EffectiveKind() == wanted.EffectiveKind()
 	if existing.Kind != wanted.Kind && !sameDelayed {
 		return inequivalent("type", what, quoted(wanted.Kind), quoted(existing.Kind))
@@ -64,6 +66,7 @@ func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	if e := checkField("internal", what, existing.Internal, wanted.Internal); e != nil {
 		return e
 	}
+	// A federation link declares such an exchange. These two arguments describe the link, so they must match too.
 	if existing.Kind == UpstreamExchangeKind {
 		for _, name := range []string{DownstreamIDArgument, "x-max-hops"} {
 			if e := CheckArgument(name, what, existing.Arguments, wanted.Arguments); e != nil {

@@ -5,10 +5,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/policies"
 )
 
+// An event describes a change for two readers: the journal, which is the stored history of changes, and the clients
+// that subscribe to EventExchange. Every broker applies every change, but must publish only its own. So a broker
+// "watches" its own session (Effects.Watched), and gets only the events of that session's submissions.
+
 // EventExchange is the name of the exchange for events. A broker declares it if events are turned on.
 const EventExchange = "amq.rabbitmq.event"
 
-// The kinds of events that other code asks for. All kinds are the routing keys of RabbitMQ's event exchange.
+// Only the kinds of events that code compares with have constants. An event's kind is its routing key in RabbitMQ's
+// event exchange.
 const (
 	QueueCreated    = "queue.created"
 	QueueDeleted    = "queue.deleted"
@@ -36,8 +41,8 @@ type QueuePolicy struct {
 	Policy *policies.Policy
 }
 
-// carryOutObserved is like carryOut, and also reports the op's events. They enter the journal if the submission has
-// an author, and Effects.Events if its session is watched.
+// carryOutObserved applies an op, and reports its events. The events enter the journal if the submission names its
+// author. They enter Effects.Events if the submission's session is watched.
 func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	if !sub.hasAuthor() && !fx.isWatching {
 		return s.carryOut(o, fx)
@@ -91,7 +96,8 @@ func queueEvent(kind string, q *Queue) []Event {
 	return event(kind, q.Vhost, q.Name, q)
 }
 
-// The events below follow from another change, so the journal does without them.
+// The two methods below report side effects of an op, such as the bindings that go with a deleted queue. They add
+// events only to Effects.Events, because the journal records the op itself.
 
 // unbound notes the end of a binding.
 func (fx *Effects) unbound(b *binding) {

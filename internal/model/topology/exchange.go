@@ -23,7 +23,7 @@ type Exchange struct {
 type exchange struct {
 	Exchange
 	kind  kind
-	stamp *stamp // see basis.go
+	stamp *stamp // counts the changes that invalidate cached routes; see basis.go
 	// x.out holds the bindings from this exchange, and x.in holds the bindings to it. The outgoing
 	// bindings are also in the routing index for the exchange's kind.
 	out map[bindingKey]*binding
@@ -34,14 +34,18 @@ type exchange struct {
 	policies  *policies.Applied
 	alternate string
 
+	// These are the routing indexes. The exchange uses only the one for its kind. A leaf holds the destinations for
+	// one key, and choices serves the kinds that pick one binding by hash or by chance.
 	direct  map[string]*leaf
 	fanout  leaf
 	topic   matching.TopicTrie[leaf]
 	headers headersTable
 	choices choices
-	// downstream is set for an exchange of UpstreamExchangeKind.
+	// downstream is set if a federation link has declared the exchange (UpstreamExchangeKind). It says where that
+	// link leads.
 	downstream *Downstream
-	// x.history is the name of the history queue for an exchange of RecentHistoryKind, and otherwise "".
+	// x.history names the queue that keeps the latest messages of an exchange of RecentHistoryKind. Otherwise it is
+	// "".
 	history string
 	// deduplication is nil unless the exchange deduplicates.
 	deduplication *Deduplication

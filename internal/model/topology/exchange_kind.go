@@ -16,7 +16,7 @@ const (
 	RandomKind         = "x-random"
 	LocalRandomKind    = "x-local-random"
 	RecentHistoryKind  = "x-recent-history"
-	// An exchange of DelayedKind only routes, as the type in its DelayedTypeArgument does. The queues
+	// An exchange of DelayedKind routes at once, like the type that its DelayedTypeArgument names. The queues then
 	// delay the messages.
 	DelayedKind = "x-delayed-message"
 	// An exchange of DeduplicationKind routes as a fanout exchange. The queues drop the duplicates.
@@ -59,7 +59,8 @@ func (e *Exchange) EffectiveKind() string {
 	return name
 }
 
-// Delays reports whether the exchange delays messages in RabbitMQ's plugin or in LavinMQ.
+// Delays reports whether the exchange was declared as delaying: by the type of RabbitMQ's plugin, or by LavinMQ's
+// argument.
 func (e *Exchange) Delays() bool {
 	return e.Kind == DelayedKind || e.Arguments["x-delayed-exchange"] == true
 }

@@ -6,13 +6,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
+// A backup or a restore may cover the whole topology, one vhost or one queue. This file copies such a part into a
+// new State, by applying an op for each selected object.
+
 // Selection selects a part of the topology.
 type Selection struct {
 	Vhost string // "" selects all vhosts, and also users and permissions
 	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all queues
 }
 
-// Has reports whether a queue is selected. A trace's stream never is.
+// Has reports whether a queue is selected. The hidden stream in which a trace records its steps is never selected.
 func (s Selection) Has(vhost, queue string) bool {
 	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue) && !traces.IsStream(queue)
 }
@@ -28,7 +31,8 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	}
 	var queues []*Queue
 	for _, q := range s.registry.All() {
-		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() { // Declaring a history succeeds only if its exchange is extracted.
+		// A history queue belongs to an exchange. Try them all: the declaration below fails without that exchange.
+		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() {
 			continue
 		}
 		if q.Exclusive || q.InMemory() {
@@ -81,10 +85,11 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	return to, leftOut
 }
 
-// extractRules copies the limits and parameters of the extracted vhosts and users. It copies global
-// parameters only if all vhosts are selected. It omits moves, and it omits the owner of each parameter.
-// Without an owner, a restored link stays stopped. That is intended, because the original link may
-// still be running.
+// extractRules copies the limits and parameters of the extracted vhosts and users. It copies global parameters only
+// if all vhosts are selected, which is the only case in which the new state has users. It omits hidden parameters,
+// such as moves, and the switch of the firehose. It also omits each parameter's owner, the user with whose rights
+// the parameter's link runs. Without an owner, a restored link stays stopped. That is intended, because the
+// original link may still be running.
 func (s *State) extractRules(to *State, do func(op)) {
 	for _, of := range s.limits.Limited() {
 		for name, most := range s.limits.Of(of) {
@@ -116,6 +121,7 @@ func (s *State) ExtractQueues(queues []*Queue) *State {
 	return to
 }
 
+// withoutPlace returns a copy of q without its groups, its broker and its bindings.
 func (q *Queue) withoutPlace() *Queue {
 	kept := *q
 	kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil

@@ -2,6 +2,10 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/wire/amqp"
 
+// A federation link copies messages from an exchange at one site, the upstream, to another site, the downstream.
+// Links may form a circle. So each message lists the sites that it has passed, and the upstream uses that list to
+// stop it from circling.
+
 // UpstreamExchangeKind is the type of the internal exchange that a federation link declares at its
 // upstream. It routes like a fanout exchange, but drops the messages that may not travel to the
 // downstream.
@@ -75,10 +79,9 @@ func downstreamOf(arguments amqp.Table) *Downstream {
 	return d
 }
 
-// MayTravel reports whether a message with these headers may pass one more link, to the given
-// downstream. The message may not if it has been at that site before, or has passed to.MaxHops links.
-// Only tables in ReceivedFromHeader count as hops, so other values that a client puts in that header
-// do not stop a message.
+// MayTravel reports whether a message with these headers may pass one more link, to the given downstream. The
+// answer is no if the message has been at that site before, or has already passed to.MaxHops links. Only tables in
+// ReceivedFromHeader count as hops, so other values that a client puts in that header do not stop a message.
 func MayTravel[Table ~map[string]any](headers Table, to Downstream) bool {
 	list, _ := headers[ReceivedFromHeader].([]any)
 	var hops int64

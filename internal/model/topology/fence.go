@@ -12,11 +12,13 @@ import (
 // ErrFenced is returned to a writer whose fence no longer holds.
 var ErrFenced = errors.New("another broker has taken over")
 
-// Fence names the epoch in which a broker has decided on a change. A broker may be paused for any time
-// between its decision and the write. So it writes the fence before its ops, and the state machine skips
-// those ops if the epoch is over. The zero Fence always holds.
+// Fence names the epoch in which a broker has decided on a change. A broker may be paused for any time between its
+// decision and the write. So it writes the fence before its ops, and the state machine skips those ops if the epoch
+// is over. The zero Fence always holds. The kind of the fence says what an epoch is: a raft term, a link's
+// assignment, the time between two repairs, or the time in which a vhost keeps the same queues. A fence has this
+// encoding:
 //
-//	opFence | kind 1 | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker | for queues: vhost
+//	opFence | kind (1 byte) | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker | for queues: vhost
 type Fence struct {
 	kind   fenceKind
 	epoch  uint64
@@ -32,14 +34,15 @@ const (
 	termFence   fenceKind = 1
 	linkFence   fenceKind = 2
 	repairFence fenceKind = 3
-	queuesFence fenceKind = 4 // Its epoch is a sum of hashes: see QueuesOnDisk.
+	queuesFence fenceKind = 4 // The epoch is a checksum of a vhost's queues: see QueuesOnDisk.
 )
 
 // TermFence holds in the entries of one raft term. It fences the decisions of the topology's leader.
 func TermFence(term uint64) Fence { return Fence{kind: termFence, epoch: term} }
 
-// LinkFence holds while a link has the assignment with the given number. It still holds while the leader
-// asks the same broker to give the link back, so that the link can store its last state.
+// LinkFence holds while a link is assigned to the broker under the given number. Revoking the assignment changes
+// that number, but the fence still holds until the broker has given the link back, so that the link can store its
+// last state.
 func LinkFence(id linkstate.LinkID, number uint64, broker string) Fence {
 	return Fence{kind: linkFence, epoch: number, link: id, broker: broker}
 }
@@ -47,8 +50,9 @@ func LinkFence(id linkstate.LinkID, number uint64, broker string) Fence {
 // RepairFence returns a fence that holds until the repair epoch rises.
 //
 // A queue is created or deleted in two steps: first in its group, and then in the registry. If the second step is
-// missing, the group's leader undoes the first one. A late second step would then make the two disagree. So the
-// writer takes this fence before the first step, and the leader raises the epoch when it undoes that step.
+// missing, the group's leader undoes the first one, which is called a repair. A late second step would then make
+// the group and the registry disagree. So the writer takes this fence before the first step, and the leader raises
+// the epoch when it undoes that step.
 func (s *State) RepairFence() Fence { return Fence{kind: repairFence, epoch: s.repairEpoch} }
 
 // SetTerm tells the state the raft term of the entry that it applies next.
@@ -71,8 +75,8 @@ func (s *State) Holds(f Fence) bool {
 	return true
 }
 
-// AppendFence appends a fence, unless it is the zero value. A fence that holds has no result.
-// Otherwise its result is Fenced, and the rest of the submission is skipped and has no results.
+// AppendFence appends a fence, unless it is the zero value. A fence that holds adds nothing to the submission's
+// results. Otherwise its result is Fenced, and the rest of the submission is skipped and has no results.
 func AppendFence(dst []byte, f Fence) []byte {
 	if f.kind == 0 {
 		return dst

@@ -13,14 +13,15 @@ import (
 // disk and in messages to one another. The level rises once every broker has announced that it can
 // read the next level. It never falls. This lets brokers of consecutive releases work together.
 //
-// When you add a format, raise FormatLevel (once per release). Write the new format only once the
-// cluster has reached the new level, but read it at every level. Each level adds these formats:
+// When you add a format, raise FormatLevel (once per release). Write the new format only once the cluster has
+// reached the new level, but read it at every level. The list below is an index for looking up when a format came.
+// The named code describes each format.
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:
 //	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence
 //	    detours between brokers (backbone.kindDetour, and one more byte in hellos)
-//	    the format level itself, and the cluster's members (see Members)
+//	    the format level itself, and the cluster's members (memberlist.Members)
 //	    AppendForgetTransient, peers.Phase, log.Log.Forget
 //	    queue.Restored, gateway.MsgCopy and MsgCopied
 //	    AppendRelocateQueue, and the ops from queue.Adopt through queue.Configure
@@ -102,13 +103,15 @@ import (
 //	    the op queue.SettleIfStored, and gateway.Settlement.Dependent
 const FormatLevel = 7
 
-// LowestLevel is the lowest format level that this release writes. It is the level of the last release.
+// LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
 //
-// A broker raises its cluster to this level before it serves clients, so no code for clients asks for a level up to
-// this one. Only the code that applies an entry does, because an old entry keeps its meaning.
+// A broker raises its cluster to this level before it serves clients, so code that serves clients may use the
+// formats up to this level without a check. Only the code that applies entries still checks for those levels,
+// because an old entry must keep its meaning.
 const LowestLevel = 6
 
-// HoldEpochLevel is the format level from which every step of a queue's relocation names the epoch of its hold.
+// HoldEpochLevel is the format level from which every step of a queue's relocation names the log entry that began
+// that relocation: see Home.
 const HoldEpochLevel = 5
 
 // ObservationLevel is the format level from which the journal has only one entry for a deleted vhost.
@@ -120,8 +123,8 @@ const DependentAcksLevel = 7
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
-// IsBelowLowestLevel reports whether an older release may still have to read the cluster's data. Work that begins
-// before its broker is ready must write nothing meanwhile.
+// IsBelowLowestLevel reports whether an older release may still have to read the cluster's data. A job that starts
+// before its broker is ready must write nothing while this is true.
 func (s *State) IsBelowLowestLevel() bool { return s.formatLevel < LowestLevel }
 
 type raiseFormatLevel struct{ level uint64 }
@@ -141,6 +144,7 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Exists}
 	}
 	s.formatLevel = o.level
+	// Raise LinksVersion, so that the brokers plan their links again.
 	s.linkDefinitions++
 	fx.QueuesConfigured = append(fx.QueuesConfigured, s.registry.All()...) // Some settings depend on the level.
 	return OpResult{}

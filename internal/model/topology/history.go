@@ -9,10 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// An exchange of RecentHistoryKind routes as a fanout exchange, and also to its history queue. That is an
-// ordinary durable queue with a length limit, so it is replicated, relocated and backed up like any other.
-// But no client can reach it by name, and no policy applies to it. The broker that declares the exchange
-// declares the queue next. Deleting the exchange deletes the queue.
+// An exchange of RecentHistoryKind keeps its latest messages, so that a new binding gets them too. It routes as a
+// fanout exchange, and also to its history queue, which holds those messages. The history queue is an ordinary
+// durable queue with a length limit, so it is replicated, relocated and backed up like any other. But no client can
+// reach it by name, and no policy applies to it. The broker that declares the exchange declares the queue next.
+// Deleting the exchange deletes the queue.
 const (
 	historyPrefix         = "amq.history." // Clients can't declare names that begin with "amq.".
 	historyOfArgument     = "x-history-of" // the history queue's argument that names the exchange
@@ -37,7 +38,7 @@ func (e *Exchange) HistoryQueue() *Queue {
 	if !given {
 		length = defaultHistory
 	}
-	sum := sha256.Sum256([]byte(e.Name)) // The name itself may be too long for a prefix.
+	sum := sha256.Sum256([]byte(e.Name)) // The prefix and the exchange's name together might exceed 255 bytes.
 	return &Queue{
 		Vhost: e.Vhost, Name: historyPrefix + hex.EncodeToString(sum[:16]), Durable: true, Type: QueueType(nil),
 		Arguments: amqp.Table{historyOfArgument: e.Name, "x-max-length": length},
@@ -77,7 +78,7 @@ func (h *vhost) visibleQueue(name []byte) *Queue {
 	return nil
 }
 
-// visitHistory adds the history queue of x to the walk, unless the message asks not to be stored.
+// visitHistory adds the history queue of x to the message's destinations, unless the message asks not to be stored.
 func (h *vhost) visitHistory(x *exchange, w *walk) {
 	q := h.queues[x.history]
 	w.Basis.noteQueue(h, q)

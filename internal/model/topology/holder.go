@@ -6,13 +6,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// ifHolder applies an op only while an MQTT session has the given holder, which is the connection that owns it. An op
-// of a replaced connection may arrive at any later time. Each connection has a new id, so such an op is refused.
+// ifHolder wraps an op, and applies it only while an MQTT session has the given holder. The holder is the id of the
+// connection that owns the session. When a client reconnects, an op of its old connection may still be on its way.
+// The new connection has a new id, so the late op is refused.
 type ifHolder struct {
 	vhost, client string
 	holder        uint64
 	then          op
-	retains       bool // then is an opRetain
+	retains       bool // the wrapped op stores or deletes a retained message
 }
 
 // AppendIfHolder begins a conditional op. The caller completes it with AppendRetain, AppendBind, AppendUnbind
@@ -43,6 +44,9 @@ func (o ifHolder) apply(s *State, fx *Effects) OpResult {
 	}
 	if c, is := o.then.(changeMQTT); is && o.retains {
 		d := s.mqtt.Of(c.vhost)
+		// The writers of one retained topic must route their messages in the order in which they retained them. So
+		// put this writer's ticket in the topic's line. The ticket also remembers the message that is being
+		// replaced.
 		d.Tickets().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)

@@ -8,11 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// arrivalLevel is the format level from which a relocation sets Queue.Arrival.
+// arrivalLevel is the format level from which a relocation sets Queue.Arrival: the index of the entry that changed
+// the queue's group.
 const arrivalLevel = 3
 
-// Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the
-// following steps. Each step is a compare-and-swap on Home and on the hold's epoch.
+// Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the following
+// steps. The step that pauses publishing is called the hold. The index of the hold's log entry is the relocation's
+// epoch, which tells two relocations of one queue apart. Each step is a compare-and-swap on Home and on that epoch.
 //
 //	{Group: A}             the queue is in group A
 //	{Group: A, Next: B}    publishing is paused until B has the queue's state
@@ -35,15 +37,18 @@ func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 // Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || (g == q.Former && q.Former != 0) }
 
-// Place is a value of Queue.Group with its Queue.Arrival.
+// Place is a queue's group, with the index of the entry that brought the queue there.
 type Place struct {
 	Group   entry.GroupID
 	Arrival uint64
 }
 
-// PlaceBeforeEpochs returns the queue's place after its last relocation below HoldEpochLevel. Such a relocation could
-// reuse message ids, so a producer's record could take a new message for a duplicate. Some producers therefore have
-// the place in their names. Later relocations don't change the result.
+// PlaceBeforeEpochs returns the queue's place after its last relocation without an epoch. Relocations have no epoch
+// below the format level HoldEpochLevel, and the new group may then reuse message ids.
+//
+// That matters to a job that passes messages on to another queue. The target detects duplicates by the job's
+// producer name and the message's id, so it would drop a new message with a reused id. Such a job therefore puts
+// the place into its producer name. A relocation with an epoch doesn't change the result.
 func (q *Queue) PlaceBeforeEpochs() Place {
 	if q.Epoch == 0 {
 		return Place{q.Group, q.Arrival}
@@ -54,6 +59,7 @@ func (q *Queue) PlaceBeforeEpochs() Place {
 // RelocatedQueue holds two versions of a queue: from before and from after a change of its Home.
 type RelocatedQueue struct{ Before, Now *Queue }
 
+// relocateQueue is the op for a step of a relocation without an epoch.
 type relocateQueue struct {
 	id       entry.QueueID
 	from, to Home
@@ -73,6 +79,7 @@ func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 // ends reports whether the op leaves the queue settled in its present group.
 func (o relocateQueue) ends() bool { return o.to == settledIn(o.from.Group) }
 
+// relocationStep is the op for a step of a relocation with an epoch.
 type relocationStep struct {
 	relocateQueue
 	epoch uint64
@@ -92,7 +99,8 @@ func (o relocationStep) apply(s *State, fx *Effects) OpResult {
 	return s.rehome(old, &q, o.to, fx)
 }
 
-// rehome replaces a queue's record by its copy q, with another Home.
+// rehome replaces a queue's record by its copy q, with another Home. It refuses the topology's group as a target,
+// and it refuses the groups of in-memory queues, whose ids begin at entry.Volatile.
 func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 	if to.Group == entry.Topology || old.Group >= entry.Volatile || to.Group >= entry.Volatile {
 		return OpResult{Code: Invalid, Name: old.Name}

@@ -12,11 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-// A submission that names its author writes its entries into the journal while it is applied. So they need no write
-// of their own, and no crash separates a change from its entry. No op reads the journal.
+// The journal is the history of changes that operators read: who changed what, and when. It is divided into
+// shelves. Each shelf has a size limit of its own, so that frequent changes can't push out rare ones.
+//
+// If a submission names its author, applying the submission also adds its changes to the journal. So the journal's
+// entries need no write of their own, and no crash separates a change from its entry. No op reads the journal.
 
 // AppendAuthor names the author of the whole submission, whose changes then enter the journal. The op has no
-// result, and may stand anywhere.
+// result, and may stand anywhere in the submission.
 func AppendAuthor(dst []byte, a journal.Author) []byte { return a.Append(append(dst, byte(opAuthor))) }
 
 // AppendJournalEntry records a change that no other op shows. An entry without an id gets the next one, and the
@@ -38,6 +41,7 @@ type recorder struct {
 	vhosts  vhosts // only read, to find the queue of a binding
 }
 
+// addEntry adds an entry to the journal, and to fx if the caller of Apply has asked for this session's entries.
 func (r *recorder) addEntry(e journal.Entry, now int64, fx *Effects) {
 	r.journal.Add(e, now)
 	if fx.isAuditing {
@@ -55,19 +59,19 @@ func (r *recorder) checkpoint(w *checkpointWriter) {
 	}
 }
 
-// Journal returns a copy, which may be read while the state changes.
+// Journal returns a copy of the journal, which may be read while the state changes.
 func (s *State) Journal() journal.Journal { return s.recorder.journal.Clone() }
 
-// ShelfOf returns the journal's shelf for a change of a queue, or false if the journal leaves the change out. A
-// long-lived queue gets the shelf "lasting". Short-lived queues get other shelves, so that their many entries can't
-// push the important ones out.
+// ShelfOf returns the journal's shelf for a change of a queue, or false if the journal leaves the change out. The
+// parameter lasting is the shelf that the change gets if the queue is long-lived. Short-lived queues get other
+// shelves, so that their many entries can't push the important ones out.
 func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf, bool) {
 	switch {
 	case q.IsInternal():
 		return 0, false
-	case isSessionQueue(q.Name):
+	case isSessionQueue(q.Name): // For the queue of an MQTT session, only removals are recorded.
 		return journal.TemporaryShelf, lasting == journal.RemovalsShelf
-	case by.Via == journal.ViaHTTP && lasting == journal.RemovalsShelf:
+	case by.Via == journal.ViaHTTP && lasting == journal.RemovalsShelf: // An operator's removal always matters.
 		return lasting, true
 	case q.Exclusive:
 		return 0, false

@@ -76,7 +76,8 @@ func (l *leaf) remove(b *binding) bool {
 	return l.empty()
 }
 
-// visit adds the leaf's destinations to the walk.
+// visit adds the leaf's destinations to w, the state of routing one message. A message with several routing keys
+// may match a leaf twice, so w.seen then remembers the visited leaves.
 func (l *leaf) visit(w *walk) {
 	if l.empty() {
 		return

@@ -11,12 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// The topology's leader assigns each link to one broker, which runs it. This file has the ops that record these
+// assignments. Each assignment has a number: the index of the log entry that made it.
+
 // Links returns the assignments of links to brokers. The caller must not change them.
 func (s *State) Links() *linkstate.State { return s.links }
 
-// LinksVersion returns a number that rises when the definition of a link may have changed. These
-// changes count: parameters, vhosts, users, permissions, members, the format level, and the results
-// of Federated with their policies. Other queues and exchanges don't count, and neither do bindings.
+// LinksVersion returns a number that rises when the definition of a link may have changed. These changes count:
+// parameters, vhosts, users, permissions, members, the format level, and the federated exchanges and queues with
+// their policies. Other queues and exchanges don't count, and neither do bindings.
 func (s *State) LinksVersion() uint64 { return s.linkDefinitions + s.access }
 
 type assignLink struct {
@@ -36,9 +39,10 @@ func (o assignLink) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendAssignLink gives a link a new assignment with a new number. If broker is "", it deletes the
-// assignment instead. The argument replaces is the number of the current assignment, or 0 for none.
-// If that number is outdated, nothing changes, and the result is Exists.
+// AppendAssignLink gives a link a new assignment with a new number. If broker is "", it deletes the assignment
+// instead. The flag revoked tells the broker to stop the link and give it back. The parameter "replaces" is the
+// number of the current assignment, or 0 for none. If that number is outdated, nothing changes, and the result is
+// Exists.
 func AppendAssignLink(dst []byte, id linkstate.LinkID, replaces uint64, broker string, revoked bool) []byte {
 	return assignLink{id, replaces, linkstate.Assignment{Broker: broker, Revoked: revoked}}.append(dst)
 }

@@ -33,7 +33,7 @@ func parsePutMembers(r *varint.Reader) op {
 }
 
 // AppendPutMembers appends an op that replaces the membership record.
-// The op has no effect unless m's version is the current version plus one; see NextVersion.
+// The op has no effect unless m's version is the current version plus one; see Members.NextVersion.
 func AppendPutMembers(dst []byte, m *memberlist.Members) []byte {
 	b, _ := json.Marshal(m) // Marshaling Members can't fail.
 	return varint.AppendBytes(append(dst, byte(opPutMembers)), b)

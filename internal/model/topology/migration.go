@@ -10,20 +10,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// Migration owns the progress of a live migration from another broker. The migration's record is a parameter: see
-// parameters.State.MigrationRecord.
+// Migration owns the progress of a live migration from another broker, such as RabbitMQ. A migration has three
+// parts:
+//   - Its record defines it, and is stored as a parameter. The record's owner is the user whose rights it has.
+//   - Its values are named texts that hold its progress, such as the counts of moved messages.
+//   - Its fence is a random id. Each op names the fence, so a late op of one migration can't change the next one.
 type Migration struct {
 	progress migrationstate.State
-	registry *Registry // tells whether a marked queue is gone: see twins.go
+	registry *Registry // only read, by twins.go, to check whether a queue was deleted
 }
 
 // Migration returns the progress of the migration, which is empty if none runs.
 func (s *State) Migration() *Migration { return &s.migration }
 
-// Fence returns "" if there is no migration.
+// Fence returns the migration's fence, or "" if there is no migration.
 func (m *Migration) Fence() migrationstate.Fence { return m.progress.Fence }
 
-// Value returns "" if the migration has no value of that name.
+// Value returns the migration's value of that name, or "".
 func (m *Migration) Value(name string) string { return m.progress.Value(name) }
 
 // Values returns all values of the migration by name.
@@ -53,9 +56,10 @@ func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendSwapMigration replaces the record of the migration. The result is Missing unless the record
-// has the value old, which is "" for a new migration. An empty value deletes the migration with all
-// its values. An empty owner keeps the present owner.
+// AppendSwapMigration replaces the record of the migration. The result is Missing unless the present record equals
+// the parameter "old", which is empty for a new migration. An existing migration must also have the given fence.
+// The parameter "value" is the new record; an empty one deletes the migration with all its values. An empty owner
+// keeps the present owner.
 func AppendSwapMigration(dst []byte, fence migrationstate.Fence, old, value, owner string) []byte {
 	return varint.AppendTexts(append(dst, byte(opSwapMigration)), string(fence), old, value, owner)
 }
@@ -65,7 +69,8 @@ type putMigrationValue struct {
 	name, value string
 }
 
-// apply leaves LinksVersion alone, so that a change of the counts makes no broker plan its links again.
+// apply doesn't raise s.linkDefinitions, as a change of the record does. Otherwise each new count would make all
+// brokers plan their links again.
 func (o putMigrationValue) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case !s.migration.progress.Admits(o.fence):

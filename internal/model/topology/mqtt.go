@@ -40,11 +40,13 @@ func (m *MQTT) Usage() (sum mqttstate.Usage) {
 	return sum
 }
 
-// changeMQTT is an op of package mqttstate. It changes nothing else, so carryOut skips its bookkeeping.
+// changeMQTT is an op that changes one vhost's MQTT sessions or retained messages. It changes no route, so
+// State.carryOut invalidates no cached routes for it.
 type changeMQTT struct {
 	vhost  string
 	change func(*mqttstate.State, *Effects) (applied bool)
-	// These are the op's arguments, for checkLimits. At most one is set.
+	// These are the op's arguments, from which checkLimits computes how much memory the op would add. At most one
+	// is set.
 	session  *mqttstate.Change
 	retained *mqttstate.Retained
 }
@@ -69,6 +71,8 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 		o.session = &c
 		o.change = func(d *mqttstate.State, fx *Effects) bool {
 			applied := d.Apply(&c)
+			// c.IfHolder is the session's holder before the change: normally the id of the connection that owned
+			// it. Report that holder if it has lost the session.
 			if now := d.Session(c.Client); applied && c.IfHolder != 0 && (now == nil || now.ID != c.IfHolder) {
 				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
 			}
@@ -84,10 +88,11 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 			if m := d.RetainedAt(key); m == nil || m.Version() != version {
 				return false
 			}
+			// Retaining an empty message deletes the key's message.
 			d.Retain(&mqttstate.Retained{Key: key})
 			return true
 		}
-	default:
+	default: // opExpireRetained
 		now := int64(r.Uvarint())
 		o.change = func(d *mqttstate.State, _ *Effects) bool {
 			d.Expire(now)
@@ -97,7 +102,7 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 	return o
 }
 
-// AppendChangeSession changes an MQTT session. The result is InUse if the session has another holder.
+// AppendChangeSession changes an MQTT session. The result is InUse if the session's holder is not c.IfHolder.
 func AppendChangeSession(dst []byte, vhost string, c *mqttstate.Change) []byte {
 	return c.Append(varint.AppendBytes(append(dst, byte(opChangeSession)), vhost))
 }
@@ -137,10 +142,10 @@ func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {
 	byClient := func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) }
 	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
 		c := mqttstate.Change{Parts: mqttstate.AllParts, Session: *s}
-		if s.Login == (mqttstate.Login{}) { // Release 0.4.0 can't read that part.
+		if s.Login == (mqttstate.Login{}) { // Omit an empty login, because release 0.4.0 can't read logins.
 			c.Parts &^= mqttstate.LoginPart
 		}
-		if s.Departure == "" { // Nor can release 0.5.0 read this one.
+		if s.Departure == "" { // Likewise, release 0.5.0 can't read why a client has left.
 			c.Parts &^= mqttstate.DeparturePart
 		}
 		w.record(AppendChangeSession(w.op, d.vhost, &c))

@@ -9,8 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// All replicas must refuse the same ops, so they must compute the same sizes for sessions, retained messages, queues
-// and bindings. A change of that computation needs a new format level.
+// Every broker keeps MQTT's retained messages, sessions and sessions' queues in memory, so each of the three has a
+// limit in bytes. This file refuses the ops that would exceed one.
+//
+// All replicas must refuse the same ops, so they must compute the same sizes for sessions, retained messages,
+// queues and bindings. A change of that computation needs a new format level.
 
 // Several brokers could exceed a limit together, because none sees the others' uncommitted submissions. So the state
 // machine checks the limits. It can't read them from a setting, which may differ between brokers. Each submission
@@ -18,8 +21,9 @@ import (
 //
 //	opMQTTLimits | retained | sessions | queues
 
-// AppendMQTTLimits sets the limits of a submission, at any place in it. It has no result. The first op that
-// would exceed a limit has the result Full. The rest of the submission is skipped, and has no results.
+// AppendMQTTLimits sets the limits of a whole submission. This op may stand anywhere in the submission, and has no
+// result. The first op that would exceed a limit has the result Full. The rest of the submission is skipped, and
+// has no results.
 func AppendMQTTLimits(dst []byte, l mqttstate.Limits) []byte {
 	dst = append(dst, byte(opMQTTLimits))
 	for _, limit := range []int64{l.Retained, l.Sessions, l.Queues} {
@@ -73,8 +77,9 @@ func (m *MQTT) CheckSessionQueuesLimit(growth, limit int64) OpResult {
 
 func isSessionQueue(name string) bool { return strings.HasPrefix(name, mqttstate.QueuePrefix) }
 
-// limitOfQueue returns the limit for a session's queue and its bindings. The queue of a shared subscription may also
-// use the reserve, so that persistent sessions can't keep clean sessions from subscribing.
+// limitOfQueue returns the limit for a session's queue and its bindings. The queue of a shared subscription may
+// exceed the limit by a quarter, the reserve. So a clean session can still make a shared subscription when
+// persistent sessions have used up the limit.
 func limitOfQueue(name string, l mqttstate.Limits) int64 {
 	if mqttstate.IsSharedQueue(name) {
 		return mqttstate.WithReserve(l.Queues)
@@ -95,6 +100,7 @@ func (o changeMQTT) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	return OpResult{}
 }
 
+// checkLimits checks the wrapped op, which is applied only if the op's sender still holds the session.
 func (o ifHolder) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	if session := s.mqtt.Of(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
 		return s.checkLimits(o.then, l)

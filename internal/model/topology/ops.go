@@ -249,8 +249,8 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
 }
 
-// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The
-// function returns an error if the arguments can't be encoded, like AppendDeclareExchange.
+// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The function returns an
+// error if the arguments can't be encoded, as AppendDeclareExchange does.
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))

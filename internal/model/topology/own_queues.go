@@ -7,13 +7,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// The broker declares some queues for its own work. Their users can't know that they exist, so a policy or a
-// limit that was meant for other queues would drop messages where nobody looks. Queue.IsInternal finds them all:
+// The broker declares some queues for its own work. An operator who writes a policy or a limit doesn't know these
+// queues, and would not notice if they dropped messages. So policies and the queue limit skip them.
+// Queue.IsInternal recognizes them in two ways:
 //
-//   - by their names, which no client can declare: history queues, the streams of traces, and the queues of direct
-//     replies;
-//   - by their owner, a connection of the broker itself: MQTT's hub, the queue of a shovel that reads an exchange,
-//     and the inboxes of a migration.
+//   - by their names, which no client can declare: the queues of x-recent-history exchanges, the streams of traces,
+//     and the queues of direct replies;
+//   - by their owner, a connection of the broker itself: the helper queues of the MQTT server, of a shovel that
+//     reads an exchange, and of a migration.
 //
 // The queues of MQTT's persistent sessions, of STOMP's subscriptions and of federation are ordinary ones,
 // because RabbitMQ's users govern them by policy.

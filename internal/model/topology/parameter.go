@@ -8,6 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// A parameter is a named JSON value, such as the definition of a shovel. It may have an owner: the user with whose
+// rights the parameter's link runs. This file has the op for parameters without an owner; parameter_owner.go has
+// the others.
+
 // Parameters returns the cluster's parameters. The caller must not change them.
 func (s *State) Parameters() *parameters.State { return s.parameters }
 
@@ -19,7 +23,7 @@ func (o putParameter) apply(s *State, fx *Effects) OpResult {
 	return s.storeParameter(&o.parameter, parameters.Stored{Value: o.parameter.Value})
 }
 
-// storeParameter stores or deletes a parameter, and raises LinksVersion.
+// storeParameter stores or deletes a parameter, and raises LinksVersion, because the parameter may define a link.
 func (s *State) storeParameter(p *parameters.Parameter, stored parameters.Stored) OpResult {
 	switch err := s.parameters.Put(p, stored); {
 	case errors.Is(err, parameters.ErrNoVhost):

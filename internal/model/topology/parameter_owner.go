@@ -8,8 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A parameter's owner is set by separate ops, and is never encoded in the parameter's name or value.
-// So no name or value that a user stored under an older release can be mistaken for an owner.
+// A parameter may define a link, such as a shovel. The link runs with the rights of the parameter's owner, a user.
+// An owned parameter also has a revision: the index of the log entry that stored it with its owner.
+//
+// The owner is set by the ops in this file, and is never encoded in the parameter's name or value. So no name or
+// value that a user stored under an older release can be mistaken for an owner.
 
 type putOwnedParameter struct {
 	parameter parameters.Parameter

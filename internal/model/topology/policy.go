@@ -49,7 +49,8 @@ func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	return q.policies.Swap(applied) != applied
 }
 
-// updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange.
+// updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange. Package policies
+// takes the queue type "" to mean an exchange.
 func (h *vhost) updateExchangePolicies(x *exchange) {
 	x.policies, x.alternate = h.policies.Of("", x.Name), x.Alternate
 	h.federated.noteExchange(x, x.policies)
@@ -156,7 +157,8 @@ func (s *State) ExchangePolicies(vhost, name string) *policies.Applied {
 	return nil
 }
 
-// WithPolicies attaches the matching policies to a queue that is not declared yet.
+// WithPolicies attaches the matching policies to a queue that is not declared yet. It only reads the State, so it
+// uses Set.Peek, which fills no cache.
 func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && h.policies.Len() > 0 {
 		var applied *policies.Applied

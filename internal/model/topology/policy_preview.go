@@ -2,8 +2,9 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/model/policies"
 
-// Preview returns a function that attaches one vhost's policies to a queue, as if the list were in
-// force. The function reads the queue's Name and Type. Preview fails if it can't read a pattern.
+// Preview shows what a list of one vhost's policies would do, without storing them. It returns a function that
+// gives a Queue the matching policies of the list, chosen by the queue's Name and Type. Queue.Argument then returns
+// the values that the queue would have. Preview fails if it can't compile a pattern.
 func Preview(list []policies.Policy) (attach func(*Queue), _ error) {
 	var all policies.Set
 	for _, p := range list {

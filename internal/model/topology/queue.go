@@ -16,21 +16,22 @@ type Queue struct {
 	Group entry.GroupID
 	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
 	Next, Former entry.GroupID
-	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its
-	// group since the cluster reached arrivalLevel.
+	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its group
+	// since the cluster reached the format level arrivalLevel.
 	Arrival uint64
-	// Epoch is the index of the entry that last held the queue for a relocation: see AppendRelocationStep.
-	// Stepped is the time of that relocation's latest step, in Unix nanoseconds. Both are 0 until the
-	// queue is held at HoldEpochLevel.
+	// Epoch identifies the queue's latest relocation: it is the index of the entry that began that relocation.
+	// Stepped is the time of that relocation's latest step, in Unix nanoseconds. Relocations below the format level
+	// HoldEpochLevel leave both at 0.
 	Epoch   uint64
 	Stepped int64
-	// before is the queue's place when it was first held with an epoch: see Queue.PlaceBeforeEpochs.
+	// The field before keeps Group and Arrival as they were when Epoch was first set: see Queue.PlaceBeforeEpochs.
 	before      Place
 	Vhost, Name string
 	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
 	// does the same.
 	Durable, Exclusive, AutoDelete bool
-	// Mirroring is a part of the request to declare a queue. The registry doesn't keep it.
+	// Mirroring lets a declaration choose whether a non-durable queue is stored on disk. The registry doesn't keep
+	// it.
 	Mirroring Mirroring
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
@@ -51,7 +52,7 @@ type Queue struct {
 	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
 	// that a Queue can be copied without the lock.
 	in    *[]*binding
-	stamp *stamp // see basis.go
+	stamp *stamp // rises when the queue is deleted, to invalidate cached routes
 }
 
 func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
@@ -60,18 +61,19 @@ func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
 	return p
 }
 
-// Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the
-// in-memory queues of broker number 1. This rule must not change, because old logs must replay
-// identically.
+// Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the in-memory queues
+// of broker number 1. This rule must not change, because old logs must replay identically. To ask whether a queue
+// is in memory at any broker, use InMemory.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
-// QueueType returns the vhost's default queue type. broker is the broker's default, or "".
+// QueueType returns the vhost's default queue type. If the vhost has none, the broker's default applies, which the
+// caller passes (or "").
 func (v Vhost) QueueType(broker string) string { return cmp.Or(v.DefaultQueueType, broker, "classic") }
 
-// TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument.
-// The queue stays classic if it can't have the default type. It also stays classic if it already
-// exists as a classic queue, so that redeclarations still work after the default has changed. For a
-// new queue, existing is nil.
+// TakeDefaultType sets x-queue-type to the vhost's default type, passed as "standard", if the declaration omits
+// that argument. The queue stays classic if it can't have the default type. It also stays classic if it already
+// exists as a classic queue, so that redeclarations still work after the default has changed. For a new queue,
+// existing is nil.
 func (q *Queue) TakeDefaultType(standard string, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || standard == "classic" || !q.Durable || q.Exclusive || q.AutoDelete ||

@@ -2,9 +2,12 @@ package topology
 
 import "fmt"
 
-// OwnQueuesLevel is the format level from which a vhost's queue limit ignores the broker's own queues. All
-// brokers must agree on that, because the limit refuses an op. Policies need no level: the broker that holds
-// a queue in memory applies them alone, and none has ever applied to a history queue.
+// OwnQueuesLevel is the format level from which a vhost's queue limit ignores the queues that the broker declares
+// for its own work (Queue.IsInternal). The rule needs a format level, because all replicas must refuse the same
+// declarations.
+//
+// Policies ignore these queues too, but at every level, because replicas can't disagree there: a queue in memory
+// has only one replica, and no release applies policies to the stored queue of an x-recent-history exchange.
 const OwnQueuesLevel = 5
 
 // isLimited reports whether the queue limit of q's vhost applies to q.

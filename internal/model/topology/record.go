@@ -5,7 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// swapRecord is a compare-and-swap on a hidden parameter: see parameters.State.Record.
+// swapRecord is a compare-and-swap on a record. A record is a hidden parameter in which the brokers keep the state
+// of their own work, such as the progress of a move or a shovel's position in a stream.
 type swapRecord struct {
 	old   parameters.Parameter
 	value string
@@ -21,9 +22,9 @@ func (o swapRecord) apply(s *State, fx *Effects) OpResult {
 	return s.storeParameter(&o.old, stored)
 }
 
-// AppendSwapRecord replaces the value of a record or of a trace's parameter, or deletes it if value is "".
-// The parameter keeps its owner and revision, so a link that it defines does not restart. The
-// result is Missing if the parameter no longer has the value old.Value.
+// AppendSwapRecord replaces the value of a record or of a trace's parameter, or deletes it if value is "". A link
+// restarts when its parameter gets a new revision number. This op keeps the parameter's owner and revision, so the
+// link keeps running. The result is Missing if the parameter no longer has the value old.Value.
 func AppendSwapRecord(dst []byte, old parameters.Parameter, value string) []byte {
 	return varint.AppendBytes(appendParameter(dst, opSwapRecord, &old), value)
 }

@@ -45,7 +45,8 @@ func (r *Registry) add(q *Queue) {
 	r.countInGroup(q, 1)
 }
 
-// replace swaps a queue's record for one with another Home.
+// replace swaps a queue's record for its copy q after a step of a relocation, which may have changed the queue's
+// group.
 func (r *Registry) replace(old, q *Queue) {
 	r.byID[q.ID] = q
 	r.countInGroup(q, 1)

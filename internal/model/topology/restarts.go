@@ -2,6 +2,9 @@ package topology
 
 import "encoding/binary"
 
+// As in RabbitMQ, non-durable (transient) exchanges are deleted when the whole cluster restarts. Each starting
+// broker may submit that deletion, but it must happen only once. So the state counts the restarts.
+
 // Restarts returns the number of whole-cluster restarts that deleted the non-durable exchanges.
 func (s *State) Restarts() uint64 { return s.restarts }
 
@@ -28,9 +31,9 @@ func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start concurrently.
-// Pass the current value of State.Restarts. Only the first op with that value takes effect, so a later
-// op can't delete exchanges that clients have declared in the meantime.
+// AppendForgetTransient deletes all non-durable exchanges, and counts a restart. Pass the current value of
+// State.Restarts. Only the first op with that value takes effect, so a later op can't delete exchanges that clients
+// have declared in the meantime.
 func AppendForgetTransient(dst []byte, restarts uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opForgetTransient)), restarts)
 }

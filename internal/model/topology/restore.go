@@ -40,6 +40,7 @@ func Restore(from io.Reader) (*State, error) {
 			return nil, badNumber(err)
 		}
 		if opCode(kind) == opEnd {
+			// In place of a size, the end mark holds the number of records.
 			if size != n {
 				return nil, fmt.Errorf("%w: checkpoint of %d records ends after %d", ErrMalformed, size, n)
 			}
@@ -112,9 +113,10 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 	return nil
 }
 
-// Replace prepares s, which was restored from a checkpoint, to replace the old state. It raises the
-// access version of s above the old state's version, which invalidates cached access checks. A caller
-// may still hold a *Queue from the old state. From now on, that *Queue reports the policies in s.
+// Replace prepares s, which was restored from a checkpoint, to replace the old state. Callers cache access checks,
+// routes and plans of links under the old state's version counters. So Replace raises the counters, which
+// invalidates those caches. A caller may also still hold a *Queue from the old state. From now on, that *Queue
+// reports the policies in s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	old.stamp.Add(1) // No route of the old state stays valid.

@@ -8,20 +8,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file has the ops for tickets, which line up the writers of retained messages:
-// see mqttstate.Tickets. Each op must follow AppendIfHolder.
+// An MQTT connection first stores a retained message in the topology, and then routes it to the queues. If two
+// connections write one topic, the queues must get the messages in the order in which they were stored. So a writer
+// begins a ticket, stores its messages, waits until its ticket is the first in line, routes the messages, and ends
+// the ticket: see mqttstate.Tickets.
+//
+// Each op in this file must follow AppendIfHolder. That op names the holder: the writer's connection, which must
+// still own its MQTT session.
 
-// AppendBeginTicket begins a ticket. The holder's following retained messages belong to it.
+// AppendBeginTicket begins a ticket. The messages that the holder retains from now on belong to this ticket.
 func AppendBeginTicket(dst []byte, number uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opBeginTicket)), number)
 }
 
-// AppendEndTicket ends a ticket and the holder's earlier ones. A change of the session's holder ends them too.
+// AppendEndTicket ends a ticket and the holder's earlier tickets. A holder's tickets also end when it loses its
+// session.
 func AppendEndTicket(dst []byte, number uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opEndTicket)), number)
 }
 
-// AppendWithdrawRetained replaces a refused message by the former one of its key, unless a newer one has replaced it.
+// AppendWithdrawRetained undoes the storing of a retained message whose publish was then refused. The op puts the
+// topic's former message back, unless a newer message has replaced the refused one. It recognizes the refused
+// message by its hash.
 func AppendWithdrawRetained(dst []byte, refused, former *mqttstate.Retained) []byte {
 	return former.Append(varint.AppendBytes(append(dst, byte(opWithdrawRetained)), digestOf(refused)))
 }

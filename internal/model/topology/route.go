@@ -10,8 +10,8 @@ import (
 // Message holds the parts of a message by which exchanges route.
 type Message struct {
 	Key []byte
-	// More holds the keys of the message's CC and BCC headers. A binding matches if it matches any of
-	// the message's keys. The hash types use only the field Key.
+	// More holds the keys of the message's CC and BCC headers. A binding matches if it matches any of the message's
+	// keys. The exchange types that hash a key use only the field Key.
 	More []string
 	// Headers returns the message's headers. It is called at most once, and only if an exchange needs
 	// them. A nil function means no headers.
@@ -22,7 +22,7 @@ type Message struct {
 	Chance uint64
 	// IsLocal reports whether this broker leads a queue. A nil function means that no queue is local.
 	IsLocal func(*Queue) bool
-	// Deduplicated, if not nil, is set if the message passes deduplicating exchanges.
+	// Deduplicated, if not nil, gets the queues that the message reaches only through deduplicating exchanges.
 	Deduplicated *[]Deduplicated
 	// Basis, if not nil, records what the route depends on, for a caller that caches the route.
 	Basis *Basis
@@ -107,6 +107,7 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 		w.seen = make(map[*leaf]bool)
 	}
 	w.push(x)
+	// Visit the deduplicating exchanges last, to learn which queues the message reaches only through them.
 	var deduplicating []*exchange
 	for i := 0; i < w.exchanges.Len(); i++ {
 		if x := w.exchanges.At(i); x.deduplication != nil && m.Deduplicated != nil {
@@ -162,6 +163,7 @@ func (v *vhost) visit(x *exchange, w *walk) {
 			}
 		}
 	case fanout:
+		// The exchange of a federation link drops a message that would circle, or has made too many hops.
 		if x.downstream == nil || MayTravel(w.headersTable(), *x.downstream) {
 			x.fanout.visit(w)
 		}
@@ -180,10 +182,11 @@ func (v *vhost) visit(x *exchange, w *walk) {
 		if alternate := v.exchanges[x.alternate]; alternate != nil {
 			w.push(alternate)
 		} else {
+			// The alternate exchange may be declared later, which must invalidate a cached route.
 			w.Basis.note(v.additions)
 		}
 	}
-	if x.history != "" {
+	if x.history != "" { // An x-recent-history exchange also routes to the queue that keeps its history.
 		v.visitHistory(x, w)
 	}
 }

@@ -6,6 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// A user who signs in to the web page gets a signed cookie: a web session. The signature covers a number of that
+// user, the session epoch. Raising the epoch, as signing out does, therefore invalidates all of the user's cookies.
+
 // SessionEpochLevel is the lowest format level at which users have session epochs.
 const SessionEpochLevel = 2
 
@@ -21,10 +24,11 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseSessionEpoch appends an op that ends the user's sessions that have a lower epoch.
+// AppendRaiseSessionEpoch appends an op that ends the user's web sessions that have a lower epoch.
 //
-// REQUIRES: the given epoch is at most the
-// user's current epoch plus one, so that an epoch never exceeds the log entry's index.
+// REQUIRES: the given epoch is at most the user's current epoch plus one, so that an epoch never exceeds the log
+// entry's index. That matters because a change of the user sets the epoch to its entry's index, which must be a new
+// epoch.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

@@ -7,10 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// SessionQueues returns the names of the queues of an MQTT session, which need not exist.
+// SessionQueues returns the names of an MQTT session's two queues: one for QoS 0, and one for QoS 1 and 2. The
+// queues need not exist.
 //
-// Release 0.4.0 gave a client id with CR or LF the queues of the id without them. Such a session keeps those
-// queues until it ends. Meanwhile the id without them can have no queues, and ok is false for it.
+// The names are derived from the client id. Release 0.4.0 removed CR and LF from them, so the client "a\nb" got the
+// queues of the client "ab". A session from that release keeps these borrowed queues until it ends. Meanwhile the
+// client "ab" can have no queues, and ok is false for that client.
 func (m *MQTT) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 	plain := StripName(client)
 	switch borrower := m.borrowerOf(vhost, plain); {
@@ -23,7 +25,9 @@ func (m *MQTT) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 }
 
 // borrowerOf returns the id of the session that uses the given client's queues, or "". Such a session dates from
-// release 0.4.0, and its id differs from the client's only by CR or LF.
+// release 0.4.0, and its id differs from the client's only by CR or LF (a lookalike). No record names the borrower,
+// so it is inferred: the client's queues exist without the client's session, and a lookalike has a subscription
+// that needs queues, but has none under its own id.
 func (m *MQTT) borrowerOf(vhost, client string) string {
 	hasQueues := func(client string) bool { return len(m.QueuesNamed(vhost, mqttstate.SessionQueues(client))) > 0 }
 	d := m.Of(vhost)
@@ -48,7 +52,7 @@ func (m *MQTT) QueuesNamed(vhost string, names [2]string) (found []*Queue) {
 	return found
 }
 
-// HasSession reports whether an MQTT session has the queue.
+// HasSession reports whether the queue belongs to an existing MQTT session.
 func (m *MQTT) HasSession(q *Queue) bool { return m.Of(q.Vhost).HasQueue(q.Name) }
 
 type deleteSharedQueue struct{ deleteQueue }
@@ -60,9 +64,9 @@ func (o deleteSharedQueue) apply(s *State, fx *Effects) OpResult {
 	return o.deleteQueue.apply(s, fx)
 }
 
-// AppendDeleteSharedQueue deletes the queue of a shared subscription. The result is InUse if a session has
-// the subscription by then. A new member saves its subscription before it looks for the queue, so a late op
-// can't take the queue from it.
+// AppendDeleteSharedQueue deletes the queue of a shared subscription. The result is InUse if a session has the
+// subscription by then. A session that joins the subscription saves that fact before it looks for the queue. So a
+// late op can't delete a queue that the session has already found.
 func AppendDeleteSharedQueue(dst []byte, q *Queue) []byte {
 	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteSharedQueue)), q.Vhost), q.Name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(q.ID))

@@ -5,16 +5,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// These are the measured memory costs of objects in bytes, without names and arguments. queueSize
-// includes the queue's state in its group and in the HTTP server. See also mqtt_limits.go.
+// These are the measured memory costs of objects in bytes, without names and arguments. queueSize includes the
+// queue's state in its group and in the HTTP server. The sizes of queues and bindings decide whether an op exceeds
+// MQTT's limits, so changing them needs a new format level: see mqtt_limits.go.
 const (
 	vhostSize      = 4096 // with the predeclared exchanges
 	queueSize      = 2048
 	exchangeSize   = 512
 	policySize     = 4096
 	bindingSize    = 768
-	assignmentSize = 256
-	fieldSize      = 96 // per field of a table or an array
+	assignmentSize = 256 // the assignment of a link to a broker
+	fieldSize      = 96  // per field of a table or an array
 )
 
 // Size estimates the memory of all vhosts and their contents, in bytes. It leaves out MQTT's state and
@@ -114,6 +115,7 @@ func NewSize(queues []*Queue, exchanges []*Exchange, bindings []Binding) (g Grow
 	}
 	for i := range bindings {
 		b := &bindings[i]
+		// A binding keeps its arguments twice: as a table, and encoded.
 		g.add(!b.ToExchange && isSessionQueue(b.Destination), bindingSize+int64(len(b.RoutingKey))+2*valueSize(b.Arguments))
 	}
 	return g

@@ -19,7 +19,7 @@ type State struct {
 	// These fields follow the log.
 	applied  uint64
 	now      int64                      // the leader's time in the entry that is being applied; in no checkpoint
-	term     uint64                     // see SetTerm; in no checkpoint
+	term     uint64                     // the raft term of that entry; in no checkpoint
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
 	// These are the parts. Some point to others, so none is ever replaced.
@@ -36,16 +36,16 @@ type State struct {
 
 	// These fields describe the whole cluster.
 	members     *memberlist.Members
-	admissions  map[string]uint64 // see admission.go
+	admissions  map[string]uint64 // the token of each admitted broker; see admission.go
 	formatLevel uint64
-	restarts    uint64 // see Restarts
-	repairEpoch uint64 // see RepairFence
-	definitions string // see Definitions
+	restarts    uint64 // counts the restarts of the whole cluster; see Restarts
+	repairEpoch uint64 // rises when a leader undoes a half-finished change of a queue; see RepairFence
+	definitions string // the hash of the definitions file that was last applied at a start
 
 	// These fields track changes. They are local to this replica.
-	access          uint64          // see AccessVersion
-	linkDefinitions uint64          // see LinksVersion
-	stamp           *stamp          // see basis.go
+	access          uint64          // invalidates cached checks of permissions; see AccessVersion
+	linkDefinitions uint64          // rises when a link's definition may have changed; see LinksVersion
+	stamp           *stamp          // invalidates all cached routes; see basis.go
 	hadPolicies     bool            // set by the first policy, and never cleared
 	changedPolicies map[string]bool // the vhosts whose policies have changed since followPolicies last ran
 }
@@ -147,6 +147,8 @@ func (s *State) submit(sub *submission, fx *Effects) {
 		return
 	}
 	s.sessions[sub.session] = sub.sequence
+	// The caller of Apply may ask for one session's events (Watched), and for one session's journal entries
+	// (Audited).
 	fx.isWatching = fx.Watched != 0 && fx.Watched == sub.session
 	fx.isAuditing = fx.Audited != 0 && fx.Audited == sub.session
 	earlier := len(fx.Events)
@@ -158,20 +160,21 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	fx.Results = append(fx.Results, result)
 }
 
-// carryOut applies one op. It sorts the objects that the op has deleted, so that all replicas report
-// them in the same order. Without sorting, the order would differ: maps are iterated in random
-// order, and a restore from a checkpoint reorders lists. After a series of ops that may change
-// policies, the caller must call followPolicies.
+// carryOut applies one op. It sorts the objects that the op has deleted, so that all replicas report them in the
+// same order. Without sorting, the order would differ: maps are iterated in random order, and a restore from a
+// checkpoint reorders lists. After a series of ops that may change policies, the caller must call followPolicies,
+// which applies the policies to the queues and exchanges.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
-	case addToJournal, setAdmission: // They must not outdate any route.
+	case addToJournal, setAdmission: // These ops change no route, so cached routes must stay valid.
 		return o.apply(s, fx)
-	case changeMQTT, ifHolder: // The first needs no bookkeeping, and the second passes its op to carryOut.
+	case changeMQTT, ifHolder: // changeMQTT changes no route either. ifHolder calls carryOut for the op that it wraps.
 		return o.apply(s, fx)
 	}
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
 	r := o.apply(s, fx)
+	// The frequent ops invalidate just the cached routes that they affect. Any other op invalidates all routes.
 	if !stampsItsChanges(o) {
 		s.stamp.Add(1)
 	}

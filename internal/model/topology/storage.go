@@ -10,7 +10,8 @@ import (
 // A queue in memory is in the group of the broker that declared it, and is lost with that broker. The choice is made
 // once, when the queue is declared. Neither a later policy nor a newer release changes it.
 
-// Mirroring overrules the policies in choosing whether a new queue is stored.
+// Mirroring chooses whether a new non-durable queue is stored. By default, it is stored if a policy asks for
+// mirrors with ha-mode. The other values overrule the policies.
 type Mirroring uint8
 
 // The values of Mirroring.

@@ -12,13 +12,15 @@ import (
 // IsStream reports whether the queue keeps its messages for any number of readers.
 func (q *Queue) IsStream() bool { return q.Type == "stream" }
 
-// neverStream reports whether the broker itself declares the queue and takes messages out of it, as it does
-// for MQTT's sessions and the aliveness check.
+// neverStream reports whether a queue must not become a stream, even if that is its vhost's default type. The
+// broker itself declares the queues of MQTT's sessions and of the aliveness check. It must take messages out of
+// them, which a stream doesn't allow.
 func neverStream(name string) bool {
 	return name == "aliveness-test" || strings.HasPrefix(name, mqttstate.QueuePrefix)
 }
 
-// checkStreamSizes refuses the sizes for which RabbitMQ's text differs from the catalogue's.
+// checkStreamSizes validates a stream's segment size and filter size. It runs before the general check of
+// arguments, because RabbitMQ has special error texts for these two.
 func checkStreamSizes(arguments amqp.Table) *amqp.Error {
 	segment, filter := catalogue.Named("x-stream-max-segment-size-bytes"), catalogue.Named("x-stream-filter-size-bytes")
 	if n, _ := amqp.Integer(arguments[segment.Name]); n > *segment.Max {

@@ -16,7 +16,10 @@ func (s *State) Survive(members *memberlist.Members) {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
-	if !members.LinksStopped { // After a promotion, one command starts them all, with their owners.
+	// A link runs only while its parameter has an owner, so clearing all owners stops all links. After a standby's
+	// promotion, the flag LinksStopped stops them instead. The owners then stay, so that one command can start all
+	// links again.
+	if !members.LinksStopped {
 		s.parameters.Disown(func(string) bool { return true })
 	}
 	s.links.Clear()

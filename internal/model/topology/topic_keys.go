@@ -12,12 +12,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// TopicKeys says how MQTT's topics become routing keys. It holds for the whole cluster: if brokers could differ, the
-// messages of one would miss the bindings of another.
+// An MQTT topic becomes a routing key in one of several forms. By default, the topic a/b.c has the key a.b.c. In
+// the form LiteralDots, dots and slashes swap, which gives a.b/c. Bindings and retained messages are stored under
+// such keys. So a change of the form must convert them all, which this file calls rekeying.
+
+// TopicKeys says how MQTT's topics become routing keys. It holds for the whole cluster: if brokers could use
+// different forms, one broker's messages would not match another broker's bindings.
 type TopicKeys struct {
 	Form     mqttstate.KeyForm
 	Exchange string // MQTT's exchange, whose topic permissions follow the form
-	// Changed says until when queues may have got keys of another form, in Unix milliseconds; 0 for never.
+	// Changed is the time of the last change or restore, in Unix milliseconds; 0 for never. Messages that were
+	// queued before that time may have keys of another form.
 	Changed int64
 }
 
@@ -30,8 +35,9 @@ func (k *TopicKeys) hasLiteralDots(exchange string) bool {
 func (m *MQTT) TopicKeys() TopicKeys { return m.topicKeys }
 
 // AppendSetTopicKeys changes the form, and converts all retained messages and the bindings of all subscriptions. It
-// takes each session from its holder, so that no late op can have a key of the old form. The op does all that at
-// once, so no message is routed in between. O(sessions + retained messages).
+// also takes each session from its holder, the connection that owns it. That connection's late ops, which may have
+// keys of the old form, are then refused. The op does all that at once, so no message is routed in between.
+// O(sessions + retained messages).
 //
 // The result is Refused, with a topic as its name, if a retained message or a subscription would be lost.
 func AppendSetTopicKeys(dst []byte, k TopicKeys) []byte {
@@ -94,8 +100,9 @@ type rekeying struct {
 	retained, rekeyed []*mqttstate.Retained
 }
 
-// planRekeying computes the changes that bring each vhost to a form, without making them. If a topic or a filter would
-// have no key of its own in that form, planRekeying returns it as the obstacle.
+// planRekeying computes the changes that bring each vhost to a form, without making them. If a topic or a filter
+// can't be converted, because its key would be too long or two retained topics would share a key, planRekeying
+// returns that topic or filter as the obstacle.
 func (m *MQTT) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
 	for _, name := range slices.Sorted(maps.Keys(m.byVhost)) {
 		state := m.byVhost[name]
@@ -135,7 +142,9 @@ func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttsta
 	for _, queue := range slices.Sorted(maps.Keys(queues)) {
 		for _, b := range m.vhosts.bindingsTo(p.vhost, queue) {
 			old := route{queue, b.RoutingKey}
-			if len(successors[old]) > 0 && !needed[old] { // The filters a.b and a/b may have shared the binding.
+			// Keep a binding that another filter still needs: the filters a.b and a/b share one in the default
+			// form.
+			if len(successors[old]) > 0 && !needed[old] {
 				p.removed = append(p.removed, b)
 			}
 			for _, key := range successors[old] {
@@ -147,7 +156,8 @@ func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttsta
 	return ""
 }
 
-// rebind replaces the bindings. It adds the new ones first, because an exchange may be deleted with its last binding.
+// rebind replaces the bindings. It adds the new ones first, because an auto-delete exchange is deleted with its
+// last binding.
 func (p *rekeying) rebind(s *State, fx *Effects) {
 	for _, b := range p.added {
 		s.carryOut(bind{b}, fx)
@@ -180,7 +190,9 @@ func (p *rekeying) disconnect(now int64, fx *Effects) {
 		}
 		c := mqttstate.Change{IfHolder: old.ID, Parts: mqttstate.HolderPart}
 		c.Client = old.Client
-		c.Holder = mqttstate.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)} // as random as the old id
+		// An id must be random and not 0. The state machine has no randomness, so it derives the id from the old
+		// one.
+		c.Holder = mqttstate.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)}
 		p.state.Apply(&c)
 		fx.FormerHolders = append(fx.FormerHolders, old.ID)
 	}

@@ -12,6 +12,7 @@ type putTopicPermission struct {
 	remove, all bool
 }
 
+// apply raises s.access after a change, which invalidates the cached checks of permissions.
 func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
 	p := o.permission
 	switch {
@@ -53,6 +54,7 @@ func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all b
 	return appendTopicPermission(dst, users.TopicPermission{User: user, Vhost: vhost, Exchange: exchange}, true, all)
 }
 
+// appendTopicPermission encodes the op. The two flags are the op's fields remove and all, in this order.
 func appendTopicPermission(dst []byte, p users.TopicPermission, flags ...bool) []byte {
 	dst = varint.AppendFlags(append(dst, byte(opPutTopicPermission)), flags...)
 	return varint.AppendTexts(dst, p.User, p.Vhost, p.Exchange, p.Write, p.Read)

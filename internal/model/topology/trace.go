@@ -5,6 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
+// A trace records the steps of selected messages. In the topology, it consists of a parameter that defines it, and
+// of a hidden stream that stores the steps. Effects.TracesChanged tells the broker to read its traces again.
+
 // noteParameter sets TracesChanged if a changed parameter defines a trace.
 func (fx *Effects) noteParameter(p *parameters.Parameter) {
 	fx.TracesChanged = fx.TracesChanged || p.Component == traces.Component

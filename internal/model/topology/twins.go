@@ -3,13 +3,15 @@ package topology
 import "github.com/mirrormq/mirrormq/internal/model/migrationstate"
 
 // During a migration, the old broker has a queue of the same name as each queue here: its twin. Deleting a queue
-// normally leaves the twin alone. If nobody needs the twin either, these steps remove it:
+// normally leaves the twin alone. If nobody needs the twin either, as when an MQTT session has ended, these steps
+// remove it:
 //
-//  1. The queue's owner marks the queue with AppendMarkEnded, and then deletes it.
+//  1. The code that deletes the queue first marks it with AppendMarkEnded. The mark is one of the migration's values.
 //  2. The migration finds the mark in EndedQueues, and deletes the twin.
 //  3. The migration removes the mark with AppendClearEnded.
 
-// HasCopiedDefinitions reports whether a migration runs, and has copied the definitions.
+// HasCopiedDefinitions reports whether a migration runs, and has already copied the old broker's queues, exchanges
+// and other definitions to this cluster.
 func (m *Migration) HasCopiedDefinitions() bool { return m.progress.HasCopiedDefinitions() }
 
 // AppendMarkEnded marks a queue that is about to be deleted. It appends nothing unless HasCopiedDefinitions is true.
@@ -42,7 +44,8 @@ func (m *Migration) EndedQueues() (list []migrationstate.EndedQueue) {
 	return list
 }
 
-// endedQueue returns the mark with the given key, if its queue is gone. Until then, the deletion may fail.
+// endedQueue returns the mark with the given key, if its queue is gone. While the queue exists, its deletion may
+// still fail, so the mark doesn't count.
 func (m *Migration) endedQueue(key string) (e migrationstate.EndedQueue, ended bool) {
 	e, found := m.progress.Mark(key)
 	return e, found && m.registry.byID[e.ID] == nil

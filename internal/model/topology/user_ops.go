@@ -7,9 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file has the ops on users and permissions. Each change raises State.access, which invalidates the cached
+// checks of permissions.
+
 type putUser struct{ user users.User }
 
 func (o putUser) apply(s *State, _ *Effects) OpResult {
+	// A new or changed user gets this entry's index as its session epoch, which ends its earlier web sessions.
 	var sessionEpoch uint64
 	if s.formatLevel >= SessionEpochLevel {
 		sessionEpoch = s.applied
@@ -54,6 +58,7 @@ func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 	}
 	s.access++
 	s.limits.forget(LimitOf{User: true, Name: o.name})
+	// The links that ran with this user's rights lose their owner, and stop.
 	s.parameters.Disown(func(owner string) bool { return owner == o.name })
 	fx.UsersDeleted = append(fx.UsersDeleted, o.name)
 	return OpResult{}

@@ -22,14 +22,15 @@ type vhost struct {
 	queues    map[string]*Queue
 	ownQueues int // how many of the queues are the broker's own
 	policies  policies.Set
-	federated federated
-	additions *stamp // see basis.go
-	size      int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+	federated federated // the queues and exchanges that a policy federates
+	additions *stamp    // counts new queues and exchanges, to invalidate cached routes; see basis.go
+	size      int64     // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 	// sessionQueuesSize is the memory of the MQTT sessions' queues and their bindings. size doesn't include it.
 	sessionQueuesSize int64
 }
 
-// accountOf returns the size that counts a queue and its bindings. q is nil for a binding to an exchange.
+// accountOf returns the counter to which the memory of a queue and its bindings is added: h.sessionQueuesSize or
+// h.size. q is nil for a binding to an exchange.
 func (h *vhost) accountOf(q *Queue) *int64 {
 	if q != nil && isSessionQueue(q.Name) {
 		return &h.sessionQueuesSize
@@ -72,8 +73,8 @@ func (h *vhost) unbind(b *binding, fx *Effects) {
 	}
 }
 
-// removeExchange removes x with its bindings and its history, and then every auto-delete exchange that
-// has lost its last binding as a result. It uses a list and not recursion, since a client
+// removeExchange removes x with its bindings and its history queue, if it has one. Then it removes every
+// auto-delete exchange that has lost its last binding as a result. It uses a list and not recursion, since a client
 // can chain any number of exchanges.
 func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 	for work := []*exchange{x}; len(work) > 0; {

@@ -35,8 +35,8 @@ func (s *State) HasOtherThanGuest() bool {
 // GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
 func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }
 
-// LockedGuest returns the user "guest" with a hash that matches no password. It takes the place of a
-// removed "guest" while there is no other administrator, because the last one can't be deleted.
+// LockedGuest returns the user "guest" with a hash that matches no password. The last administrator can't be
+// deleted. So if guest should be removed while there is no other administrator, it is locked in this way instead.
 func LockedGuest() User {
 	return User{Name: Guest, PasswordHash: make([]byte, SHA256.new().Size()), Tags: []string{Administrator}}
 }

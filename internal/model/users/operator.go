@@ -1,10 +1,9 @@
 package users
 
-// Operator owns the links that no user made. Such a link comes from the definitions that a broker
-// loads at its start, or from a tool that uses the token in the data directory. Both ways require
-// control of the broker's machine, so these links have all rights in all vhosts. Borrowing an
-// administrator's rights would not do: an administrator may lack permissions in the vhost, or be
-// deleted later.
+// Operator owns the links that no user made. (A link runs with the rights of its owner.) Such a link comes from the
+// definitions that a broker loads at its start, or from a tool that uses the token in the data directory. Both ways
+// require control of the broker's machine, so these links have all rights in all vhosts. Borrowing an
+// administrator's rights would not do: an administrator may lack permissions in the vhost, or be deleted later.
 //
 // Operator is not a user, so no client can log in with this name, and no new user may take it.
 const Operator = "(operator)"
@@ -13,7 +12,8 @@ const Operator = "(operator)"
 // that name, the name stands for the user.
 func (s *State) isOperator(name string) bool { return name == Operator && s.users[name] == nil }
 
-// Actor is like Named, but also knows Operator and outside owners. Use it for the owner of a link, and
+// Actor returns the named user, or nil. Unlike Named, it also accepts Operator, and an outside owner: the encoded
+// identity of a user whose rights come from LDAP, a token or an HTTP service. Use it for the owner of a link, and
 // for the user of an open connection. Never use it for a login.
 func (s *State) Actor(name string) *User {
 	if s.isOperator(name) {

@@ -7,14 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/objects"
 )
 
-// A link outlasts the login of the user who made it. If that user's rights come from LDAP, a token or an
-// HTTP service, the topology has no record of them. The link's owner is then not a name, but the user's
-// identity: a JSON object, padded with blanks until it is too long for a name. Package login writes the
-// object, and reads all of it:
+// A link runs with the rights of its owner, the user who made it, even after that user has logged out. If that
+// user's rights come from LDAP, a token or an HTTP service, the topology has no record of those rights. The link
+// then stores an "outside owner" in place of a name: the user's identity as a JSON object. The object is padded
+// with blanks until it is too long for a name, so the length tells the two apart. Package login writes the object,
+// and uses all its fields:
 //
 //	{"Name":"alice","Step":{"Authn":"oauth2","Authz":"oauth2"},"GivenTags":["policymaker"],"Scopes":[["read","*","q"]]}
 //
-// A user from LDAP has a "DN" in place of the scopes.
+// Step names the backends that authenticated and authorized the user. A user from LDAP has a "DN" (distinguished
+// name) in place of the scopes.
 
 // outsideOwner is the part of an identity that the topology needs.
 type outsideOwner struct {
@@ -26,7 +28,7 @@ type outsideOwner struct {
 // OutsideOwner returns the owner for an identity in JSON.
 func OutsideOwner(identity []byte) string { return fmt.Sprintf("%-*s", objects.MaxName+1, identity) }
 
-// IsOutsideOwner reports whether an owner is not a name.
+// IsOutsideOwner reports whether an owner is an identity in JSON, and not a user's name.
 func IsOutsideOwner(owner string) bool { return len(owner) > objects.MaxName }
 
 func parseOutsideOwner(owner string) (o outsideOwner, ok bool) {

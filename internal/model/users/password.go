@@ -52,9 +52,9 @@ func (h Hashing) hash(salt []byte, password string) []byte {
 	return sum.Sum(slices.Clone(salt))
 }
 
-// VerifyPassword reports whether the named user has this password. An empty password never matches,
-// as in RabbitMQ. VerifyPassword computes one hash (under a microsecond), even if there is no such
-// user.
+// VerifyPassword reports whether the named user has this password. An empty password never matches, as in RabbitMQ.
+// VerifyPassword computes one hash (under a microsecond), even if there is no such user, so that its duration
+// doesn't reveal which users exist.
 func (s *State) VerifyPassword(name, password string) bool {
 	var (
 		stored []byte

@@ -111,7 +111,8 @@ func (s *State) Permissions() []Permission {
 	return list
 }
 
-// MayOpen reports whether a user may connect to a vhost.
+// MayOpen reports whether a user may connect to a vhost. Operator, the owner of the links that no user made, has no
+// user record, and has all rights here and in Permits.
 func (s *State) MayOpen(user, vhost string) bool {
 	if u := s.users[user]; u != nil {
 		return u.permissions[vhost] != nil

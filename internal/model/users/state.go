@@ -52,7 +52,8 @@ func (s *State) All() []*User {
 func (s *State) Len() int { return len(s.users) }
 
 // Put creates a user, or changes a user's password hash and tags. A new or changed user gets the given session
-// epoch. The errors are ErrInvalid and ErrLastAdministrator.
+// epoch, a number whose change ends the user's earlier web sessions. The errors are ErrInvalid and
+// ErrLastAdministrator.
 func (s *State) Put(next User, sessionEpoch uint64) error {
 	if !objects.ValidName(next.Name) || !next.Hashing.IsHash(next.PasswordHash) {
 		return ErrInvalid

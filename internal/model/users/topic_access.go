@@ -13,7 +13,7 @@ type TopicAccess struct {
 	Client          string // the id of an MQTT client, or "" for another client
 	Action          Action // Write for publishing to the exchange, and Read for binding from it
 	Vhost, Exchange string
-	LiteralDots     bool // the exchange's routing keys have the form mqttstate.LiteralDots
+	LiteralDots     bool // MQTT's topics become this exchange's routing keys by swapping dots and slashes
 }
 
 // RefusedKey returns the first of the routing keys that the user's topic permission refuses, if there is one.
@@ -44,8 +44,8 @@ func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused s
 	return "", false
 }
 
-// TopicRule returns a user's present topic permission for an exchange, as a test of routing keys. The test needs no
-// lock, so it suits long lists.
+// TopicRule returns a function that reports whether a user's topic permission for an exchange allows a routing key.
+// The function keeps a copy of the present permission, so it can filter a long list without the topology's lock.
 func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 	u, where := s.users[a.User], topicKey{a.Vhost, a.Exchange}
 	if u == nil || u.topics[where] == nil {
@@ -62,12 +62,13 @@ func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 	return p.write.matches
 }
 
-// variablesFor returns the variables whose values differ from those in the stored permission, each followed by its
-// value. If there are any, the caller must compile the permission again.
+// variablesFor returns pairs of a variable and its value. A stored permission is compiled with the plain names for
+// {username} and {vhost}, and without a value for {client_id}. The result lists the variables that need another
+// value for this access. If there are any, the caller must compile the permission again.
 //
-// With LiteralDots, MQTT's topic ann/lee has the routing key ann.lee. So {username} would give the user ann.lee the
-// topics below ann/lee, which belong to the user ann. To prevent that, each name is converted as a topic is. This
-// holds for the clients of all protocols.
+// With LiteralDots, the plain names are unsafe. MQTT's topic ann/lee belongs to the user "ann", and has the routing
+// key ann.lee. For a user named "ann.lee", {username} would match that key. To prevent that, dots and slashes are
+// swapped in each name, as they are in a topic. This holds for the clients of all protocols.
 func (a *TopicAccess) variablesFor(p *TopicPermission) (pairs []string) {
 	add := func(variable, value string) {
 		if strings.Contains(p.Write, variable) || strings.Contains(p.Read, variable) {
@@ -90,7 +91,8 @@ func (a *TopicAccess) variablesFor(p *TopicPermission) (pairs []string) {
 	return pairs
 }
 
-// swapDots swaps dots and slashes. It avoids KeyForm.AppendKey, which would also turn a plus into a wildcard.
+// swapDots swaps dots and slashes. The conversions from topic to key and from key to topic both do that. This
+// function uses the second, because the first would also turn a plus into a wildcard.
 func swapDots(name string) string {
 	return string(mqttstate.LiteralDots.AppendTopic(nil, []byte(name)))
 }

@@ -34,8 +34,9 @@ type topicPermission struct {
 
 const clientVariable = "{client_id}"
 
-// newTopicPermission compiles a permission, after it has replaced {username} and {vhost}. The list more holds
-// further variables, each followed by its value. They take precedence.
+// newTopicPermission compiles a permission, after it has replaced {username} and {vhost}. The parameter "more"
+// lists further variables, each followed by its value. A value in that list overrides the usual value of {username}
+// or {vhost}.
 func newTopicPermission(p TopicPermission, more ...string) (compiled *topicPermission, err error) {
 	names := strings.NewReplacer(append(more, "{username}", regexp.QuoteMeta(p.User), "{vhost}", regexp.QuoteMeta(p.Vhost))...)
 	compiled = &topicPermission{TopicPermission: p}

@@ -27,7 +27,8 @@ func (u *User) HasTag(tag string) bool { return slices.Contains(u.Tags, tag) }
 // Manages reports whether the user can log in and manage users.
 func (u *User) Manages() bool { return u.HasTag(Administrator) && len(u.PasswordHash) > 0 }
 
-// ManagersFirst is a sort order for creating several users. It puts administrators first.
+// ManagersFirst is a sort order for creating several users. It puts administrators first, because demoting an old
+// administrator is refused until a new one exists.
 func ManagersFirst(a, b User) int {
 	switch {
 	case a.Manages() == b.Manages():

@@ -1,5 +1,7 @@
 package users
 
+// A web session is the signed cookie that a user gets by signing in to the web page.
+
 // SessionEpoch returns a number that is part of the signature of a user's web sessions. The number
 // rises whenever the sessions must end. It is 0 while the format level is below topology.SessionEpochLevel.
 // Definitions and backups don't include it.
