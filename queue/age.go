@@ -7,11 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// This file tells how long a message has been in its queue. A message stores no time of its own. It has the
+// timestamp of the log entry that enqueued it, which liveEntries.times holds by the entry's index.
+
 // ageStep is the resolution of enqueue times. An entry gets its own timestamp if the previous
 // timestamp is at least ageStep old. Other entries share the nearest earlier timestamp.
 const ageStep = int64(time.Second)
 
-// noteTime records the time of the entry being applied, if the entry needs its own timestamp.
+// noteTime records the time of the entry that is being applied, unless the entry can share an earlier timestamp. It
+// can't share one if its messages expire by their queue's TTL (needsTime), because their expiry needs the exact
+// time.
 func (es *liveEntries) noteTime() {
 	if es.current.now <= 0 {
 		return
@@ -21,8 +26,8 @@ func (es *liveEntries) noteTime() {
 	}
 }
 
-// forgetTime removes a released entry's timestamp. If the next entry has no timestamp of its own,
-// that entry inherits the removed timestamp.
+// forgetTime removes the timestamp of an entry whose last message has left. If the next entry has no timestamp of
+// its own, that entry inherits the removed timestamp.
 func (es *liveEntries) forgetTime(index uint64) {
 	at, ok := es.times.get(index)
 	if !ok {

@@ -9,8 +9,8 @@ import (
 )
 
 // A consumer may annotate a message that it returns or rejects. Other queues may share the message's content, so
-// the machine keeps the annotations beside it, in memory. Enqueuing a changed copy would need no memory, but would
-// write the body again at each return.
+// the machine leaves the content unchanged, and keeps the annotations separately in memory. Enqueuing a changed
+// copy would need no memory, but would write the body again at each return.
 
 // These sizes are in bytes. They decide what the op Annotate does, so only a new format level may change them.
 const (
@@ -26,10 +26,12 @@ type annotations struct {
 }
 
 func newAnnotations() *annotations {
-	// A shared pool would keep removed annotations alive.
+	// The table gets its own pool of spare chunks. A spare chunk still refers to the annotations that it held, so a
+	// pool that outlives the table would keep them in memory.
 	return &annotations{byID: table[entry.Annotations]{pool: new(pool[entry.Annotations])}}
 }
 
+// costOf returns the bytes that a message's annotations count towards the limits.
 func costOf(a entry.Annotations) int {
 	if a == "" {
 		return 0
@@ -51,7 +53,8 @@ func readAnnotations(r *varint.Reader) entry.Annotations {
 	return entry.Annotations(r.Take(r.AtMost(entry.MaxAnnotations)))
 }
 
-// Annotated returns a content with a message's annotations in it, as consumers, dead letters and backups get it.
+// Annotated returns a copy of a message's content that includes the annotations. Consumers, dead letters and
+// backups get the message in this form.
 func Annotated(c entry.Content, a entry.Annotations) entry.Content {
 	if a == "" {
 		return c
@@ -93,6 +96,8 @@ type annotator struct {
 func (an *annotator) annotate(q *queueState, op *Op, fx *Effects) {
 	id := op.Number
 	former := q.annotationsOf(id)
+	// complete is false if Merge had to leave out annotations, because one message's annotations have a size limit
+	// too.
 	merged, complete := former.Merge(op.annotations)
 	if merged == "" || !q.has(id) {
 		return

@@ -67,9 +67,9 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 }
 
 // repeatResults reproduces the results of a submission that was already applied, because the
-// gateway never received them. Only failed publishes are reported again. A failure does not promise
-// that the message was never stored. So in three cases a publish may now fail although it was
-// accepted the first time:
+// gateway never received them. Only failures are reported again: those of publishes, of writes to streams, of
+// relocation steps that name an epoch, and of the op SettleIfStored. A failure does not promise that the message
+// was never stored. So in three cases a publish may now fail although it was accepted the first time:
 //
 //   - TooOld: the publish's sequence number has fallen below the producer's window.
 //   - Full: the publish's result has been forgotten. Its queues may have been full, whatever limits they have now.
@@ -85,6 +85,8 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
+		// The session remembers only its latest refusals. known is false if it has forgotten those of this
+		// submission.
 		refused, known := s.refused.has(m.current.batch.Seq, uint32(ordinal))
 		if m.op.Kind == RestoreStream && (refused || !known) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
@@ -111,6 +113,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 	}
 }
 
+// applyOp applies one op. ordinal is the op's position in its submission, by which a result refers to the op.
 func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	if op.Kind == Enqueue || op.Kind == EnqueueExpiring {
 		if op.HasPriority && op.Priority != DefaultPriority {
@@ -258,9 +261,10 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 }
 
 // countDelivery adds one to a message's delivery count. It keeps the count below the special value
-// droppedCount.
+// droppedCount. It always returns true, so that table.update goes on to the next message.
 func countDelivery(_ uint64, r *record) bool {
 	if r.deliveries() < maxDeliveries-1 {
+		// The delivery count is in the low bits of this field.
 		r.place++
 	}
 	return true
@@ -280,6 +284,7 @@ func (m *Machine) create(ordinal int, q *queueState, op *Op, fx *Effects) error 
 	return nil
 }
 
+// purge applies a Purge: it removes the messages up to op.UpTo, except those in op.Ranges.
 func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 	before := q.length()
 	except := fx.keep(op.Ranges)
@@ -288,6 +293,7 @@ func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 		fx.Losses.purging(q, r, Loss{})
 		purged = append(purged, r)
 	})
+	// A long queue loses most of the messages in bulk, and the loop removes the rest: see bulk_removal.go.
 	m.entries.cutMessages(q, purged)
 	for _, r := range purged {
 		m.remove(q, uint64(r.First), uint64(r.Last), fx)
@@ -303,6 +309,8 @@ func (q *queueState) length() uint64 {
 	return uint64(q.messages.live) + q.delayedTotals().messages + q.retained()
 }
 
+// delete removes a queue, unless the op's condition fails. A Delete with IfEmpty allows no message, a DeleteEmpty
+// allows only those in op.Ranges, and a DeleteOwn allows at most op.Number messages in the queue's whole life.
 func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 	if q.stream != nil {
 		m.streams.seal(q, fx) // The entry's earlier messages count too.
@@ -326,10 +334,12 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil
+	// Subtract the queue's records of dead letters and tracked publishes from the group's total.
 	m.receipts.count(q, -1)
 	m.queues.remove(q.id)
 	fx.Deleted = append(fx.Deleted, q.id)
 	if q.stream != nil {
+		// A change with only a queue deletes the stream's files.
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id})
 	}
 }

@@ -25,15 +25,16 @@ import (
 //
 // A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed
 // until the consumers have reattached in this group, so that the same consumer stays active.
-// A queue that is ordered by key also delivers nothing before that op. Its op is delayed until the
-// former group has no unacked messages, because this group does not know who holds their keys.
+// A queue that is ordered by key also delivers nothing before that op. For that kind of queue, the op Arrived is
+// delayed until the former group has no unacked messages, because this group does not know who holds their keys.
 
 // arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
 	number   uint64 // distinguishes the queue from an earlier queue with the same id
 	since    int64  // time of the batch that held the op Adopt
 	complete bool   // the op Arrived was applied
-	// hasEpoch is true if the op TakeOver brought the queue. The number is then the epoch of that hold.
+	// hasEpoch is true if the op TakeOver brought the queue. The field "number" is then the relocation's epoch,
+	// which is higher for each later relocation: see handover.go.
 	hasEpoch bool
 	// awaitsDelayed is true until the op DelayedArrived, if the former group had delayed messages.
 	awaitsDelayed bool
@@ -169,7 +170,8 @@ func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Ar
 
 // AppendAbandon appends the removal of a queue that was relocated to another group. The number must
 // match queueState.number. If the queue has meanwhile been relocated back to this group, it has a
-// different number and the op does nothing. The op also spares a queue with an epoch: see AppendVacate.
+// different number and the op does nothing. The op also does nothing if the queue has taken part in a relocation
+// with an epoch. AppendVacate removes those queues.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
@@ -206,7 +208,7 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 }
 
 // depart applies a Depart. The paused messages become ready for the consumer that relocates them.
-// They keep their state, which that consumer reads with Machine.RetryState.
+// They keep their count of returns and the rest of their pause, which that consumer reads with Machine.RetryState.
 func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
 	if q.departed = q.departed || q.number() == op.Number; q.departed && q.retries != nil {
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{Last: math.MaxUint64}})})
@@ -275,6 +277,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		}
 		l, deliveries := q.levelOf(uint64(id)), op.Restored.deliveries
 		rank := q.rankOf(uint64(id))
+		// The message keeps its former id only if its level had given out that id before the op Adopt. No message
+		// has the id baseOf(rank).
 		if id > a.limits[rank] || uint64(id) == baseOf(rank) {
 			l = q.levelForOp(op)
 			l.Last++
@@ -358,6 +362,7 @@ func (d *Dispatcher) arrived(fx *Effects) {
 			continue
 		}
 		l := dq.levelOf(id)
+		// Dispatching has passed this id, and finds earlier messages only in the set dq.requeued.
 		if id < l.cursor {
 			dq.requeued.put(id, 1)
 		}
@@ -365,7 +370,8 @@ func (d *Dispatcher) arrived(fx *Effects) {
 			owner, _ := dq.owners.get(id)
 			d.owners.track(dq, id, owner)
 		}
-		// The message may have expired in the former group, or have been requeued too often there.
+		// The message may have expired in the former group, or have been requeued too often there. Raising
+		// l.checked denies it the one chance of delivery that a new message with a TTL of 0 gets.
 		l.checked = max(l.checked, id)
 		if dq.state.settings.LimitsDeliveries {
 			d.remover.removeByCount(dq, entry.Range{First: m.Message, Last: m.Message})

@@ -7,7 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// append encodes an arrival (the state of a queue that was relocated to this group) for a checkpoint.
+// This file encodes and decodes an arrival: the extra state of a queue that was relocated to this group (see
+// arrival.go). Checkpoints and the ops Adopt and TakeOver contain an arrival. doc.go has its layout.
+
+// append appends the encoded arrival to b. out.flush writes b out whenever b is nearly full.
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
@@ -46,6 +49,7 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	})
 	a.restoreArrivedIDs(in)
 	for range in.uvarint() {
+		// A producer's key has up to 3 names (vhost, producer and user), each after a length of up to 2 bytes.
 		p := formerProducer{key: string(in.take(in.atMost(3 * (2 + maxProducerName))))}
 		p.window.restore(in)
 		if a.hasEpoch {
@@ -60,6 +64,7 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	return a
 }
 
+// restoreArrivedIDs reads the ids that the arrived messages had in their former group, as ascending ranges.
 func (a *arrival) restoreArrivedIDs(in *blockReader) {
 	next := uint64(1)
 	for range in.uvarint() {
@@ -73,7 +78,8 @@ func (a *arrival) restoreArrivedIDs(in *blockReader) {
 	}
 }
 
-// validProducer reports whether splitProducer can split a key.
+// validProducer reports whether a producer's key consists of a vhost, a name and an optional user, as splitProducer
+// expects.
 func validProducer(key string) bool {
 	r, parts := varint.NewReader([]byte(key)), 0
 	for ; r.Len() > 0; parts++ {

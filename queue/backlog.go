@@ -11,22 +11,25 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Backlog reads a snapshot's messages in log order, so that their contents can be read from disk
-// sequentially. The exception is a priority of a queue whose delivery order is not the log's order,
-// because messages were delayed or relocated. Then the delivery order wins: see Backlog.Revisited.
+// Backlog reads a snapshot's messages for a backup. It returns them in log order, so that their contents can be
+// read from disk sequentially. To do so, it merges one cursor for each priority level of each queue.
+//
+// Each cursor keeps its level's order of delivery. That order differs from the log's if messages were delayed or
+// relocated, and the Backlog then goes back to earlier entries: see Backlog.Revisited.
+//
 // A Backlog belongs to one goroutine.
 type Backlog struct {
 	now               int64
-	recipients        bool
+	recipients        bool // some gateway may hold deliveries
 	entryTimes        tableImage[int64]
-	cursors           cursorHeap // ordered by the log position of each cursor's message
-	windows           windowReader
+	cursors           cursorHeap   // ordered by the log position of each cursor's message
+	windows           windowReader // the queues' deduplication keys
 	streams           backloggedStreams
-	latecomers        []Backlogged
+	latecomers        []Backlogged // messages that were enqueued after the snapshot: see latecomers.go
 	messages          uint64
 	bytes             uint64
 	revisited         uint64
-	delayed, returned uint64
+	delayed, returned uint64 // the results of Delayed and Returned
 }
 
 // Backlogged describes a message in one queue, for a backup. Unacked messages count as ready.
@@ -103,7 +106,8 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 	return b
 }
 
-// noteRevisited looks for messages of a priority that lie before an earlier message in the log.
+// noteRevisited takes the messages of one priority level, in the order of delivery. Whenever a message lies in an
+// earlier log entry than a message before it, noteRevisited lowers b.revisited to that entry's index.
 func (b *Backlog) noteRevisited(chunks []*chunk[record]) {
 	var highest uint64
 	for _, c := range chunks {
@@ -152,6 +156,8 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	}
 	m.Annotations = c.queue.annotationsOf(c.id)
 	m.Retry = c.queue.retryState(c.id, b.now)
+	// A client may have seen the message if it has returned to the queue, or lies within its level's redelivery
+	// mark. While gateways may hold deliveries, the same is true of every message up to the high-water mark.
 	m.Redelivered = m.Deliveries > 0 || m.Retry.Acquired > 0 || c.id <= uint64(c.level.RedeliverTo) || (b.recipients && c.id <= uint64(c.level.HighWater))
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
 		m.Redelivered = true // A client saw the message, even if that client's session no longer gets deliveries.

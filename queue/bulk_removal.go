@@ -4,26 +4,30 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // Removing millions of messages one by one would stall the group. So a large purge or deletion has two steps:
 //
-//  1. Its entry takes whole chunks out of the queue's tables. The messages are gone from then on.
+//  1. Applying the op takes whole chunks, of up to 256 messages each, out of the queue. Those messages are gone.
 //  2. Later calls of Free release the log entries of those messages, a few chunks at a time.
 //
-// Replicas take step 2 at different times. That changes only which entries have a timestamp of their own, so a message's
-// age may differ between replicas by ageStep.
+// Replicas take step 2 at different times. That is harmless. Neighbouring log entries share a timestamp (see
+// age.go), and step 2 only affects which of them stores it. So a message's age may differ between replicas by
+// ageStep.
 
 const (
-	// bulkChunks is the size of a table from which it is cut. A smaller one is emptied at once.
+	// bulkChunks is the least number of chunks that a table needs for these steps. A smaller table loses its
+	// messages one by one, while the op is applied.
 	bulkChunks = 64
 	// freeChunks is how many chunks one call of Free handles.
 	freeChunks = 32
 )
 
-// cutMessages removes most messages of the ranges, if the queue is long. The caller removes the rest.
+// cutMessages is step 1. If the queue is long, it removes the chunks that lie entirely within the ranges, and keeps
+// them in es.unfreed for step 2. The caller removes the other messages of the ranges.
 func (es *liveEntries) cutMessages(q *queueState, ranges []entry.Range) {
 	cut := q.messages.cut(ranges)
 	bytes := sumOfCut(cut, &q.messages, q.bytes, func(r record) uint64 { return uint64(r.size) })
 	q.bytes -= bytes
 	es.removedBytes += bytes
 	es.unfreed = append(es.unfreed, cut...)
+	// The table bodySizes stores each size plus 1.
 	q.bodyBytes -= sumOfCut(q.bodySizes.cut(ranges), q.bodySizes, q.bodyBytes, func(size uint32) uint64 { return uint64(size - 1) })
 	q.expirations.cut(ranges)
 	q.orderKeys.cut(ranges)
@@ -50,8 +54,9 @@ func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
 	return cut
 }
 
-// sumOfCut returns the sum of a value over the removed chunks. whole is that sum over the table before the removal. If
-// fewer chunks remain than were removed, it is faster to add up those, and to subtract them from whole.
+// sumOfCut adds up of(v) for all values in the chunks that were cut from a table. The argument "rest" is the
+// remaining table, and "whole" is the sum before the cut. If fewer chunks remain than were cut, it is faster to add
+// up the remaining chunks, and to subtract their sum from "whole".
 func sumOfCut[V comparable](cut []*chunk[V], rest *table[V], whole uint64, of func(V) uint64) uint64 {
 	sum := func(chunks []*chunk[V]) (sum uint64) {
 		for _, v := range pairs(chunks) {
@@ -68,16 +73,18 @@ func sumOfCut[V comparable](cut []*chunk[V], rest *table[V], whole uint64, of fu
 // IsFreeing reports whether Free has work.
 func (m *Machine) IsFreeing() bool { return len(m.entries.unfreed)+len(m.entries.freed) > 0 }
 
-// Free does a bounded part of the work that a large purge or deletion has left. It returns entries as Effects.Released does.
+// Free does a bounded part of step 2. It returns the indexes of the log entries that no message needs any more.
 func (m *Machine) Free() (released []uint64) {
 	m.entries.free(min(len(m.entries.unfreed), freeChunks))
 	released, m.entries.freed = m.entries.freed, nil
 	return released
 }
 
-// freeAll must precede a snapshot, in which no entry may count a message that is gone.
+// freeAll completes step 2. It must precede a snapshot, because the snapshot's reference counts of log entries must
+// not include removed messages.
 func (es *liveEntries) freeAll() { es.free(len(es.unfreed)) }
 
+// free does step 2 for the given number of chunks.
 func (es *liveEntries) free(chunks int) {
 	for _, r := range pairs(es.unfreed[:chunks]) {
 		if es.releaseApplied(r.index(), 1) {

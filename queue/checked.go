@@ -10,28 +10,34 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A link derives its sequence numbers from the ids of its source. A source that resumes from a snapshot of its
-// memory gives old ids to new messages, and can't know that. Neither can the link, which may be in the snapshot
-// too. The redelivered flag tells nothing either: a resumed source first delivers to its dead consumers, and a
-// replaced link's first delivery may arrive after its successor's repeat.
+// A link publishes as a producer, and derives each sequence number from the message's id in the source queue. The
+// danger is a source broker that resumes from a snapshot of its memory: it gives old ids to new messages, which
+// this group would drop as duplicates.
 //
-// So a link's publish has a checksum of its message, and the producer's window keeps that checksum. A publish
-// with a known number and another checksum is new. A wrong checksum can only double a message.
+// The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. The
+// redelivered flag doesn't tell new messages from repeats either. A new message may have the flag, because a
+// resumed source first delivers it to consumers that are gone. A duplicate may lack the flag, because a replaced
+// link's first copy may arrive after the copy from the link's successor.
+//
+// So a link's publish carries a checksum of its message, and the producer's window keeps that checksum. A publish
+// with a known number and a different checksum is new. If a repeat has a different checksum by mistake, the message
+// is stored twice, but not lost.
 
 // maxLinkProducers bounds the producers of one link and source, because each takes up to 32 KiB. A link takes a
 // new producer for each ProducerWindow ids, so its last million messages are remembered in 4 MiB. Without this
 // bound, one busy link would fill maxProducerBytes, and push the clients' producers out.
 const maxLinkProducers = 128
 
-// maxLinkScan bounds the producers that limitLink looks at. Any client may use a link's names, and a new name
-// must not cost the group a walk through all producers.
+// maxLinkScan bounds the producers that limitLink looks at. Any client can name its producers as a link does.
+// Without the bound, each new name would make the group walk through all producers.
 const maxLinkScan = 8192
 
 // maxMovedChecksums bounds the bytes of checksums that a queue takes to another group. They travel in one entry.
 const maxMovedChecksums = 8 << 20
 
-// AppendChecked precedes AppendProducerSequence. The publish is then no duplicate of an earlier one that had
-// another checksum. Brokers understand the op from format level 5 on.
+// AppendChecked appends the checksum of a link's message. Call it before AppendProducerSequence. The publish then
+// counts as new if the earlier publish with its number had a different checksum. Brokers understand the op from
+// format level 5 on.
 //
 // REQUIRES: the checksum is not 0, and the sequence number is at most ProducerWindow.
 func AppendChecked(dst []byte, checksum uint32) []byte {
@@ -48,8 +54,8 @@ func (o *Op) readChecked(r *varint.Reader) {
 	o.checksum = checksum
 }
 
-// hasPublish reports whether a publish was enqueued. If either side has no checksum, the number alone
-// decides, so that a retry is recognized across an upgrade. REQUIRES: !below(op.Sequence).
+// hasPublish reports whether a publish was enqueued. If the publish has no checksum, or the window has none for its
+// number, the number alone decides, so that a retry is recognized across an upgrade. REQUIRES: !below(op.Sequence).
 func (w *dedupWindow) hasPublish(op *Op) bool {
 	if !w.has(op.Sequence) {
 		return false
@@ -73,7 +79,8 @@ func (w *dedupWindow) addPublish(op *Op) {
 	w.checksums[op.Sequence-1] = op.checksum
 }
 
-// appendChecksums encodes what precedes a window with checksums. No window begins with 0.
+// appendChecksums encodes a window's checksums, which stand before its other fields. They begin with the marker 0.
+// A window without checksums begins with its highest sequence number, which is never 0.
 func (w *dedupWindow) appendChecksums(out *blockWriter, b []byte) []byte {
 	b = binary.AppendUvarint(append(out.flush(b), 0), uint64(len(w.checksums)))
 	for _, checksum := range w.checksums {
@@ -96,7 +103,8 @@ func (w *dedupWindow) restoreChecksums(in *blockReader) {
 	}
 }
 
-// limitLink forgets the least recently active producers of the newest one's link, beyond maxLinkProducers.
+// limitLink is called after a link has added a producer, which is ps.newest. If that link now has more than
+// maxLinkProducers producers, limitLink forgets the least recently active one.
 func (ps *producers) limitLink() {
 	vhost, link, user := linkOf(ps.newest.key)
 	count := 0
@@ -114,8 +122,9 @@ func (ps *producers) limitLink() {
 	}
 }
 
-// withNewestChecksums drops the least recently active windows with checksums, beyond maxMovedChecksums. Their
-// repeats are stored again. A window without its checksums could lose a message instead.
+// withNewestChecksums limits the checksums that a relocated queue takes along to maxMovedChecksums. It drops the
+// windows of the least recently active producers that have checksums, so their repeated publishes will be stored
+// twice. Dropping only a window's checksums would be worse: a new message with a reused number would be lost.
 func withNewestChecksums(list []formerProducer) []formerProducer {
 	slices.SortStableFunc(list, func(a, b formerProducer) int { return cmp.Compare(a.idle, b.idle) })
 	kept := list[:0]

@@ -10,6 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file takes a snapshot of the machine, and writes it as a checkpoint. doc.go has the layout and its versions,
+// and restore.go reads it. An "image" is the unchanging copy of one part of the state in a snapshot.
+
 const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
@@ -55,7 +58,7 @@ type producerImage struct {
 	hasUser bool
 	seen    int64
 	window  dedupWindow
-	later   []epochWindow
+	later   []epochWindow // the windows for relocated queues and for single queues: see producer_epochs.go
 }
 
 // tableImage is a snapshot of a table of times, body sizes or dead-lettering records.
@@ -74,7 +77,8 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 // Snapshot returns the machine's current state. It costs O(queues + sessions + producers + streams +
 // messages/256): 1,000,000 messages take less than 0.1 ms. The snapshot shares the messages with the
 // machine. The machine copies a chunk of up to 256 messages when it next changes that chunk, and does
-// the same for a producer's deduplication window. It first finishes the work of Free.
+// the same for a producer's deduplication window. Snapshot first releases all log entries that a large purge has
+// left for Machine.Free.
 func (m *Machine) Snapshot() *Snapshot {
 	m.entries.freeAll()
 	s := &Snapshot{
@@ -253,7 +257,9 @@ func (t *tableImage[V]) append(out *blockWriter, b []byte, value func([]byte, V)
 
 // snapshot returns the producers in the order of their last publishes.
 func (ps *producers) snapshot() []producerImage {
-	ps.epoch++
+	// The images share the producers' windows. Raising this count makes each producer copy its windows before it
+	// changes them.
+	ps.snapshots++
 	images := make([]producerImage, 0, len(ps.byKey))
 	for p := ps.oldest; p != nil; p = p.next {
 		images = append(images, producerImage{p.key, p.hasUser, p.seen, p.window, p.later})
@@ -263,6 +269,7 @@ func (ps *producers) snapshot() []producerImage {
 
 func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte {
 	b = append(out.flush(b), p.key...)
+	// From version 7 on, a producer without a user is written with an empty user.
 	if version > 6 && !p.hasUser {
 		b = append(b, 0)
 	}

@@ -15,7 +15,7 @@ const (
 	sectionDelayed
 	sectionRetries
 	sectionDeduplication
-	sectionGroups
+	sectionOrderKeys
 	sectionTracked
 	sectionStream
 	sectionStreamEpochs
@@ -47,6 +47,7 @@ func (q *queueState) snapshotSections() (sections []section) {
 			sections = append(sections, epochs)
 		}
 	}
+	// The fence is the queue's state in its latest relocation: see handover.go.
 	if q.fence.epoch != 0 {
 		sections = append(sections, q.fence)
 	}
@@ -77,6 +78,7 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 		previous = tag
 		switch tag {
 		case endOfSections:
+			// The time at which a stream's segments expire depends on two of the sections, so it is computed last.
 			m.streams.restoreTrimDue(q)
 			return
 		case sectionDelayed:
@@ -85,7 +87,7 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.retrier.restore(in, q)
 		case sectionDeduplication:
 			m.keys.restore(in, q)
-		case sectionGroups:
+		case sectionOrderKeys:
 			q.restoreOrderKeys(in)
 		case sectionTracked:
 			q.received[publishers].restore(in)

@@ -25,9 +25,11 @@ type chunk[V comparable] struct {
 	epoch uint64 // the table's epoch when the chunk was created; chunks of older epochs are shared with a snapshot
 }
 
-func (c *chunk[V]) full() bool            { return len(c.keys) == cap(c.keys) }
-func (c *chunk[V]) key(slot int) uint64   { return c.base + uint64(c.keys[slot]) }
-func (c *chunk[V]) end() uint64           { return c.key(len(c.keys) - 1) }
+func (c *chunk[V]) full() bool          { return len(c.keys) == cap(c.keys) }
+func (c *chunk[V]) key(slot int) uint64 { return c.base + uint64(c.keys[slot]) }
+func (c *chunk[V]) end() uint64         { return c.key(len(c.keys) - 1) }
+
+// holds reports whether a key fits into the chunk as a 32-bit offset from base. The key need not be present.
 func (c *chunk[V]) holds(key uint64) bool { return key >= c.base && key-c.base <= math.MaxUint32 }
 
 // push appends a key above all others. REQUIRES: !full() and holds(key).

@@ -12,7 +12,7 @@ type Browsed struct {
 	Message
 	Redelivered bool
 	Unacked     bool  // a channel holds the message
-	EnqueuedAt  int64 // see liveEntries.readySince
+	EnqueuedAt  int64 // when the message was enqueued, or when its delay ended, in Unix nanoseconds
 	Due         int64 // set by Machine.BrowseDelayed: when the delay or the pause ends, in Unix nanoseconds
 	Annotations entry.Annotations
 }
@@ -26,6 +26,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		return
 	}
 	dq.state.messages.each(uint64(from), func(id uint64, r record) bool {
+		// Only a message that is not ready has an owner. An owner from firstSlot on is a consumer.
 		owner, owned := dq.owners.get(id)
 		if (owned && (isSettling(owner) || owner == pausing)) || r.deliveries() == droppedCount {
 			return true
@@ -60,6 +61,8 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 			return true
 		})
 	}
+	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
+	// sooner.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -73,6 +76,8 @@ func (d *Dispatcher) Unclaim(q entry.QueueID, ranges []entry.Range) {
 	if dq == nil {
 		return
 	}
+	// The log knows nothing of a claim, so the messages pass from "settling" through "requeuing" to "ready" without
+	// an op.
 	dq.requeueSettling(ranges)
 	d.makeReady(dq, ranges)
 	d.remover.checkLength(dq)

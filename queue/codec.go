@@ -9,6 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file lists the kinds of op, and encodes batches and the basic ops. doc.go has their layouts, and decode.go
+// reads them.
+
 // batchVersion is the first byte of every batch.
 const batchVersion = 1
 
@@ -89,7 +92,8 @@ const (
 	Sweep Kind = 37
 	// EndDelays cancels or releases delayed and paused messages for an operator. See delay_end.go.
 	EndDelays Kind = 38
-	// Dated is a Delayed that keeps the order of a stamp across relocations and restores. See Delay.Dated.
+	// Dated is like Delayed. It also keeps messages with the same requested due time in order when their queue is
+	// relocated or restored. See Delay.Dated.
 	Dated Kind = 39
 	// Tracked precedes a producer's op, and makes each target queue record the publish. See tracked.go.
 	Tracked Kind = 40
@@ -100,19 +104,19 @@ const (
 	Trim        Kind = 43
 	// RestoreStream gives a stream a part of a backup. See stream_backup.go.
 	RestoreStream Kind = 44
-	// ClaimProducer gives a stream's producer its name, and AppendClaimed is an Append that needs the claim.
-	// BeginTurn starts a single active consumer, and StoreInTurn is a StoreOffset that names a turn. See
-	// stream_epochs.go.
+	// ClaimProducer reserves a producer's name in a stream for one client. AppendClaimed is an Append that is
+	// refused if another client has claimed the name since. BeginTurn starts a single active consumer, and
+	// StoreInTurn is a StoreOffset that names a turn. See stream_epochs.go.
 	ClaimProducer Kind = 45
 	AppendClaimed Kind = 46
 	BeginTurn     Kind = 47
 	StoreInTurn   Kind = 48
 	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
 	WallClock Kind = 49
-	// DeleteOwn removes a queue unless others have published to it. See delete_own.go.
+	// DeleteOwn removes a queue unless someone other than its creator has published to it. See delete_own.go.
 	DeleteOwn Kind = 50
-	// Seal, Unseal, TakeOver, InEpoch and Vacate are the steps of a relocation that name the epoch of its
-	// hold. See handover.go.
+	// Seal, Unseal, TakeOver, InEpoch and Vacate are the steps of a relocation. Each names the relocation's epoch,
+	// a growing number by which a group recognizes late steps. See handover.go.
 	Seal     Kind = 51
 	Unseal   Kind = 52
 	TakeOver Kind = 53
@@ -131,7 +135,8 @@ const (
 	SettleRelocated Kind = 61
 	// NoteConsumer records that an auto-delete queue has had a consumer. See auto_delete.go.
 	NoteConsumer Kind = 62
-	// ForEachQueue precedes a producer's op, and limits its record to the publish's queues. See producer_queues.go.
+	// ForEachQueue precedes a producer's op, and makes the group remember the sequence number only for the queues
+	// that the publish names. See producer_queues.go.
 	ForEachQueue Kind = 63
 	// SettleIfStored is a Settle that counts only if the publishes before it have succeeded. See dependent_acks.go.
 	SettleIfStored Kind = 64

@@ -7,6 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
+// This file has the dispatcher's records of consumers, channels and queues. They exist only on the leader.
+
 // ChannelID identifies a channel of a connection. Unacked messages belong to a channel.
 type ChannelID uint64
 
@@ -20,16 +22,16 @@ type Consumer struct {
 	Queue        entry.QueueID
 	NoAck        bool
 	Exclusive    bool
-	OfLink       bool   // the channel is a link's: when it ends, its messages return as Released
+	OfLink       bool   // a link's consumer: when its channel ends, the requeue raises no delivery count
 	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
-	MaxUnwritten uint32 // limit on deliveries that wait for Dispatcher.Credit, or 0 for none
+	MaxUnwritten uint32 // limit on deliveries that are not yet written to the client, or 0 for none
 	Priority     int32  // consumers with a higher priority are served first
-	Precedence   uint64 // the value that Dispatcher.Precedence returned on an earlier leader; 0 for a new consumer
+	Precedence   uint64 // its rank among single active consumers under an earlier leader (see single.go), or 0
 	// NeedsDurable is set if the consumer must not get a message before its fsync. The dispatcher ignores
 	// the field, and brokers don't send it to each other, because a cluster delivers only durable messages.
 	NeedsDurable bool
-	// Pulls is set if the consumer begins without credit, as if MaxUnwritten deliveries were unwritten. Only its
-	// own broker's gateway reads the field.
+	// Pulls is set if the consumer gets nothing until its client asks for messages. It begins as if MaxUnwritten
+	// deliveries were unwritten. Only its own broker's gateway reads the field.
 	Pulls bool
 }
 
@@ -150,10 +152,10 @@ func (c *consumer) leaveList() {
 
 // dispatchQueue is a queue as the dispatcher sees it.
 //
-// Invariants: the two tables below hold disjoint sets of the queue's messages. Each priority level
-// has a cursor, which is a message id. Requeued messages are below their level's cursor, and every
-// message below the cursor is in one of the two tables. So a message is ready if it is requeued, or
-// if it is at or above the cursor and has no owner.
+// Invariants: the tables "owners" and "requeued" hold disjoint sets of the queue's messages. Each priority level
+// has a cursor, which is a message id. Requeued messages are below their level's cursor, and every message below
+// the cursor is in one of the two tables. So a message is ready if it is requeued, or if it is at or above the
+// cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
 	owners   table[uint32]   // for each message that is not ready, its owner: a consumer's slot, or one of the constants below
@@ -168,7 +170,7 @@ type dispatchQueue struct {
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
 	exclusive    bool        // the queue has an exclusive consumer
-	bridges      int         // the number of consumers with BridgePriority
+	bridges      int         // the number of consumers that belong to a migration: see BridgePriority
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 
@@ -190,9 +192,9 @@ type dispatchQueue struct {
 
 	paused uint64 // the number of messages with the owner "pausing"
 
-	// For the limit on pending messages and keys: see pending_limit.go.
+	// For the limit on the memory of paused messages and held keys: see pending_limit.go.
 	pendingBytes        int64 // the queue's part of pendingUse.bytes
-	atLimit, wasAtLimit bool
+	atLimit, wasAtLimit bool  // the queue waits at that limit now; it has done so at least once
 
 	removable    [causeCount][]entry.Range // messages that the next call of Removable reports; they are marked as settling
 	hasRemovable bool                      // the queue is listed in remover.removable
@@ -232,6 +234,7 @@ func (dq *dispatchQueue) nextConsumer() *consumer {
 
 // peek returns the next ready message.
 func (dq *dispatchQueue) peek() (id uint64, r record, ok bool) {
+	// A quorum queue with priorities doesn't deliver in the order of its ids: see quorum_priority.go.
 	if dq.permuted() {
 		return dq.peekPermuted()
 	}

@@ -9,7 +9,7 @@ import (
 // keeps the index and the time of the last one.
 type currentEntry struct {
 	index uint64
-	now   int64 // see Machine.Now
+	now   int64 // the leader's time from the batch, in Unix nanoseconds; it never decreases
 	batch Batch
 }
 
@@ -30,7 +30,9 @@ func (e *currentEntry) bodySizeOf(op *Op) uint32 {
 	return bodySize(e.contentOf(op))
 }
 
-// orderKeyOf returns the hash of the key that an enqueue's message has in a queue.
+// orderKeyOf returns the hash of the key by which q orders an enqueue's message. The key is the value of the header
+// that Settings.GroupHeader names. The result is noKey if the queue is not ordered by key, or the message has no
+// key.
 func (e *currentEntry) orderKeyOf(q *queueState, op *Op) uint64 {
 	if q.settings.GroupHeader == "" {
 		return noKey
@@ -38,7 +40,8 @@ func (e *currentEntry) orderKeyOf(q *queueState, op *Op) uint64 {
 	return hashOrderKey(e.contentOf(op), q.settings.GroupHeader)
 }
 
-// touch adds a queue to fx.Touched, once per entry.
+// touch records that the entry has changed a queue, so that the dispatcher looks at the queue again. It adds the
+// queue to fx.Touched, once per entry.
 func (e *currentEntry) touch(q *queueState, fx *Effects) {
 	if q.touched != e.index {
 		q.touched = e.index
@@ -46,7 +49,8 @@ func (e *currentEntry) touch(q *queueState, fx *Effects) {
 	}
 }
 
-// noteExpiring adds a queue to fx.Expiring, once per entry.
+// noteExpiring records that a queue has got a message that expires. It adds the queue to fx.Expiring, once per
+// entry.
 func (e *currentEntry) noteExpiring(q *queueState, fx *Effects) {
 	if q.lastExpiring != e.index {
 		q.lastExpiring = e.index

@@ -2,6 +2,9 @@ package queue
 
 import "encoding/binary"
 
+// This file enqueues dead letters in their target queues. A source may send a dead letter several times, so each
+// target records which deaths it has received. "Dead letters" in doc.go explains the rules.
+
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
 // target queue accepts the dead letter once, however often it is retried. The argument "settled" is
 // the sequence number up to which all dead messages have left the source queue. Brokers understand
@@ -14,19 +17,22 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 
 // enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
 // queue refuses the dead letter permanently, but the other queues still accept it. The op has a result
-// only if no queue has the dead letter. That result only serves the counts, so the session doesn't remember it.
+// only if no queue has the dead letter. That result is only used for statistics, so the session doesn't remember it
+// for a repeated submission.
 func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
+		// receive records the death, and returns false if the queue had received it before.
 		case !m.receipts.receive(q, deadLetters, op.Death, op.settled):
 			taken = true
 		case !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)):
 			taken = true
 			m.putDeadLetter(q, op, fx)
 		default:
+			// A full queue with reject-publish-dlx still takes the message, in order to dead-letter it in turn.
 			taken, failure = m.overflow(q, op, fx) || taken, Full
 		}
 	}
@@ -44,7 +50,8 @@ func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
 }
 
 // enqueueKeptLetter puts a dead letter into each target queue that has room for it, and has not received it
-// yet. The session remembers a refusal, because the source would take a lost result for a success.
+// yet. The session remembers a refusal, and reports it again if the submission is repeated. Otherwise the
+// repetition would have no result, which the source would take for a success.
 func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 	failure := OK
 	for i := range op.Queues() {
@@ -52,6 +59,8 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 		switch {
 		case q == nil:
 			failure = NoQueue
+		// The source repeats the op until all targets have the dead letter, so keep this queue's record from
+		// expiring.
 		case q.received[deadLetters].has(op.Death):
 			q.received[deadLetters].prolong(op.Death.Stream, m.current.now) // Another target may stay full for days.
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
@@ -70,6 +79,7 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 // putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.
 func (m *Machine) putDeadLetter(q *queueState, op *Op, fx *Effects) {
 	m.put(q, op, 0, fx)
+	// forgotten is the time of the latest death whose record the queue has dropped.
 	if forgotten := q.received[deadLetters].forgotten; forgotten != 0 && op.Death.At <= forgotten {
 		l := q.levelForOp(op)
 		l.RedeliverTo = max(l.RedeliverTo, l.Last)

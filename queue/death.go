@@ -46,6 +46,7 @@ func (q *queueState) die(op *Op, now int64) {
 	next := loggedDeath{op.Death, op.Cause}
 	next.At = now
 	for _, r := range op.Ranges {
+		// A dead message's deduplication key must not keep new messages out.
 		q.freeKeys(r)
 		q.messages.each(uint64(r.First), func(id uint64, _ record) bool {
 			if id > uint64(r.Last) {

@@ -21,6 +21,11 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 // Op is one decoded op. Only the fields that belong to the op's kind are meaningful; each field's
 // comment lists the kinds that use it. Slices alias the payload or the decoder's buffer until the
 // next op is read.
+//
+// The field Number has several meanings. In Adopt, Depart, Abandon, Carried and Remember, it tells the queue from
+// earlier queues with the same id: see queueState.number. In the ops of handover.go, it is the relocation's epoch.
+// In StoreOffset, StoreInTurn, RestoreStream and CutStream, it is an offset in a stream. In ClaimProducer and
+// AppendClaimed, it identifies the client that claims a producer's name. In DeleteOwn, it is a count of messages.
 type Op struct {
 	Kind     Kind
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
@@ -41,7 +46,7 @@ type Op struct {
 	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
-	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number; the ops of handover.go: an epoch; StoreOffset, StoreInTurn, RestoreStream, CutStream: an offset; ClaimProducer, AppendClaimed: the claim
+	Number   uint64          // its meaning depends on the kind: see above
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
@@ -86,7 +91,7 @@ func (o *Op) QueueAt(i int) entry.QueueID {
 // has none.
 func (o *Op) Producer() (vhost, producer, user []byte) { return splitProducer(o.producer) }
 
-// Settings decodes the settings of a Create.
+// Settings decodes the settings of a Create, an Adopt, a TakeOver or a Configure.
 func (o *Op) Settings() (Settings, error) { return parseSettings(o.settings) }
 
 // Batch decodes a payload. Call NextSubmission, then NextOp until it returns false, and repeat.
@@ -165,6 +170,8 @@ func (b *Batch) NextSubmission() bool {
 	}
 	b.Session, b.Seq = entry.SessionID(r.Uint64()), r.Uvarint()
 	size := len(r.Bytes())
+	// Start at the payload's first byte and skip to the ops, so that the reader's offsets are offsets in the
+	// payload.
 	b.ops = varint.NewReader(b.payload[:r.Offset()])
 	b.ops.Take(uint64(r.Offset() - size))
 	return !r.Failed()
@@ -300,6 +307,7 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.settings = r.Take(r.AtMost(maxSettings))
 	case Adopt, TakeOver:
 		op.settings, op.arrival = r.Take(r.AtMost(maxSettings)), r.Bytes()
+		// An encoded arrival begins with its number.
 		if len(op.arrival) >= 8 {
 			op.Number = binary.LittleEndian.Uint64(op.arrival)
 		}
@@ -350,6 +358,7 @@ func (b *Batch) readQueueOp(op *Op) {
 func (b *Batch) readRanges() []entry.Range {
 	r := &b.ops
 	b.ranges = b.ranges[:0]
+	// Count checks the number against the unread bytes. A range takes at least 2.
 	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
 		first := r.Uvarint()
 		last := first + r.AtMost(math.MaxUint64-first)

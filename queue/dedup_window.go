@@ -18,7 +18,7 @@ const maxSequence = 1<<63 - 1
 type dedupWindow struct {
 	highest, first uint64 // the highest and the lowest sequence recorded; 0 while the window is empty
 	words          []uint64
-	checksums      []uint32 // of a link's publishes, from sequence 1 on; 0 for none. See checked.go
+	checksums      []uint32 // element i is the checksum of a link's publish with sequence i+1, or 0: see checked.go
 }
 
 // size returns the bytes of the window's slices.
@@ -66,6 +66,8 @@ func (w *dedupWindow) add(seq uint64) {
 // raise sets w.highest to seq, and drops the words below the window.
 func (w *dedupWindow) raise(seq uint64) {
 	base := w.base()
+	// lowest becomes the sequence of the bitmap's new first bit. x&^63 rounds x down to the first sequence of its
+	// word.
 	lowest := base
 	if seq >= ProducerWindow {
 		lowest = max(base, (seq+1-ProducerWindow)&^63)
@@ -94,7 +96,8 @@ func (w *dedupWindow) lower(seq uint64) {
 	w.first = seq
 }
 
-// trim drops leading words whose bits are implied by w.first.
+// trim drops each leading word in which all sequences from w.first on were enqueued. The method "has" gives the
+// same answers without those words.
 func (w *dedupWindow) trim() {
 	n, base := 0, w.base()
 	for n < len(w.words) && w.words[n] == ^uint64(0)<<(max(w.first, base)-base) {
@@ -125,8 +128,10 @@ func (w *dedupWindow) valid() bool {
 	}
 	base := w.base()
 	if n == 0 {
+		// trim drops the last word only if that word is filled up to its last bit.
 		return w.highest%64 == 63 && w.first < base
 	}
+	// w.highest must be the highest bit that is set.
 	if w.words[n-1]>>(w.highest%64) != 1 {
 		return false
 	}

@@ -124,6 +124,8 @@ func (o *Op) keyOf(headers amqp.RawTable, header string) (key KeyHash, ok bool) 
 		return key, false
 	}
 	c := &o.deduplication
+	// The same address means the same header of the same message, which was just hashed, for example for another
+	// queue.
 	if len(c.value) == 0 || &c.value[0] != &f.Bytes[0] {
 		c.value, c.hash = f.Bytes, hashKey(f)
 	}
@@ -141,6 +143,7 @@ func hashKey(f amqp.RawField) KeyHash {
 		kind = 'S'
 	}
 	sum := sha256.Sum256(value)
+	// Equal bytes of different AMQP types are different keys. 'l' stands for all integers, and 'S' for all texts.
 	sum[0] ^= kind
 	return KeyHash(sum[:len(KeyHash{})])
 }
@@ -223,7 +226,8 @@ func (dd *deduplicator) isHeld(q *queueState, key KeyHash) bool {
 	if h.count != 1 {
 		return h.count > 0
 	}
-	// The time of the current entry is not recorded yet.
+	// With exactly one holder, h.ids is that message's id. A message of the current entry counts as unexpired,
+	// because the entry's time, from which its expiry is computed, is not recorded yet.
 	if r, ok := q.messages.get(h.ids); ok && r.index() < dd.current.index && dd.entries.expiry(q, h.ids, r) <= dd.current.now {
 		q.keys.release(h.ids, h.ids)
 		return false
@@ -247,13 +251,15 @@ func (dd *deduplicator) remember(q *queueState, op *Op, fx *Effects) {
 		}
 		if ttl, remembered := keyTTL(dd.current.headersOf(op), d.TTL); remembered {
 			dd.keysOf(q).remember(exchange, d.Size, key, ttl, dd.current.now)
-			dd.current.touch(q, fx) // A delayed message has not touched the queue.
+			// The leader plans the sweep of expired keys only for queues in fx.Touched.
+			dd.current.touch(q, fx) // Enqueuing a delayed message does not list the queue there.
 		}
 	})
 }
 
-// hold records the key of a message that enters a queue. Every message counts, also one that is
-// exempt from the check. REQUIRES: the queue's Deduplication.whileQueued is true.
+// hold records the key of a message that enters a queue. It does so even for a moved message or a former dead
+// letter, which eachKey exempts from the check for duplicates. REQUIRES: the queue's Deduplication.whileQueued is
+// true.
 func (dd *deduplicator) hold(q *queueState, id uint64, op *Op) {
 	if key, ok := op.keyOf(dd.current.headersOf(op), q.settings.Deduplication.Header); ok {
 		dd.keysOf(q).hold(id, key)

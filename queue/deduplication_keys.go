@@ -5,18 +5,23 @@ import (
 	"time"
 )
 
-// maxWindows bounds the windows of one queue. The group never learns that an exchange was deleted,
-// so the least recently used window has to make room.
+// This file stores the keys by which a queue recognizes duplicate publishes: see "Deduplication by a header" in
+// doc.go. A key is either held by a message for as long as that message is in the queue, or kept in a window, which
+// is a list of the latest keys.
+
+// maxWindows bounds the windows of one queue. The group never learns that an exchange was deleted, so unused
+// windows would pile up. At the bound, the least recently used window is dropped.
 const maxWindows = 256
 
-// knownKeys holds the deduplication keys of one queue. A key costs 85 to 105 bytes. The tables are
-// the state, because snapshots can share them. The maps are derived from the tables.
+// knownKeys holds the deduplication keys of one queue. A key costs 85 to 105 bytes. Snapshots contain only the
+// fields of type table, which they can share without copying. The maps are indexes that are derived from those
+// tables.
 type knownKeys struct {
 	// held maps the ids of messages to their keys, and holders maps the keys to their messages. Both
 	// are empty unless Deduplication.whileQueued is true.
 	held    table[KeyHash]
 	holders map[KeyHash]keyHolders
-	peak    int // of holders: see deleteAndShrink
+	peak    int // the highest length that the map "holders" has had: see deleteAndShrink
 
 	windows  []*keyWindow // the least recently used first. Invariant: none is empty
 	windowed int          // the number of keys in all windows. Invariant: <= MaxKeys
@@ -24,7 +29,7 @@ type knownKeys struct {
 }
 
 // keyHolders describes the queued messages that have one key. There are several only if some of them
-// were exempt from the check.
+// were not checked for duplicates, such as moved messages and dead letters.
 type keyHolders struct {
 	count int
 	ids   uint64 // the XOR of the messages' ids, which is the message's id if count is 1
@@ -35,7 +40,7 @@ type keyWindow struct {
 	exchange string           // "" for the queue's own window
 	keys     table[windowKey] // numbered in the order of their arrival
 	numbers  map[KeyHash]uint64
-	peak     int // see deleteAndShrink
+	peak     int // the highest length that the map "numbers" has had: see deleteAndShrink
 }
 
 // windowKey is a key in a window. An expired key stays until a later key or a sweep drops it.
@@ -135,7 +140,7 @@ func (k *knownKeys) remember(exchange string, size uint32, key KeyHash, ttl time
 	for w.keys.live > int(size) {
 		k.dropOldest(w)
 	}
-	for range 2 { // Two for each new key, so that a window shrinks when publishes slow down.
+	for range 2 { // Drop up to two expired keys for each new key, so that a window shrinks when publishes slow down.
 		if w.oldestExpiry() <= now && w.keys.live > 1 {
 			k.dropOldest(w)
 		}

@@ -8,16 +8,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A new key makes its window drop two expired keys. That frees nothing while no publishes come, for
-// example during a memory alarm. So the leader proposes Sweep ops, from format level 4 on.
+// This file frees expired deduplication keys. Usually publishes do that: each new key makes its window drop up to
+// two expired keys. That frees nothing while no publishes come, for example during a memory alarm. So the leader
+// proposes Sweep ops, from format level 4 on.
 //
-// A replica can't free expired keys by itself. They count towards MaxKeys, so replicas would disagree on
-// which other keys to forget, and then on which publishes to enqueue.
+// A replica can't free expired keys by itself. Expired keys count towards MaxKeys, the limit at which a queue
+// forgets unexpired keys too. If replicas freed keys at different times, they would forget different keys at that
+// limit, and then disagree on which publishes are duplicates.
 
 const (
 	// maxSweepKeys bounds the keys that the sweeps of one entry drop, which takes about a millisecond.
 	maxSweepKeys = 4096
-	// sweepDelay is how long publishes get to drop an expired key.
+	// sweepDelay is the least time from a key's expiry to its sweep. If a publish drops the key meanwhile, no op is
+	// needed.
 	sweepDelay = int64(time.Second)
 )
 
@@ -27,8 +30,9 @@ func appendSweep(dst []byte, q entry.QueueID, limit int, ttl time.Duration) []by
 	return binary.AppendUvarint(binary.AppendUvarint(appendOp(dst, Sweep, q), uint64(limit)), milliseconds(ttl))
 }
 
-// AppendShortenKeys follows a Configure op. If the next settings add or lower the TTL of deduplication
-// keys, it appends an op that applies this TTL to the known keys. The op requires format level 4.
+// AppendShortenKeys is called after AppendConfigure, with the queue's old and new deduplication. If the new one
+// adds or lowers the TTL of keys, it appends an op that applies this TTL to the known keys. The op requires format
+// level 4.
 func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) []byte {
 	if next.TTL == 0 || (before.TTL != 0 && before.TTL <= next.TTL) {
 		return dst
@@ -36,14 +40,14 @@ func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) 
 	return appendSweep(dst, q, 0, next.TTL)
 }
 
-// sweep applies the op Sweep. Shortening takes O(keys) time.
+// sweep applies the op Sweep: see appendSweep. With a TTL other than 0, it takes O(keys) time.
 func (k *knownKeys) sweep(limit int, ttl time.Duration, now int64) {
 	if w, latest := k.window(""), deadline(now, ttl); w != nil && ttl > 0 {
 		for number, key, ok := w.keys.next(0); ok; number, key, ok = w.keys.next(number + 1) {
 			w.keys.put(number, windowKey{key.hash, min(key.until, latest)})
 		}
 	}
-	for i := len(k.windows) - 1; i >= 0; i-- { // A window leaves the list with its last key.
+	for i := len(k.windows) - 1; i >= 0; i-- { // Go backwards, because dropOldest removes an emptied window.
 		for w := k.windows[i]; limit > 0 && w.oldestExpiry() <= now; limit-- {
 			k.dropOldest(w)
 		}
@@ -58,7 +62,8 @@ func (w *keyWindow) oldestExpiry() int64 {
 	return never
 }
 
-// SweepIf makes the dispatcher plan sweeps whenever the function reports format level 4 or higher.
+// SweepIf sets the function that says whether the dispatcher may plan sweeps. That function must return true only
+// from format level 4 on. Without this call, there are no sweeps.
 func (d *Dispatcher) SweepIf(allowed func() bool) { d.timers.maySweep = allowed }
 
 // nextSweep returns the time of the next sweep, or the time "never".
@@ -78,12 +83,12 @@ func (dp *duePlanner) scheduleSweep(id entry.QueueID) {
 		}
 	}
 	if at < never-2*sweepDelay {
-		at = (at/sweepDelay + 2) * sweepDelay // Whole seconds let many queues share an entry.
+		at = (at/sweepDelay + 2) * sweepDelay // Round up, so that the sweeps of many queues share an entry.
 	}
 	dp.sweeps.set(id, at)
 }
 
-// keysApplied updates the timers after an entry. Each change of a window touches its queue.
+// keysApplied updates the timers after an entry. fx.Touched includes every queue whose windows have changed.
 func (dp *duePlanner) keysApplied(fx *Effects) {
 	if !dp.keys.inUse() {
 		return

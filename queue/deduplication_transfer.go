@@ -9,6 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file copies a queue's deduplication keys: first to and from checkpoints, and then, as SeenKeys, to backups
+// and to the next group of a relocated queue. "Deduplication by a header" in doc.go has the layouts.
+
 // keysImage is a snapshot of a queue's deduplication keys.
 type keysImage struct {
 	held    tableImage[KeyHash]
@@ -24,7 +27,7 @@ type windowImage struct {
 // hasKeys reports whether the queue knows any deduplication key.
 func (q *queueState) hasKeys() bool { return q.keys != nil && q.keys.held.live+q.keys.windowed > 0 }
 
-// snapshotKeys REQUIRES: q.hasKeys().
+// snapshotKeys returns a snapshot of the queue's keys. REQUIRES: q.hasKeys().
 func (q *queueState) snapshotKeys() *keysImage {
 	image := &keysImage{held: imageOf(&q.keys.held)}
 	for _, w := range q.keys.windows {
@@ -89,7 +92,7 @@ func readKeyHash(r *varint.Reader) (key KeyHash) {
 }
 
 // SeenKeys is a part of one window of a queue, on its way to a backup or to another group. The keys
-// of queued messages need no such way, because each message brings its own key.
+// of queued messages are not copied like this, because the receiving queue reads them from the messages' headers.
 type SeenKeys struct {
 	Queue    entry.QueueID
 	Exchange string    // "" for the queue's own window
@@ -142,15 +145,16 @@ func (s *SeenKeys) Age(d time.Duration) {
 	s.Keys = kept
 }
 
-// AppendRemember appends an op that adds keys to a window of a queue. If the number is not 0, it
-// identifies the queue as in AppendAbandon. Brokers understand the op from format level 3 on.
+// AppendRemember appends an op that adds keys to a window of a queue. If the number is not 0, the op applies only
+// to the queue that was adopted with that number, and not to another queue with the same id. Brokers understand the
+// op from format level 3 on.
 func AppendRemember(dst []byte, s *SeenKeys, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(s.Append(append(dst, byte(Remember))), number)
 }
 
 // applyRemember applies the op Remember.
 func (dd *deduplicator) applyRemember(q *queueState, op *Op) {
-	size := uint32(MaxKeys) // The next publish through the exchange brings the real size.
+	size := uint32(MaxKeys) // The size of an exchange's window is unknown until the next publish through it.
 	if op.seen.Exchange == "" {
 		size = q.settings.Deduplication.Size
 	}

@@ -30,13 +30,14 @@ const maxDue, maxDueLimit = 256, 4096
 type Delay struct {
 	// For counts from the time of the batch. It is rounded up to whole milliseconds.
 	For time.Duration
-	// Stamp is 0, or the due time in milliseconds on the clock from which the sender computed For.
-	// Messages need different times to reach the log, so one due time yields slightly different
-	// delays. Messages with the same stamp become ready in their order nevertheless.
+	// Stamp is 0, or the due time that the sender asked for, in milliseconds on the sender's clock. The sender
+	// computes For from it. Ops take varying times to reach the log, so For alone could reorder messages that ask
+	// for the same time. The machine makes messages with equal stamps ready in the order of their publishes.
 	Stamp uint64
 	// At is 0, or the due time in milliseconds on the group's clock, which overrides For.
 	At int64
-	// Dated keeps the order of a stamp across relocations and restores. It needs format level 4.
+	// Dated selects the op Dated, with which messages with equal stamps keep their order even if their queue is
+	// relocated or restored. It needs format level 4.
 	Dated bool
 }
 
@@ -56,8 +57,9 @@ func AppendDelay(dst []byte, d Delay) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(append(dst, byte(Delayed)), delay), d.Stamp)
 }
 
-// RenewDelays shortens, in place, each delay with a stamp to the time that is left until the stamp. Without
-// this step, an op that has waited would be late, and so would all later messages with its stamp.
+// RenewDelays is called before encoded ops are sent, because they may have waited, for example for an election. In
+// each op with a Delay.Stamp, it shortens Delay.For, in place, to the time that is left until the stamp. Otherwise
+// the message would be late by the time of the wait, and so would all later messages with the same stamp.
 func RenewDelays(ops []byte, now time.Time) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); op.Delay.For = 0 {
@@ -99,6 +101,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	before := d.nextDue()
 	due := dl.dueOf(q, op)
 	rank := q.rankOf(uint64(q.levelForOp(op).Last))
+	// The lifetime and the body's size are stored plus 1, so that 0 means none.
 	details := delayDetails{orderKey: dl.current.orderKeyOf(q, op)}
 	if op.Kind == EnqueueExpiring {
 		details.lifetime = milliseconds(op.Lifetime) + 1
@@ -106,6 +109,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	if q.settings.LimitsBytes {
 		details.bodySize = dl.current.bodySizeOf(op) + 1
 	}
+	// The record packs the entry's index with the delivery count, and the due time with the priority's rank.
 	d.add(d.last+1, delayedRecord{record{dl.current.index<<16 | deliveries, op.Offset, op.Size}, due<<8 | int64(rank)}, details)
 	if q.settings.Deduplication.whileQueued() {
 		dl.keys.hold(q, d.last, op)
@@ -117,7 +121,8 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	}
 }
 
-// dueOf returns the due time of a new delayed message in milliseconds, and notes it under its stamp.
+// dueOf returns the due time of a new delayed message in milliseconds, and records that time for the message's
+// stamp, so that no later publish with the same stamp is due earlier.
 func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 	due := min((max(dl.current.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
 	if op.Delay.At > 0 {
@@ -132,8 +137,9 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 		stamps.put(op.Delay.Stamp, max(due, earlier))
 		return max(due, earlier)
 	}
-	// New publishes can arrive before older messages of the former group. So the first message fixes the
-	// stamp's time, and the relocated messages are due one millisecond before the new ones.
+	// The queue is being relocated to this group, and new publishes can arrive before the older messages of the
+	// former group. So the first message with a stamp fixes that stamp's due time. Relocated messages (op.Former >
+	// 0) are due one millisecond before that time, so that they stay ahead of the new publishes.
 	var lead int64
 	if op.Former > 0 {
 		lead = 1
@@ -145,8 +151,8 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 	return max(earlier-lead, 1)
 }
 
-// applyDue applies the op Due. A queue that has departed keeps its messages delayed, because its
-// next group may have a copy of them already.
+// applyDue applies the op Due. A queue that is leaving this group (see AppendDepart) keeps its messages delayed,
+// because its next group may have a copy of them already.
 func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	fx.DueChanged = append(fx.DueChanged, q.id)
 	if !q.mayBecomeDue() {
@@ -226,18 +232,18 @@ func (m *Machine) UsesDelays() bool { return m.delays.inUse() }
 
 func (dl *delayer) inUse() bool { return dl.pools != nil }
 
-// crowdedOffset is the offset in an entry from which a message has many bytes of others before it.
+// crowdedOffset defines a crowded entry: one with a delayed message that starts at least this many bytes into it.
 const crowdedOffset = 16 << 10
 
-// noteCrowded lists the entry of a delayed message if that entry holds many other messages.
+// noteCrowded takes the log position of a delayed message, and lists its entry if the entry is crowded.
 func (dl *delayer) noteCrowded(index uint64, offset uint32) {
 	if n := len(dl.crowded); offset >= crowdedOffset && (n == 0 || dl.crowded[n-1] != index) {
 		dl.crowded = append(dl.crowded, index)
 	}
 }
 
-// TakeCrowdedEntries returns the indexes of large entries that have brought delayed messages since
-// the last call. These messages will be read one by one, so the caller can prepare for that.
+// TakeCrowdedEntries returns the indexes of the crowded entries since the last call. The first read of a message
+// from such an entry must read the whole entry, so the caller does that before the messages are due.
 func (m *Machine) TakeCrowdedEntries() (indexes []uint64) {
 	indexes, m.delays.crowded = m.delays.crowded, nil
 	return indexes

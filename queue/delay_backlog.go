@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// This file adds delayed messages to a Backlog, which reads a snapshot's messages for a backup. A Backlog merges
+// cursors over the queues' priority levels. Delayed messages are in no level yet, so they need a cursor of their
+// own.
+
 // delayedCursor is the part of a backlogCursor that iterates over a queue's delayed messages.
 type delayedCursor struct {
 	image  *delayedImage
@@ -12,7 +16,9 @@ type delayedCursor struct {
 	due    int64 // of the current message, in milliseconds
 }
 
-// addWaiting adds a queue's delayed messages to the backlog, and counts the returned messages.
+// addWaiting adds a cursor for a queue's delayed messages. It also counts the messages that pause for a retry
+// (retriesImage.ends), and those with a count of returns (retriesImage.acquired). These two kinds need no cursor,
+// because they stay in their levels.
 func (b *Backlog) addWaiting(q *queueImage) {
 	for _, s := range q.sections {
 		switch image := s.(type) {
@@ -35,7 +41,7 @@ func (b *Backlog) addWaiting(q *queueImage) {
 func (b *Backlog) Delayed() uint64  { return b.delayed }
 func (b *Backlog) Returned() uint64 { return b.returned }
 
-// nextDelayed is the method next for a cursor over delayed messages.
+// nextDelayed advances to the next delayed message, and returns false at the end. A zero record is a deleted slot.
 func (c *backlogCursor) nextDelayed() bool {
 	for d := c.delayed; len(d.chunks) > 0; d.chunks, c.slot = d.chunks[1:], 0 {
 		at := d.chunks[0]

@@ -6,6 +6,9 @@ import (
 	"math"
 )
 
+// This file writes and reads the checkpoint section for a queue's delayed messages. "Delayed messages" in doc.go
+// has the layout, and delayed_messages.go explains the fields. appendTime serves here to write any 8-byte number.
+
 // delayedImage is a snapshot of a queue's delayed messages.
 type delayedImage struct {
 	last, bytes        uint64
@@ -47,9 +50,13 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
 	})
 	dl.restoreMessages(in, q, &details)
+	// d.last is now the highest id that was read. "last" is the highest id ever given out, whose message may be
+	// gone.
 	if last < d.last || details.live != d.details.live {
 		in.fail("delayed messages")
 	}
+	// d.lastDue is the earliest due time in the block of ids that contains "last". That block may have no message
+	// left.
 	if last/delayBlock != d.last/delayBlock {
 		d.lastDue = never
 	}
@@ -58,8 +65,9 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	readTable(in, &d.readySince, q.has, in.time)
 }
 
-// restoreMessages reads the messages. It lists only the earliest message of each block, and
-// sorts the heap once at the end. That is faster than adding the messages one by one.
+// restoreMessages reads the delayed messages, and rebuilds the heap d.earliest. Ids are divided into blocks of
+// delayBlock, and the heap needs only the message of each block that is due first. The heap is sorted once at the
+// end, which is faster than adding the messages one by one.
 func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *table[delayDetails]) {
 	d := q.delayed
 	var id, index uint64 // id and entry index of the previous message
@@ -79,6 +87,7 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 			run = 0
 		}
 		index, run = at, run+1
+		// List a large entry, so that it can be read ahead of time: see Machine.TakeCrowdedEntries.
 		dl.noteCrowded(index, one.offset)
 		var of delayDetails
 		if details.live > 0 {

@@ -6,7 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file lets operators list, cancel and release the messages that Info.Delayed counts.
+// This file lets operators list, cancel and release messages that wait for a time: those that were published with a
+// delay, and those that pause before a retry. Cancelling removes a message, and releasing makes it ready at once.
 
 // BrowseDelayed calls fn for a queue's paused messages and then for its delayed messages, until fn
 // returns false. It goes in id order, and starts at the given id.
@@ -29,7 +30,9 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 	}
 }
 
-// DelayedInTransit reports whether some of a queue's delayed messages may be in another group.
+// DelayedInTransit reports whether a relocation is under way, so that some of a queue's delayed or paused messages
+// may be in another group. Delayed messages are in transit while mayBecomeDue is false, and paused messages while
+// the queue is arriving.
 func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
 	q := m.queues.find(id)
 	return q != nil && (!q.mayBecomeDue() || q.arriving()) // Paused messages travel with the ready ones.
@@ -50,8 +53,9 @@ func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Ra
 	return appendRanges(varint.AppendFlags(appendOp(dst, EndDelays, q), cancel), ranges)
 }
 
+// endDelays applies the op EndDelays.
 func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
-	if !q.mayBecomeDue() { // A message may be in both groups now.
+	if !q.mayBecomeDue() { // The queue is being relocated, so its other group may have a copy of a message.
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
 		return
 	}
@@ -83,6 +87,7 @@ func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *E
 	case cancel:
 		fx.Losses.purging(q, entry.Range{First: id, Last: id}, Loss{Cancelled: true})
 		m.remove(q, uint64(id), uint64(id), fx)
+		// The dispatcher learns of the removal as a purge of all ids up to this one, except all lower ids.
 		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
 	case id >= FirstDelayed:
 		m.delays.makeDue(q, uint64(id), fx)

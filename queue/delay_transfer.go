@@ -12,7 +12,7 @@ import (
 //
 //  1. The op Adopt tells the new group that delayed messages will come. Nothing becomes due there
 //     meanwhile, so that later messages don't overtake them.
-//  2. The op Depart keeps the messages delayed in the former group, where their ids now stay valid.
+//  2. The op Depart keeps the messages delayed in the former group, so none becomes due and changes its id.
 //  3. Each message arrives with its former id and its due time. A repeated message is ignored.
 //  4. The op Carried removes the messages from the former group.
 //  5. The op DelayedArrived lets the new group make messages ready again.
@@ -35,7 +35,9 @@ func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
 	return AppendDelay(dst, Delay{For: time.Millisecond, Stamp: stamp, At: min(max(due, 1), lastMillisecond), Dated: true})
 }
 
-// decodeDueTime completes a Delay that was read from the op of AppendDueTime.
+// decodeDueTime recognizes the op of AppendDueTime: an op Delayed with a delay of 0, which has the due time in
+// place of the stamp. It moves that time to At. It sets For to a token value, because only a positive For marks a
+// message as delayed.
 func (d *Delay) decodeDueTime() {
 	if d.For == 0 && d.Stamp > 0 {
 		*d = Delay{For: time.Millisecond, At: int64(min(d.Stamp, uint64(lastMillisecond)))}
@@ -43,8 +45,9 @@ func (d *Delay) decodeDueTime() {
 }
 
 // AppendCarried appends the removal of the delayed messages up to an id, which the queue's next group
-// has stored. The number identifies the queue as in AppendAbandon. A Settle op can't do this job,
-// because a late one would remove other messages if the queue has come back to this group.
+// has stored. The number must match queueState.number, which changes if the queue is relocated back to this group.
+// A Settle op can't do this job, because a late one would remove other messages if the queue has come back to this
+// group.
 func AppendCarried(dst []byte, q entry.QueueID, number uint64, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(binary.LittleEndian.AppendUint64(appendOp(dst, Carried, q), number), uint64(upto))
 }
@@ -67,8 +70,9 @@ func (q *queueState) applyDelayedArrived(fx *Effects) {
 	}
 	q.arrival.awaitsDelayed = false
 	fx.DueChanged = append(fx.DueChanged, q.id)
-	// The former ids have a gap for each message that was due before the relocation. The messages
-	// arrived in the order of those ids, so one range can replace up to millions.
+	// arrivedIDs holds the former ids of the arrived messages as ranges, in order to recognize repeats. It has a
+	// gap for each delayed message that became due before the relocation, so it may have millions of ranges. No
+	// message will fill those gaps any more, so one range can replace the ranges of all delayed messages.
 	ids := &q.arrival.arrivedIDs
 	if all := ids.Ranges(); len(all) > 0 && all[len(all)-1].Last >= FirstDelayed {
 		last := all[len(all)-1].Last
@@ -84,8 +88,8 @@ func (q *queueState) awaitsDelayed() bool { return q.arrival != nil && q.arrival
 // mayBecomeDue reports whether the queue's delayed messages may become ready in this group now.
 func (q *queueState) mayBecomeDue() bool { return !q.departed && !q.awaitsDelayed() }
 
-// DepartedDelayed returns up to limit delayed messages of a departed queue, starting at the given
-// id. The number identifies the queue as in AppendAbandon.
+// DepartedDelayed returns up to limit delayed messages of a queue that has got the op Depart, starting at the given
+// id. The number identifies the queue as in AppendCarried.
 func (m *Machine) DepartedDelayed(id entry.QueueID, number uint64, from entry.MessageID, limit int) (list []DelayedMessage) {
 	if q := m.queues.find(id); q != nil && q.departed && q.number() == number {
 		m.EachDelayed(id, from, func(one DelayedMessage) bool {

@@ -9,13 +9,14 @@ import (
 // and about 3 more for the heap.
 //
 // The table is in log order, not in the order of the due times. So it is dense whatever the delays
-// are, and checkpoints, backups and relocations read it like the ready messages. A small heap finds
-// the next message.
+// are, and checkpoints, backups and relocations read it like the ready messages. To find the message that is due
+// next, the ids are divided into blocks of delayBlock, and a small heap holds the earliest message of each block.
 type delayedMessages struct {
 	last     uint64               // the id of the newest message, or FirstDelayed-1
 	messages table[delayedRecord] // key: the message's id
 	details  table[delayDetails]  // only for the messages that have any
-	// stamps maps each Delay.Stamp to the due time of its newest message, in milliseconds.
+	// stamps maps each due time that a sender asked for (Delay.Stamp) to the due time that the newest message with
+	// that stamp has got, in milliseconds. It keeps messages with equal stamps in order.
 	stamps table[int64]
 	// readySince holds the times at which messages became ready, until they leave the queue. The key
 	// is the id that the message got then.
@@ -23,8 +24,8 @@ type delayedMessages struct {
 
 	// The remaining fields are derived from the tables.
 	bytes, bodyBytes uint64
-	// Invariant: the heap lists the earliest message of each block of ids, and its first element
-	// exists. Other elements may be repeated, or belong to messages that are gone.
+	// Invariant: the heap lists the earliest message of each block of ids, and the message at the top of the heap
+	// is still in the table. Other elements may be repeated, or belong to messages that are gone.
 	earliest dueHeap
 	lastDue  int64 // the earliest due time in the block of the id "last", in milliseconds
 }
@@ -48,18 +49,18 @@ func (r delayedRecord) describe(id uint64, details delayDetails) DelayedMessage 
 }
 
 // delayDetails holds the values that a delayed message brings to its queue's other tables when it
-// is due. Each number is stored plus 1, and is 0 if it is absent.
+// is due. lifetime and bodySize are stored plus 1, so that 0 means absent.
 type delayDetails struct {
 	lifetime uint64 // the message's own expiration in milliseconds
 	bodySize uint32 // present if the queue had a byte limit when the message arrived
-	orderKey uint64 // the hash of the message's key, unchanged: see hashOrderKey
+	orderKey uint64 // the hash of the message's key in a queue that is ordered by key: see hashOrderKey
 }
 
 func (d delayDetails) expiration() (lifetime time.Duration, expires bool) {
 	return time.Duration(max(d.lifetime, 1)-1) * time.Millisecond, d.lifetime > 0
 }
 
-// bodySizeOr returns the size of the body, or the given size of the content if the former is unknown.
+// bodySizeOr returns the size of the body if it was recorded, and otherwise the given size of the whole content.
 func (d delayDetails) bodySizeOr(size uint32) uint32 {
 	if d.bodySize == 0 {
 		return size

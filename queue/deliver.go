@@ -16,7 +16,8 @@ type Delivery struct {
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
 	// Acquired counts all returns of the message, including those that Deliveries omits. It is 0
-	// unless the message has returned to a queue with delayed retry, or as TimedOut or Released.
+	// unless the message has returned to a queue with delayed retry, or has returned because its consumer timed out
+	// or its link ended.
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written
@@ -39,13 +40,16 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.scheduler.pending = d.scheduler.pending[:0]
 }
 
+// dispatch delivers one queue's ready messages, until no message or no consumer is left that may be served.
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	dq.awaitsReserve = false
 	for c := dq.nextConsumer(); c != nil; c = dq.nextConsumer() {
+		// A departed queue was relocated. It serves only the consumer that copies its messages to the next group.
 		if dq.state.departed && c.Priority != RelocationPriority {
 			c.leaveList()
 			continue
 		}
+		// Earlier in a relocation, between the ops Seal and Depart, the queue serves nobody.
 		if dq.state.fence.sealed && !dq.state.departed {
 			break
 		}
@@ -67,8 +71,9 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// A no-ack consumer uses no prefetch. So it stays marked as woken, and wakeNext offers the free
-		// prefetch to the next consumer.
+		// A consumer is marked as woken while it has been offered its channel's free prefetch and has not used it.
+		// A no-ack consumer uses no prefetch. So it keeps the mark, and wakeNext offers the free prefetch to the
+		// next consumer.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++
@@ -89,7 +94,7 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record, noAck bool) Delivery {
 	if noAck {
 		d.owners.assign(dq, l, id, settlingAs(figures.TakenWithoutAck))
-		if dq.order != nil { // The message returns if it is never written to the client.
+		if dq.order != nil { // The consumer still holds the key, because an unwritten delivery may be requeued.
 			d.owners.track(dq, id, c.slot)
 		}
 	} else {
@@ -125,8 +130,8 @@ func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, 
 // If Get returns false and that number is 0, nothing is ready or there is no such queue. If Get
 // returns false and that number is not 0, the next message lies above the high-water mark (the highest
 // id that may be delivered). The ops from AppendReserves raise the mark. The caller may retry Get once
-// those ops are applied. If order by key or the limit on pending messages keeps all ready messages from
-// the channel, the number is 0.
+// those ops are applied. If order by key or the memory limit of pending_limit.go keeps all ready messages from the
+// channel, the number is 0.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)
@@ -134,6 +139,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 		return Delivery{}, 0, false
 	}
 	d.remover.expireHeads(dq, math.MaxInt)
+	// If an earlier answer to this channel's Get was lost in transit, repeat that answer first: see Resume.
 	if c := d.channel(ch).getters[dq]; c != nil && !noAck {
 		if id, r, ok := c.nextLostAnswer(); ok {
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
@@ -168,6 +174,6 @@ func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
 	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || r.index() <= d.lostUpTo
 }
 
-// Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. It is for a log whose
-// later entries were lost, and with them the record of the deliveries.
+// Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. Call it if the log
+// has lost the entries after that index. The lost entries may have recorded deliveries of any earlier message.
 func (d *Dispatcher) Inherit(index uint64) { d.lostUpTo = index }

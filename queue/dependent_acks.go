@@ -6,12 +6,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A worker publishes a result and acks its source in one submission. The result's queue may be deleted or full by
-// the time that the entry is applied. A plain Settle would remove the source anyway, and the message would be in
-// neither queue. So the worker's ack is dependent: it counts only if all publishes before it have succeeded.
+// A client may consume a message, and then publish a new message and ack the consumed one in a single submission.
+// The new message's queue may be deleted or full by the time that the entry is applied. A plain Settle would remove
+// the consumed message anyway, and both messages would be lost. So the client's ack is dependent: it counts only if
+// all publishes before it in the submission have succeeded.
 //
-// The dispatcher hears nothing of a dependent ack in advance. So if the op is skipped, the channel still holds its
-// messages, and may ack them again or give them back.
+// Unlike a plain ack, a dependent ack is not reported to the dispatcher before its op is applied. So if the op is
+// skipped, the channel still holds its messages, and may ack them again or give them back.
 
 // AppendSettleIfStored appends a Settle that depends on the earlier ops of its submission. If one of them has
 // failed, the messages stay, and the result is Skipped. Brokers understand the op from format level 7 on.

@@ -40,12 +40,13 @@ type Dispatcher struct {
 	requeuedPool pool[uint8]
 	cancelled    []Consumer // reused for the result of Applied
 
-	now       int64            // see AdvanceClock
-	lostUpTo  uint64           // see Inherit
+	now       int64            // the leader's time in Unix nanoseconds: see AdvanceClock
+	lostUpTo  uint64           // the messages of entries up to this index count as redelivered: see Inherit
 	inherited []*dispatchQueue // the queues in which an earlier leader may have left removals unfinished
 
-	// A part points only to parts that are listed before it. Several keep a list of the queues that have work for them.
-	// A queue has one flag for each such list, so that it is listed only once.
+	// These fields are the parts that doc.go lists. A part points only to parts that are listed before it. Several
+	// keep a list of the queues that have work for them. A queue has one flag for each such list, so that it is
+	// listed only once.
 	marks      highWaterMarks
 	timers     duePlanner
 	reports    unackedReports
@@ -75,7 +76,7 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	return d
 }
 
-// BridgePriority is the priority of a migration's consumer, which takes the messages that no client
+// BridgePriority is the priority of a bridge: the consumer with which a migration takes the messages that no client
 // takes. Such a consumer does not keep a client from consuming exclusively.
 const BridgePriority = RelocationPriority + 1
 
@@ -100,6 +101,7 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 		dq.bridges++
 	}
 	dq.exclusive = spec.Exclusive
+	// Have the high-water marks raised now if they are low, so that the first deliveries need not wait for the log.
 	for rank := range dq.ranks() {
 		l := dq.levelAt(rank)
 		d.marks.checkReserve(dq, l, dq.assignedUpTo(l))
@@ -118,7 +120,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If c was woken (see scheduler.wake), wakeNext will wake the channel's next consumer instead.
+	c.leaveList() // If c was offered its channel's free prefetch, scheduler.wakeNext passes the offer on.
 	d.reports.noteChange(c.queue)
 	c.queue.attached--
 	if c.Exclusive {
@@ -196,6 +198,8 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 			return true
 		})
 	}
+	// The purge must spare the unused ids after each priority level, because later messages will get them. The ids
+	// of delayed messages lie above those of all levels.
 	upto, spared := s.purgeable()
 	if s.delayedTotals().messages > 0 {
 		upto, spared = entry.MessageID(s.delayed.last), append(spared, entry.Range{First: upto + 1, Last: FirstDelayed - 1})
@@ -277,6 +281,8 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 		}
 	}
 	for _, r := range ranges {
+		// next is the first id that is neither kept nor refused yet. An id that the callback skips is refused
+		// later, as part of the gap before the next kept message or before the range's end.
 		next := uint64(r.First)
 		dq.state.messages.each(next, func(id uint64, one record) bool {
 			if id > uint64(r.Last) {

@@ -7,18 +7,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A group that is behind makes messages ready as fast as it can commit entries. The reads, deliveries
-// and acks of a large burst then take all processors, and the confirms of other queues wait behind them.
-// So while other queues are in use, a burst gets smaller portions. Slower commits make it slower still.
+// This file slows down a burst: a large number of delayed messages that are due at nearly the same time. Without a
+// brake, the group would make them ready as fast as it can commit entries. Their reads, deliveries and acks would
+// take all processors, and delay the confirms of other queues.
+//
+// A portion is the number of messages that one op Due makes ready. While other queues are in use, a burst gets
+// smaller portions. Each portion waits for the previous one's commit, so a burst slows down further when commits
+// are slow.
+//
+// A steady flow of delayed messages can be late too, after a stall, and must be able to catch up. Its due times are
+// further apart than those of a burst. So a late queue earns credit as the due time of its first message advances,
+// and spends that credit on larger portions.
 const (
-	// burstLateness is the lateness from which due messages count as a burst.
+	// burstLateness is how long a queue's first message must be overdue before the queue gets smaller portions.
 	burstLateness = 250 * time.Millisecond
-	// burstDue replaces maxDue in a burst. With 64, the p99 of other confirms more than doubled.
+	// burstDue is the portion in a burst, in place of the usual maxDue. With a portion of 64, the 99th percentile
+	// of other queues' confirm latency more than doubled.
 	burstDue = 32
-	// burstGap tells a burst from a stream that a stall has made late. In a stream, the messages' times
-	// are further apart than this on average.
+	// burstGap is the advance in due time that earns a credit of one message. In a steady flow, due times are
+	// further apart than this on average.
 	burstGap = 20 * time.Microsecond
-	// maxCredit keeps the gap between two bursts from lifting the second one's limit for long.
+	// maxCredit bounds the credit. Otherwise the time between two bursts would earn the second burst many full
+	// portions.
 	maxCredit = int64(burstLateness / burstGap)
 	// inUseFor is how long other queues count as in use after their last change.
 	inUseFor = time.Second
@@ -32,11 +42,12 @@ type duePace struct {
 
 // lateQueue is the pace of a queue whose due messages are late by at least burstLateness.
 type lateQueue struct {
-	first  int64 // the time of the first due message at the last portion
+	first  int64 // the due time of the queue's first message when the last portion was chosen
 	credit int64 // messages that later portions may have in addition; at most maxCredit
 }
 
-// dueApplied updates the timers and the pace after an entry.
+// dueApplied updates the timers after an entry. If the entry has changed a queue without delayed or paused
+// messages, other queues count as in use from now on.
 func (dp *duePlanner) dueApplied(fx *Effects, now int64) {
 	for _, q := range fx.DueChanged {
 		dp.scheduleDue(q)
@@ -52,9 +63,8 @@ func (dp *duePlanner) dueApplied(fx *Effects, now int64) {
 	}
 }
 
-// portion returns the limit for a queue's next Due op. The last argument is the number of queues that
-// share the entry. Whenever the time of a late queue's first message advances by burstGap, a later
-// limit grows by one. So a stream soon gets full portions again, and catches up.
+// portion returns the limit for a queue's next Due op. t names the queue and the due time of its first message. The
+// last argument is the number of queues that share the entry.
 func (p *duePace) portion(now int64, t dueTimer, queues int) int {
 	least, most := max(burstDue/queues, 1), max(maxDue/queues, 1)
 	if now >= p.othersUntil || time.Duration(now-t.at) < burstLateness {

@@ -6,11 +6,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// maxDueQueues is how many queues share the maxDue messages of one entry.
+// The machine reads no clock, so the leader must propose an op when a time has come: Due for delayed and paused
+// messages, and Sweep for expired deduplication keys. This file has the leader's timers for those ops.
+
+// maxDueQueues is the highest number of queues that get an op Due in one entry. Together, those ops make at most
+// maxDue messages ready.
 const maxDueQueues = 64
 
-// dueTimers orders the queues that have delayed messages by the time of their first one. It
-// implements heap.Interface. The zero value has no queues.
+// dueTimers holds at most one timer for each queue, the earliest first. It implements heap.Interface. The zero
+// value has no queues.
 type dueTimers struct {
 	list      []dueTimer
 	positions map[entry.QueueID]int // in the list
@@ -71,7 +75,8 @@ func (t *dueTimers) first() int64 {
 	return t.list[0].at
 }
 
-// duePlanner owns the leader's timers for the ops Due and Sweep. It only reads the parts of the machine.
+// duePlanner owns the leader's timers for the ops Due and Sweep. Its first three fields point into the Machine,
+// which it never changes.
 type duePlanner struct {
 	queues *queueSet
 	delays *delayer
@@ -83,7 +88,8 @@ type duePlanner struct {
 	maySweep func() bool // see Dispatcher.SweepIf
 }
 
-// scheduleDue sets a queue's timer from the replicated state.
+// scheduleDue sets a queue's timer to the first end of a delay or a pause. A queue whose delayed messages are being
+// relocated gets no timer.
 func (dp *duePlanner) scheduleDue(id entry.QueueID) {
 	at := int64(never)
 	if q := dp.queues.find(id); q != nil && q.mayBecomeDue() {

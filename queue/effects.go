@@ -15,8 +15,9 @@ type Effects struct {
 	Touched []entry.QueueID
 	// Enqueued is set if a queue other than a stream got a message, delayed or not.
 	Enqueued bool
-	// Put lists those messages if the caller has set ListPut, except those from a queue's former group,
-	// and dead letters that stay in this group. Reset keeps ListPut.
+	// Put lists the enqueued messages for a backup (see Latecomers), but only if the caller has set ListPut. It
+	// omits messages that a relocation has brought, and dead letters whose source queue is in this group. Reset
+	// keeps ListPut.
 	Put     []PutMessage
 	ListPut bool
 	// Expiring lists, once each, the queues that received expiring messages.
@@ -40,7 +41,7 @@ type Effects struct {
 	// Removed counts the messages that were purged, deleted with their queue, or refused. Dispatcher.Applied
 	// adds the settled messages, because only the leader knows their reasons.
 	Removed []Removed
-	// Losses is nil unless the caller sets it. Reset keeps it.
+	// Losses collects the discarded messages for traces. It is nil unless the caller sets it. Reset keeps it.
 	Losses *Losses
 	// Paused lists messages that may have begun a pause for a delayed retry. Unpaused lists messages
 	// whose pauses may have ended.
@@ -67,7 +68,7 @@ type Effects struct {
 	Unacked []UnackedChange
 	// Streams lists the changes to the streams' files, in order. The chunks are not reused: they belong to the caller.
 	Streams []chunks.Change
-	// StaleOffsets lists the offsets that streams have ignored.
+	// StaleOffsets lists the readers' offsets that streams did not store, because they come from an earlier turn.
 	StaleOffsets []StaleOffset
 	// ForgottenOffsets lists the offsets that streams have dropped to make room.
 	ForgottenOffsets []ForgottenOffsets
@@ -96,8 +97,7 @@ type OpResult struct {
 	N uint64
 }
 
-// Code is the outcome of a Create, a Delete, a DeleteEmpty, a Purge or an EndDelays, or of a publish
-// that is refused.
+// Code is the outcome of an op. The comment on each value names the ops that can have it.
 type Code uint8
 
 // The outcomes. A successful Create or enqueue has no OpResult.
@@ -109,7 +109,7 @@ const (
 	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
-	Replaced        // TakeOver, InEpoch: the queue belongs to another hold
+	Replaced        // TakeOver, InEpoch: the queue does not have the epoch of the op's relocation
 	Skipped         // SettleIfStored: an earlier op of the submission has failed, so the messages stay
 )
 
@@ -199,6 +199,8 @@ func (fx *Effects) Reset() {
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]
 }
 
+// notePut adds an enqueued message to fx.Put. While a submission is being applied, its position in the entry is
+// len(fx.Results)+1, because its Result is added afterwards.
 func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
 	if !fx.ListPut || op.Former > 0 {
 		return
@@ -210,8 +212,8 @@ func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
 	fx.Put = append(fx.Put, put)
 }
 
-// forgetOwnDeadLetters is called for an op Settle. Dead letters that share their submission with one come
-// from this group.
+// forgetOwnDeadLetters removes the current submission's dead letters from the end of fx.Put. It is called for an op
+// Settle: a submission that enqueues dead letters and then settles messages has its source queue in this group.
 func (fx *Effects) forgetOwnDeadLetters() {
 	for len(fx.Put) > 0 && fx.Put[len(fx.Put)-1].deadLetterOf == len(fx.Results)+1 {
 		fx.Put = fx.Put[:len(fx.Put)-1]

@@ -12,6 +12,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
+	// op.kept marks the op KeptLetter, and a death's sequence number marks any dead letter.
 	if op.kept {
 		m.enqueueKeptLetter(ordinal, op, fx)
 		return
@@ -20,6 +21,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		m.enqueueDeadLetter(ordinal, op, fx)
 		return
 	}
+	// A producer's publish stops here if it is a repeat, or too old to check. Both calls record the outcome in fx.
 	if op.Sequence > 0 && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
@@ -38,6 +40,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			if missing++; missing == op.Queues() {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 			}
+		// The publish is a retry that this queue already has, although other target queues may lack it.
 		case q.hasTracked(op) || m.producers.hasPublish(q, op):
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
@@ -47,7 +50,9 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
 			refused = true
 			m.overflow(q, op, fx)
+		// Another target queue is full, so this queue must not store the message either.
 		case none:
+		// The queue got the publish in a former group, before it was relocated.
 		case op.Sequence > 0 && q.hadPublish(op):
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
@@ -62,11 +67,13 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if refused {
 		m.sessions.refuse(ordinal, op, Full, fx)
 	} else if op.Sequence > 0 && m.puts > before {
+		// At least one queue has stored the message, so a retry will be a duplicate.
 		m.producers.remember(op, m.current.now)
 	}
 }
 
-// put adds a message to a queue. A message that is already dropped ignores its delay.
+// put adds a message with the given delivery count to a queue. The special count droppedCount means that a full
+// queue has refused the message, and keeps it only to dead-letter it. Such a message is never delayed.
 func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	m.puts++
 	if q.stream != nil {
@@ -99,6 +106,7 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 	}
 	if deliveries == droppedCount {
 		q.dropped = true
+		// The message counts as unacked, so that it doesn't count towards the queue's length limit.
 		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
 		fx.Overflowed = append(fx.Overflowed, OverflowedMessage{q.id, entry.MessageID(id)})
 	} else if q.settings.Deduplication.whileQueued() {

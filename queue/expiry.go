@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// This file records when messages expire, as part of the replicated state. The leader removes the expired messages:
+// see expiry_heap.go.
+
 // maxTTLMillis is maxTTL in milliseconds.
 const maxTTLMillis = 1 << 43
 

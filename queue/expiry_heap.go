@@ -2,6 +2,13 @@ package queue
 
 import "container/heap"
 
+// This file is the leader's part of expiry: it finds the expired messages that Dispatcher.Removable reports.
+//
+// A message with a TTL of 0 has the expiry time "immediately", but gets one chance to be delivered. The chance ends
+// with the next call of Removable, which raises dispatchLevel.checked to the newest id. While a queue's deliveries
+// wait for a higher high-water mark (awaitsReserve), Removable leaves the queue alone, so the wait doesn't use up
+// the chance.
+
 // maxRemovals bounds how many messages a call of Removable removes for one cause. Without the bound,
 // the group would stall when a large backlog expires all at once.
 const maxRemovals = 1 << 16
@@ -48,7 +55,8 @@ func (d *Dispatcher) NextExpiry() (at int64, any bool) {
 	return d.remover.expiries[0].expiry, true
 }
 
-// expiry returns when a ready message has to be removed.
+// expiry returns when a ready message has to be removed. The result is "never" while a relocation forbids the
+// removal.
 func (rm *remover) expiry(dq *dispatchQueue, id uint64, r record) int64 {
 	if !dq.state.mayDie(id) {
 		return never
@@ -64,7 +72,8 @@ func (rm *remover) noteExpiring(dq *dispatchQueue) {
 	}
 }
 
-// removeExpired removes the expired messages at the heads of the queues whose check time has come.
+// removeExpired first ends the chance of the new messages with a TTL of 0. Then it removes the expired messages at
+// the heads of the queues whose check time has come.
 func (rm *remover) removeExpired() {
 	waiting := rm.newExpiring[:0]
 	for _, dq := range rm.newExpiring {
@@ -90,8 +99,8 @@ func (rm *remover) removeExpired() {
 	}
 }
 
-// nextUnexpired is like peek, but first removes expired messages from the head. A message with a
-// TTL of 0 is still delivered if it was enqueued after the last call of Removable.
+// nextUnexpired returns the next ready message, as dispatchQueue.peek does, but first removes expired messages from
+// the head. A message with a TTL of 0 is still delivered if it was enqueued after the last call of Removable.
 func (rm *remover) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
 	id, r, ok = dq.peek()
 	for ok && dq.state.expires() && rm.hasExpired(dq, id, r) {

@@ -6,9 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Forecast yields each target queue of each enqueue in ops, which are not applied yet. The second value
-// is true if the enqueue will add one ready message to that queue, as the queue is now. It is false if
-// the message may be delayed, refused or dropped instead, or may push another message out.
+// Forecast lets the leader predict the lengths of queues from ops that are not applied yet. It yields each target
+// queue of each enqueue in ops. The second value is true if the enqueue will add one ready message to that queue,
+// as the queue is now. It is false if the message may be delayed, refused or dropped instead, or may push another
+// message out.
 func (m *Machine) Forecast(ops []byte) iter.Seq2[entry.QueueID, bool] {
 	return func(yield func(entry.QueueID, bool) bool) {
 		var op Op
@@ -16,6 +17,8 @@ func (m *Machine) Forecast(ops []byte) iter.Seq2[entry.QueueID, bool] {
 			if op.Kind != Enqueue && op.Kind != EnqueueExpiring {
 				continue
 			}
+			// A plain enqueue has no producer's sequence number (it could be a duplicate) and no delay. Its message
+			// is neither relocated, nor a dead letter, nor restored, and has no expiration of 0.
 			plain := op.Sequence == 0 && op.Delay.For == 0 && op.Former == 0 && op.Death.Sequence == 0 && !op.Restored.present &&
 				(op.Kind == Enqueue || op.Lifetime > 0)
 			for i := range op.Queues() {

@@ -8,10 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// Every relocation of a queue begins with a hold in the topology. The hold's epoch is the index of its
-// entry, so a later hold has a higher epoch. The broker that takes a step may be paused for any time, and
-// so each op of this file names the epoch. Each group stores the highest epoch that it has seen with its
-// replica of the queue, and refuses the steps of earlier holds.
+// This file keeps a late step of a queue's relocation from doing harm. The broker that takes the step may be paused
+// for any time, so its op may arrive after the relocation was cancelled or another one has begun.
+//
+// Every relocation begins with a hold: an entry in the topology that pauses publishing to the queue. The index of
+// that entry is the hold's epoch, so a later hold has a higher epoch. Each op of this file names its epoch. Each
+// group stores with the queue the highest epoch that it has seen, and refuses the steps of earlier holds. The ops
+// come in this order:
 //
 //	the former group                 the new group
 //	Seal
@@ -48,8 +51,9 @@ func (f *fence) restore(in *blockReader) {
 // AppendSeal appends the op Seal, which does nothing unless the epoch is higher than the queue's.
 //
 // A sealed queue refuses each publish that it would have to remember: one with a sequence number or a
-// deduplication key. The new group may have taken the queue's records already, and would store the retry
-// as well. Other late publishes are accepted, and follow the queue.
+// deduplication key. The new group may already have copied the queue's numbers and keys. It would not know of this
+// publish, and would store its retry a second time. Other late publishes are accepted, and are copied to the new
+// group.
 //
 // Client consumers get nothing from a sealed queue. A late publish gets another id in the new group, and
 // links rely on a delivered message keeping its id.
@@ -57,7 +61,8 @@ func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Seal, q, epoch)
 }
 
-// AppendUnseal appends the op Unseal, which ends the seal of every earlier hold, also one that comes later.
+// AppendUnseal appends the op Unseal, which ends the seal of an earlier hold. It also raises the queue's epoch, so
+// an earlier hold's Seal that arrives afterwards does nothing.
 func AppendUnseal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Unseal, q, epoch)
 }
@@ -78,10 +83,12 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, kind, q), epoch)
 }
 
-// AppendTakeOver is like AppendAdopt, for a queue that is sealed with the given epoch. The op replaces
-// a copy that has a lower epoch and no messages. With any other copy, the result is Replaced.
+// AppendTakeOver appends the op that creates a queue in its new group, with all its state except the messages. The
+// new group may still have a queue with that id from another relocation. The op replaces that queue if it has a
+// lower epoch and no messages. Otherwise the op changes nothing, and its result is Replaced unless the epochs are
+// equal.
 //
-// AppendTakeOver returns false if the queue is not sealed with that epoch. It also returns false while
+// AppendTakeOver returns false if the queue is not sealed with the given epoch. It also returns false while
 // messages of the queue hold deduplication keys, because the new group would not learn when an ack frees one.
 func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
 	q := m.queues.find(id)
@@ -99,6 +106,7 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 	}
 	if old != nil && (old.fence.epoch >= op.Number || old.length() > 0) {
 		m.checkEpoch(ordinal, op, fx)
+		// A malformed op is an error even if it changes nothing.
 		return checkAdopted(op, settings)
 	}
 	if old != nil {
@@ -108,6 +116,7 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 		return err
 	}
 	m.queues.find(op.Queue).fence = fence{epoch: op.Number}
+	// The queue has brought its producers' windows along, which may exceed the group's memory limit for them.
 	m.producers.limitFormer()
 	return nil
 }
@@ -147,7 +156,8 @@ func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 }
 
 // repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't
-// record the reason. After Full, a caller may count on a dead letter, so a doubt gives Relocating.
+// record the reason. Full may make the caller assume that the message was dead-lettered. So the code is Relocating
+// if a target queue may have been sealed, that is, if it has seen a hold since it came to this group.
 func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
 		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {

@@ -17,7 +17,7 @@ import (
 const (
 	minMargin = 64
 	maxMargin = 4096
-	// rarelyRaised is the time between two Reserve ops at which WidenMargins leaves a margin alone.
+	// WidenMargins doubles a margin only if the mark's last Reserve op is more recent than rarelyRaised.
 	rarelyRaised = 250 * time.Millisecond
 )
 
@@ -27,8 +27,9 @@ type highWaterMarks struct {
 	needsReserve bool       // a ready message lies above its mark, and no op to raise the mark is proposed yet
 }
 
-// WidenMargins doubles the margins of the marks that must be raised again soon after the last time. Call
-// it before AppendReserves if the Reserve ops delay an entry that would not otherwise wait for the disk.
+// WidenMargins doubles the margins of the marks that must be raised again soon after the last time. Wider margins
+// make Reserve ops rarer. That matters on a standalone broker, which applies some entries before their fsync, but
+// not an entry with a Reserve op. Call it before AppendReserves while entries are applied that early.
 func (d *Dispatcher) WidenMargins() { d.marks.widenMargins(d.now) }
 
 func (hw *highWaterMarks) widenMargins(now int64) {
@@ -61,7 +62,8 @@ func (hw *highWaterMarks) appendReserves(dst []byte, now int64) []byte {
 // NeedsReserve reports whether ready messages are waiting for the ops that AppendReserves appends.
 func (d *Dispatcher) NeedsReserve() bool { return d.marks.needsReserve }
 
-// AwaitsReserve reports whether a consumer could take a message, but its queue's next one waits for a higher mark.
+// AwaitsReserve reports whether a consumer could take a message, but its queue's next message waits for a higher
+// mark.
 func (d *Dispatcher) AwaitsReserve(id ConsumerID) bool {
 	c := d.consumers[id]
 	return c != nil && c.canReceive() && c.queue.awaitsReserve
@@ -84,6 +86,7 @@ func (hw *highWaterMarks) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uin
 // awaitReserve records that a message waits for a higher mark.
 func (hw *highWaterMarks) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	dq.awaitsReserve = true
+	// l.reserved is the highest mark that was proposed. The margin doubles only once for each such mark.
 	if l.grownAt != l.reserved {
 		l.grownAt, l.margin = l.reserved, min(2*l.margin, maxMargin)
 	}

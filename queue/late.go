@@ -6,17 +6,23 @@ import (
 )
 
 // An ack or a rejection is late if the leader has taken its message back, because the consumer's broker was
-// paused or cut off. It still counts, since the client has done the work and may get a promise. The message may
-// have followed its queue to another group by then. It has the same id there, because a sealed queue delivers
-// nothing to clients: see AppendSeal.
+// paused or cut off. The ack or rejection still counts, because the client has processed the message, and may be
+// told that its request has succeeded.
+//
+// By then, the queue may have been relocated to another group. A delivered message has the same id there. Only
+// messages that were published after the queue's seal get new ids, and the former group never delivers those to
+// clients: see AppendSeal.
 
-// AppendSettleRelocated appends a Settle for messages that a former group of the queue has delivered. The op also
-// turns those away that are still on their way to this group. Brokers understand it from format level 6 on.
+// AppendSettleRelocated appends a Settle for messages that a former group of the queue has delivered. If one of the
+// messages is still on its way to this group, it will be ignored when it arrives. Brokers understand the op from
+// format level 6 on.
 func AppendSettleRelocated(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, SettleRelocated, q), ranges)
 }
 
-// countAsArrived makes Machine.enqueueRelocated ignore the messages.
+// countAsArrived records the messages as arrived, so that Machine.enqueueRelocated ignores them as repeats. It
+// covers only ids up to arrival.limits, the last ids that the former group had given out when this group took the
+// queue over.
 func (q *queueState) countAsArrived(ranges []entry.Range) {
 	if q.arrival == nil {
 		return
@@ -29,10 +35,12 @@ func (q *queueState) countAsArrived(ranges []entry.Range) {
 	}
 }
 
-// RejectLate is like Reject, whoever holds the messages now. It returns those that the caller must dead-letter.
+// RejectLate applies a late rejection: it puts the messages in the state "settling", even if they are ready or
+// another channel holds them now. It returns the messages that the caller must dead-letter.
 //
-// A message may be on its way out for another reason, and may still come back or arrive in another group. If
-// any is, undecided is true, and the caller must repeat the call after later entries.
+// It can't decide on a message that is already settling for a reason such as an ack or a move, because that message
+// may still be requeued. Nor can it decide on a message that a relocation may have copied to the next group. In
+// both cases undecided is true, and the caller must repeat the call after later entries.
 func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []entry.Range, undecided bool) {
 	dq := d.open(q)
 	if dq == nil {
@@ -43,6 +51,8 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			if id > uint64(in.Last) {
 				return false
 			}
+			// An owner from firstSlot on is a consumer. Lower values stand for states such as "settling", and 0 for
+			// "ready".
 			switch owner, _ := dq.owners.get(id); {
 			case r.deliveries() == droppedCount, isDying(owner):
 			case isSettling(owner), dq.state.departed && owner < firstSlot: // The next group may have a copy: see AppendDepart.
@@ -61,13 +71,16 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 	return taken, undecided
 }
 
+// isDying reports whether a message with this owner is already settling for a cause of dead-lettering: it was
+// rejected, has expired, or has exceeded the length limit or the delivery limit. These four reasons have
+// consecutive values.
 func isDying(owner uint32) bool {
 	return settlingAs(figures.Rejected) <= owner && owner <= settlingAs(figures.OverDeliveryLimit)
 }
 
-// seize takes a message from its owner, as a rejected one.
+// seize takes a message from its owner, and marks it as settling because of a rejection.
 func (ow *ownership) seize(dq *dispatchQueue, id uint64, owner uint32) {
-	if owner >= firstSlot { // As in takeFrom, the consumer keeps the message's key.
+	if owner >= firstSlot { // Bypass ow.set: with order by key, the consumer keeps the key until the message is gone.
 		dq.owners.put(id, settlingAs(figures.Rejected))
 		ow.release(owner)
 		return

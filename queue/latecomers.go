@@ -6,9 +6,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Latecomers collects the messages that arrive after a snapshot. With them, the snapshot's backlog has
-// every message that was in its queues at any moment of that time. A backup needs this to find a
-// message that passes from one group to another between their snapshots.
+// Latecomers collects, for a backup, the messages that are enqueued after a group's snapshot.
+//
+// The groups take their snapshots at different moments. A message that passes from one group to another could leave
+// the first group before its snapshot, and reach the second group after its snapshot. It would then be in neither.
+// With the latecomers, a group's Backlog has every message that was in its queues at any moment between the
+// snapshot and the call of End.
 type Latecomers struct {
 	// Keep selects the queues.
 	Keep     func(entry.QueueID, *Settings) bool
@@ -33,7 +36,8 @@ func (l *Latecomers) Add(m *Machine, fx *Effects) {
 // Len returns the number of collected messages.
 func (l *Latecomers) Len() int { return len(l.messages) }
 
-// End notes the present state of the streams. A stream keeps its messages, so Add leaves them out.
+// End ends the collection, and records the present state of the streams. Add need not collect a stream's messages,
+// because consuming them doesn't remove them.
 func (l *Latecomers) End(m *Machine) {
 	for _, id := range m.Queues() {
 		if q := m.queues.find(id); q.stream != nil && l.Keep(id, &q.settings) {

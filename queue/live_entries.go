@@ -11,14 +11,15 @@ type liveEntries struct {
 	counts table[uint32] // the number of messages in each entry, by the entry's index
 	times  table[int64]  // batch times, by the entry's index; noteTime decides which entries have one
 
-	// The current entry gets into the tables only at its end. Until then, these fields stand for it.
+	// The entry that is being applied gets into the two tables only in endEntry. Until then, these fields describe
+	// it.
 	currentCount uint32
-	needsTime    bool // it has messages that expire by a queue's TTL
+	needsTime    bool // it needs its exact time, because it has messages that expire by a queue's TTL
 
 	// These fields are not part of the replicated state.
-	references   uint64           // the sum of counts
-	removedBytes uint64           // see Machine.RemovedBytes
-	unfreed      []*chunk[record] // removed messages that counts still includes: see bulk_removal.go
+	references   uint64           // the sum of the table "counts"
+	removedBytes uint64           // the total size of the messages that have left
+	unfreed      []*chunk[record] // removed messages that the table "counts" still includes: see bulk_removal.go
 	freed        []uint64         // the next result of Machine.Free
 }
 

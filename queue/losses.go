@@ -6,18 +6,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// Losses lists, for traces, the single messages that leave their queues without a consumer or a dead letter, or
-// that the queues turn away. Apply appends to it, and its state never depends on it. A nil Losses lists nothing.
+// Losses lists the messages that queues discard, so that traces can show their fate. A message is listed if it
+// leaves its queue without being consumed or dead-lettered, or if the queue does not store it at all. Machine.Apply
+// appends to the list, but the machine's state never depends on the list. A nil Losses lists nothing.
 type Losses struct {
-	// Leader knows why a message is settled: see removed.go.
+	// Leader is the leader's dispatcher. It knows why a message is settled, which the op Settle doesn't say: see
+	// removed.go.
 	Leader *Dispatcher
-	// Room bounds List. Unlisted counts the further messages, or a few more.
+	// Room is the maximum length of List. Unlisted counts, by queue, the messages that did not fit. After a purge,
+	// that count may be too high.
 	Room     int
 	List     []Loss
 	Unlisted map[entry.QueueID]uint64
 }
 
-// Loss is one such message. Its entry may be among Effects.Released.
+// Loss is one discarded message. The log entry that Ref points to may already be listed in Effects.Released.
 type Loss struct {
 	Queue     entry.QueueID
 	Message   entry.MessageID // 0 if the queue has not stored it
@@ -60,6 +63,8 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 	}
 	for _, in := range ranges {
 		dq.owners.each(uint64(in.First), func(id uint64, owner uint32) bool {
+			// The owner of a settling message encodes the reason. The reasons up to TakenWithoutAck mean that it
+			// was consumed.
 			if id <= uint64(in.Last) && isSettling(owner) && owner > settlingAs(figures.TakenWithoutAck) {
 				l.addUnlessDead(q, id, figures.Removal(owner-firstSettling))
 			}
@@ -68,25 +73,27 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 	}
 }
 
-// addUnlessDead leaves out a message whose death is logged, because only its dead letter's publisher knows its fate.
+// addUnlessDead lists a message, unless the op Die has marked it for dead-lettering. Only the code that publishes
+// the dead letter knows whether that message is lost.
 func (l *Losses) addUnlessDead(q *queueState, id uint64, why figures.Removal) {
 	if r, ok := q.messages.get(id); ok && (q.deaths == nil || q.deaths.lacks(id)) {
 		l.add(Loss{Queue: q.id, Message: entry.MessageID(id), Ref: r.message(id).Ref, Why: why})
 	}
 }
 
-// purging lists the messages of a range that is about to be removed, including the delayed ones. Each gets the flags of loss.
+// purging lists the messages of a range that is about to be removed, including the delayed ones. The argument
+// "loss" supplies the fields WithQueue and Cancelled for each of them.
 func (l *Losses) purging(q *queueState, in entry.Range, loss Loss) {
 	if l == nil {
 		return
 	}
 	loss.Queue, loss.Why = q.id, figures.Purged
-	left := uint64(q.messages.live) // in the table that is being read
+	left := uint64(q.messages.live) // at most this many messages remain in the table that is being read
 	add := func(id uint64, r record) bool {
 		if id > uint64(in.Last) {
 			return false
 		}
-		if len(l.List) >= l.Room { // An exact count would hold the loop for as long as the queue is.
+		if len(l.List) >= l.Room { // Estimate the rest, because counting a long queue would stall the group.
 			base.Put(&l.Unlisted, q.id, l.Unlisted[q.id]+min(uint64(in.Last)-id+1, left))
 			return false
 		}

@@ -23,12 +23,16 @@ package queue
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.
 func (d *Dispatcher) Recovered() {
+	// The end of recovery also makes the choice of each single active consumer final.
 	d.single.confirm(d.queues)
 	for id, s := range d.machine.queues.byID {
 		if s.messages.live == 0 || s.settings.GroupHeader != "" {
 			continue
 		}
 		s.eachLevel(func(l *Level, base uint64) {
+			// Find the highest id that may have been delivered. It belongs to a message that is gone (a gap in the
+			// table), is not ready (it has an owner), or was requeued. All messages up to that id are marked as
+			// redelivered.
 			upto := min(uint64(l.HighWater), uint64(l.Last))
 			highest := s.messages.highestGap(upto)
 			if dq := d.find(id); dq != nil {

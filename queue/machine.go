@@ -65,15 +65,15 @@ type queueState struct {
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // true if the queue might hold messages marked as dropped; stays true if the settings change
-	departed bool     // see AppendDepart
-	fence    fence
+	departed bool     // the queue was relocated, and its messages are copied to its next group
+	fence    fence    // the queue's state in its latest relocation: see handover.go
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
-	received [origins]received
-	retries  *retries         // nil unless a message has a RetryState
-	delayed  *delayedMessages // nil until a message is delayed
-	keys     *knownKeys       // for deduplication; nil until needed
-	stream   *streamState     // nil unless the queue is a stream
+	received [origins]received // the dead letters and tracked publishes that the queue has got
+	retries  *retries          // nil unless a message has a RetryState
+	delayed  *delayedMessages  // nil until a message is delayed
+	keys     *knownKeys        // for deduplication; nil until needed
+	stream   *streamState      // nil unless the queue is a stream
 
 	annotations *annotations // nil unless a message has some
 	pools       *tablePools  // shared by all queues of the group
@@ -117,7 +117,8 @@ func (q *queueState) putRecord(id uint64, r record) {
 	q.messages.put(id, r)
 }
 
-// updateRecords is table.update for a queue's messages.
+// updateRecords lets a callback change the records of a range of messages, until the callback returns false. It
+// keeps mostDeliveries up to date.
 func (q *queueState) updateRecords(in entry.Range, change func(id uint64, r *record) bool) {
 	q.messages.update(uint64(in.First), uint64(in.Last), func(id uint64, r *record) bool {
 		result := change(id, r)
@@ -133,17 +134,18 @@ type Info struct {
 	Messages        uint64  // includes unacked messages
 	Bytes           uint64  // total size of the messages' contents
 	Number          uint64  // identifies the relocation that brought the queue to this group: see AppendAbandon
-	Epoch           uint64  // the latest hold that the group knows of: see handover.go
+	Epoch           uint64  // the epoch of the latest relocation that the group knows of: see handover.go
 	Sealed          bool    // see AppendSeal
 	GetsDeadLetters bool    // the queue has received a dead letter
 	Arriving        bool    // more messages will arrive from its former group
 	Level                   // the state of the highest priority
 	Lower           []Level // the state of the other priorities, highest first
 	// Delayed counts the messages that wait for their time, and DelayedBytes is the size of their
-	// contents. Messages and Bytes don't include the messages that were published with a delay and are not due.
+	// contents. Messages and Bytes don't include the messages that were published with a delay and are not due. A
+	// message that pauses for a retry counts in Delayed and in Bytes, but not in Messages.
 	Delayed, DelayedBytes uint64
 	AwaitsDelayed         bool // more delayed messages will arrive from its former group
-	// A message that pauses for a retry counts in Delayed and in Bytes, but not in Messages.
+	// NextDue covers all messages that Delayed counts.
 	NextDue int64 // when the first of them is due, in Unix nanoseconds on the group's clock; 0 if there is none
 }
 
@@ -261,7 +263,7 @@ func (m *Machine) Live(index uint64) bool {
 	return ok
 }
 
-// HasQueuesOf reports whether all queues exist that the ops of one submission name.
+// HasQueuesOf takes the ops of one submission, and reports whether every queue that they name exists.
 func (m *Machine) HasQueuesOf(ops []byte) bool {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {

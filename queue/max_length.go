@@ -11,9 +11,9 @@ import (
 // It also reports unacked counts, because the state machine needs them when it decides whether to
 // refuse a publish.
 
-// openLimited is like Dispatcher.open, but returns nil unless the queue has a length limit. Such a
-// queue needs its dispatcher state early, because it can exceed the limit before its first consumer
-// arrives.
+// openLimited returns the dispatcher's state for a queue, and creates that state if needed. It returns nil unless
+// the queue has a length limit. Such a queue needs its dispatcher state early, because it can exceed the limit
+// before its first consumer arrives.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	if s := d.machine.queues.find(q); s != nil && s.settings.limited() {
 		return d.open(q)
@@ -24,11 +24,12 @@ func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 // unackedReports owns the unacked bytes of the queues with a length limit, and lists the queues that must report
 // their unacked messages to the log.
 type unackedReports struct {
-	changed []*dispatchQueue // the reported count may be out of date; Dispatcher.AppendUnackedReports drains it
+	changed []*dispatchQueue // the queues whose last report may be out of date; see AppendUnackedReports
 }
 
 // addBytes adds a message's body size to the unacked bytes. It is called when a message in a
-// queue of limited length gets an owner.
+// queue of limited length gets an owner, that is, when it stops being ready. The table unackedSizes stores each
+// size plus 1, because a table can't store 0.
 func (ur *unackedReports) addBytes(dq *dispatchQueue, id uint64) {
 	ur.noteChange(dq)
 	if !dq.state.settings.LimitsBytes {
@@ -129,6 +130,8 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 		if queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
+		// A report holds the difference from the totals that the machine will have once all proposed reports are
+		// applied. A negative difference wraps around, and the conversion to int64 restores it.
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
 		messages, bytes := uint64(dq.owners.live)-known.messages, dq.unackedBytes-known.bytes
 		capacity := dq.capacity()
@@ -154,8 +157,9 @@ func (d *Dispatcher) reportsApplied(fx *Effects) {
 
 // capacity returns how many messages the consumers could receive now.
 func (dq *dispatchQueue) capacity() (capacity uint64) {
+	// Order by key, or the memory limit of pending_limit.go, can keep ready messages from consumers that have room.
 	if (dq.order != nil || dq.atLimit) && dq.ready() > 0 {
-		return 0 // Keys or a limit keep these messages from the consumers that have room, and may keep new ones too.
+		return 0 // New messages may have to wait too, so that room doesn't count.
 	}
 	for _, c := range dq.consumers {
 		if c.canReceive() {

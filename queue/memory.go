@@ -11,7 +11,7 @@ const (
 	messageBytes = 28  // a waiting or delayed message, without its body
 	keyBytes     = 100 // a deduplication key
 	pauseBytes   = 44  // what a pause for a retry adds to a message
-	lineBytes    = 300 // a line of a queue that is ordered by key
+	lineBytes    = 300 // the leader's record of one key (a "line") in a queue that is ordered by key
 )
 
 // MemoryUse estimates the memory of one queue, in bytes.

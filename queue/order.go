@@ -24,7 +24,8 @@ func (dq *dispatchQueue) startOrder() {
 }
 
 // ordersByKey reports whether keys decide which message is next. They don't during a relocation:
-// the former group gives all ready messages to the carrier, and the new group withholds all messages.
+// the former group gives all ready messages to the one consumer that copies them to the new group, and the new
+// group withholds all messages.
 func (dq *dispatchQueue) ordersByKey() bool {
 	return dq.order != nil && !dq.state.departed && !dq.state.arriving()
 }
@@ -43,6 +44,9 @@ const noOwner = 0
 // track tells the index of keys that a message has a new owner. REQUIRES: dq.order is not nil.
 func (ow *ownership) track(dq *dispatchQueue, id uint64, owner uint32) {
 	var c *consumer
+	// There are four cases. A consumer has the message, and so holds its key. Or the message is in no line (state
+	// 0), because it is leaving or not scanned yet. Or it is ready. Or it is requeuing or paused, and blocks its
+	// line (rule 3).
 	var state lineState
 	switch {
 	case owner >= firstSlot:
@@ -56,15 +60,17 @@ func (ow *ownership) track(dq *dispatchQueue, id uint64, owner uint32) {
 	dq.order.track(id, dq.state.orderKeyOf(id), c, state)
 }
 
-// nextByKey returns the next message to deliver, and its consumer. The argument is the consumer
-// whose turn it is. If that consumer may take no message, then no line is free, and only a holder
-// can get a message. Looking for holders costs O(consumers) for each dispatch.
+// nextByKey returns the next message to deliver, and its consumer. The argument "next" is the consumer whose turn
+// it is. If that consumer may take no message, then every deliverable message has a key that another consumer
+// holds, so nextByKey tries those holders. Looking for holders costs O(consumers) for each dispatch.
 func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, id uint64, r record, ok bool) {
 	if id, r, ok = d.nextFor(dq, next); ok {
 		return next, id, r, true
 	}
 	for range dq.consumers {
 		dq.order.turn %= len(dq.consumers)
+		// The consumer must hold a key with a ready message. It must also be able to receive, which means that it
+		// is listed, but not among the consumers that wait for their channel's prefetch.
 		if c = dq.consumers[dq.order.turn]; len(c.lines) > 0 && c.list != nil && c.list != &c.channel.waiting {
 			if id, r, ok = d.nextFor(dq, c); ok {
 				return c, id, r, true
@@ -81,6 +87,8 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 	for {
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
+		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of
+		// delivery.
 		if more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id)) && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
@@ -100,6 +108,7 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 // firstUnscanned returns the first message that the scan has not reached. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	for rank := range dq.ranks() {
+		// idAt makes the loop visit the priority levels in their order of delivery.
 		l := dq.levelOf(dq.order.idAt(baseOf(rank)))
 		if end := uint64(l.ids.Last); l.scanned <= end {
 			if id, _, ok = dq.state.messages.next(max(l.scanned, l.base)); ok && id <= end {
@@ -112,7 +121,8 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 }
 
 // scan puts the first unscanned message of a level into its line. It returns false if the message
-// lies above the high-water mark. So the mark also spreads a long scan over many entries.
+// lies above the high-water mark. The scan then goes on after an entry has raised the mark, so a long scan doesn't
+// stall the group.
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
 	l.delivered = max(l.delivered, id-1) // The mark must run ahead of the scan.

@@ -24,6 +24,7 @@ func hashOrderKey(content []byte, header string) uint64 {
 	c, _ := entry.ParseContent(content) // A malformed content has no headers.
 	headers, _ := amqp.RawProperties(c.Properties).Headers()
 	value, found := headers.Lookup(header)
+	// 'V' is the AMQP type of a field without a value.
 	if !found || value.Type == 'V' {
 		return noKey
 	}
@@ -59,7 +60,7 @@ func (q *queueState) orderKeyOf(id uint64) (hash uint64) {
 // orderKeysSection is a snapshot of queueState.orderKeys.
 type orderKeysSection struct{ hashes tableImage[uint64] }
 
-func (orderKeysSection) tag() byte { return sectionGroups }
+func (orderKeysSection) tag() byte { return sectionOrderKeys }
 
 func (s orderKeysSection) append(out *blockWriter, b []byte) []byte {
 	return s.hashes.append(out, b, binary.LittleEndian.AppendUint64)

@@ -2,20 +2,22 @@ package queue
 
 import "container/heap"
 
-// keyOrder is the leader's index of a queue that is ordered by key. order.go explains its use.
+// keyOrder is the leader's index of a queue that is ordered by key. All unacked messages of one key must be with
+// one consumer, the key's holder. So the dispatcher scans the queue from its head, and sorts the messages into one
+// line for each key. A message that is in a line is called tracked. order.go has the rules.
 //
-// Invariant: a message is tracked if a line's holder has it, or if it lies below its level's
-// dispatchLevel.scanned and may still be delivered. A line exists while it has a tracked message.
+// Invariant: a message is tracked if a line's holder has it, or if the scan has passed it and it may still be
+// delivered. A line exists while it has a tracked message.
 //
 // A message that waits in a line costs 19 bytes, and a line about 300.
 type keyOrder struct {
 	lines    map[uint64]*line // key: the hash of the messages' key
-	peak     int              // of lines: see deleteAndShrink
+	peak     int              // the highest length that the map "lines" has had: see deleteAndShrink
 	tracked  table[*line]     // key: the message's id
 	free     lineHeap         // the lines whose first message may go to any consumer
 	heldKeys uint64           // the number of lines that have a holder
 	turn     int              // the position in dispatchQueue.consumers at which nextByKey looks first
-	permuted bool             // the queue has Settings.QuorumPriorities
+	permuted bool             // the order of delivery is not the order of ids: see placeOf
 
 	trackedPool pool[*line]
 	waitingPool pool[lineState]
@@ -41,7 +43,7 @@ type lineState uint8
 
 const (
 	lineReady lineState = iota + 1
-	lineAway            // the message may become ready again, so the later ones must wait
+	lineAway            // the message is not ready but may become so, for example after a pause; later ones wait
 )
 
 func newKeyOrder(permuted bool) *keyOrder {
@@ -55,6 +57,8 @@ func newKeyOrder(permuted bool) *keyOrder {
 func (o *keyOrder) placeOf(id uint64) uint64 { return o.rotate(id, lastHighRank) }
 func (o *keyOrder) idAt(place uint64) uint64 { return o.rotate(place, 1) }
 
+// rotate adds "by" to the rank in an id, in a circle of the ranks 0 to lastHighRank. Adding lastHighRank moves rank
+// 0 to the end and the other ranks one step forward. Adding 1 undoes that.
 func (o *keyOrder) rotate(id uint64, by int) uint64 {
 	rank := int(id >> rankShift)
 	if !o.permuted || rank > lastHighRank {
@@ -130,7 +134,7 @@ func (o *keyOrder) relist(l *line) {
 	}
 }
 
-// firstFor returns the first message in the lines that a consumer may take from.
+// firstFor returns the first message that a consumer may take, from the free lines or from the lines that it holds.
 func (o *keyOrder) firstFor(c *consumer) (id uint64, ok bool) {
 	var place uint64
 	for _, lines := range [...]lineHeap{o.free, c.lines} {

@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
+// This file is the replicated part of queue length limits: it decides whether a full queue refuses a publish.
+// max_length.go has the leader's part, and "Queues of limited length" in doc.go explains both.
+
 // Overflow selects how a queue handles messages beyond its length limit (x-overflow).
 type Overflow uint8
 
@@ -69,7 +72,8 @@ func bodySize(content []byte) uint32 {
 	return uint32(len(c.Body))
 }
 
-// addBodySize records the body size of a newly enqueued message.
+// addBodySize records the body size of a newly enqueued message. It stores the size plus 1, because a table can't
+// store 0.
 func (q *queueState) addBodySize(id uint64, size uint32) {
 	if q.bodySizes == nil {
 		q.bodySizes = &table[uint32]{pool: &q.pools.counts}
@@ -149,6 +153,7 @@ func (q *queueState) drop(r entry.Range) {
 	q.dropped = true
 	q.freeKeys(r)
 	q.updateRecords(r, func(_ uint64, one *record) bool {
+		// The low bits of this field hold the delivery count, and droppedCount sets them all.
 		one.place |= droppedCount
 		return true
 	})
@@ -165,7 +170,8 @@ func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 	return true
 }
 
-// refuses reports whether any target queue of an enqueue refuses the message.
+// refuses reports whether any target queue of an enqueue refuses the message. A full queue doesn't refuse a publish
+// that it would ignore as a duplicate.
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))

@@ -5,8 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// ownership owns the consumers' slots, and records who holds each message that is not ready. A slot is a number that
-// stands for a consumer in dispatchQueue.owners, where a pointer would take twice the memory.
+// ownership records the owner of each message that is not ready, in the table dispatchQueue.owners. An owner is a
+// number. Numbers below firstSlot stand for the states "requeuing", "pausing" and "settling". Each number from
+// firstSlot on is a slot, which stands for a consumer. A pointer to the consumer would take twice the memory.
 type ownership struct {
 	scheduler *scheduler
 	reports   *unackedReports
@@ -53,8 +54,8 @@ func (ow *ownership) getter(ch *channel, dq *dispatchQueue) *consumer {
 	return c
 }
 
-// assign gives an owner to the message that peek or firstReady returned. The argument l is the
-// message's priority level.
+// assign gives an owner to the next ready message of the priority level l. The search for ready messages resumes at
+// l.cursor, and the ready messages below that id are listed in dq.requeued.
 func (ow *ownership) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
 	if id < l.cursor {
 		dq.requeued.delete(id)
@@ -97,8 +98,8 @@ func (ow *ownership) removeUnacked(c *consumer) {
 	}
 }
 
-// forget drops the dispatcher's state for messages that have left the queue. It adds those that were
-// settling to the reasons, unless these are nil.
+// forget drops the dispatcher's state for messages that have left the queue. If the argument "reasons" is not nil,
+// forget counts each settling message there, under the reason for its removal.
 func (ow *ownership) forget(dq *dispatchQueue, r entry.Range, reasons *figures.Removed) {
 	dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 		ow.reports.subtractBytes(dq, id)
@@ -135,6 +136,8 @@ func (ow *ownership) takeFrom(ch ChannelID, dq *dispatchQueue, ranges []entry.Ra
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(id uint64, owner *uint32) bool {
 			if *owner < firstSlot {
+				// Dispatcher.Resubmitted marks the messages of a resent Settle op as acked, whatever the client did
+				// with them.
 				if *owner == settlingAs(figures.Acked) && isSettling(to) {
 					*owner = to // Resubmitted did not know the reason.
 				}
@@ -142,6 +145,7 @@ func (ow *ownership) takeFrom(ch ChannelID, dq *dispatchQueue, ranges []entry.Ra
 			}
 			if c := ow.consumerAt(*owner); c.channel.id == ch {
 				*owner = to
+				// With order by key, the consumer keeps a settling message's key until the message is gone.
 				if dq.order != nil && !isSettling(to) {
 					ow.track(dq, id, to)
 				}

@@ -2,12 +2,14 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// Consumers can make a queue grow: a message that pauses for a retry takes more memory than a ready
-// one, and a key's line takes ten times as much. An alarm doesn't stop that growth, because it must
-// not stop consumers. So the dispatcher limits the memory of these pending messages and keys.
+// Consumers can make a queue take more memory, in two ways. A message that pauses for a retry takes more than a
+// ready one. And a queue that is ordered by key needs a record, called a line, for each key in use; a line takes
+// ten times as much as a message. A memory alarm doesn't stop that growth, because an alarm must not stop
+// consumers. So the dispatcher limits this memory, which it calls pending.
 //
-// At the limit, a queue takes on no further messages until some pauses end or some messages leave.
-// A queue that is ordered by key still delivers the messages in its lines, because only that frees them.
+// At the limit, a queue with delayed retry delivers nothing until some pauses end or some messages leave. A queue
+// that is ordered by key adds no messages to its lines. It still delivers the messages that are already in lines,
+// because a line is freed only when its messages are gone.
 
 // leastPendingBytes is how much each queue may use even at the limit. So one queue can't stop the others.
 const leastPendingBytes = 64 << 10
@@ -61,8 +63,9 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 	use.waiting = nil
 }
 
-// hasRoom reports whether a queue may take on one more message. If not, the queue is dispatched again
-// when it changes, or when the group has room.
+// hasRoom reports whether a queue may deliver one more message, or add one to its lines. A queue that is leaving
+// the group (departed) always may. If not, the queue is dispatched again when it changes, or when the group has
+// room.
 func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	use.count(dq)
 	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes || dq.state.departed {
@@ -74,12 +77,13 @@ func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	if !dq.wasAtLimit {
 		dq.wasAtLimit, use.unreported = true, append(use.unreported, dq.state.id)
 	}
+	// A length limit discounts the messages that consumers are about to take, so the leader must report the change.
 	use.reports.noteChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
 	return false
 }
 
 // awaitsRoom reports whether the limit holds back the next message of a queue that is not ordered by
-// key. For the other queues, see nextFor.
+// key. For a queue that is ordered by key, Dispatcher.nextFor checks the limit.
 func (use *pendingUse) awaitsRoom(dq *dispatchQueue) bool {
 	return dq.state.settings.Retry.Enabled() && dq.order == nil && !use.hasRoom(dq)
 }

@@ -22,7 +22,8 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
-// Configured returns what s becomes when a Configure op that carries the given settings is applied.
+// Configured returns what s becomes when a Configure op that carries the given settings is applied. A queue never
+// becomes a stream, or stops being one. It can gain QuorumPriorities only if it has no priorities yet.
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || (next.QuorumPriorities && s.MaxPriority == 0)
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
@@ -75,7 +76,7 @@ func (es *liveEntries) keepExpiries(q *queueState) {
 			return true
 		}
 		at := es.expiry(q, id, r)
-		if q.settings.Expires && r.index() == es.current.index { // noteTime has not run for this entry yet.
+		if q.settings.Expires && r.index() == es.current.index { // The current entry's time is not in es.times yet.
 			at = deadline(es.current.now, q.settings.MessageTTL)
 		}
 		q.expirations.put(id, at)
@@ -90,6 +91,8 @@ func (d *Dispatcher) configured(q entry.QueueID) {
 		return // The queue was deleted in the same entry.
 	}
 	dq.startOrder()
+	// A byte limit may have been added or removed, so count the unacked bytes again. The table stores each size
+	// plus 1.
 	dq.unackedSizes.deleteRange(0, math.MaxUint64, func(uint64, uint32) {})
 	dq.unackedBytes = 0
 	if dq.state.settings.LimitsBytes {

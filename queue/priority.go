@@ -56,6 +56,7 @@ func (q *queueState) levelForOp(op *Op) *Level {
 		return &q.Level
 	case !q.settings.QuorumPriorities:
 		return q.levelFor(op.Priority)
+	// In a quorum queue, rank 0 is the level of the default priority.
 	case !op.HasPriority:
 		return &q.Level
 	}
@@ -70,6 +71,7 @@ func (q *queueState) levelOf(id uint64) *Level {
 	return q.lowerOf(id)
 }
 
+// lowerOf is levelOf for a queue that has several levels.
 func (q *queueState) lowerOf(id uint64) *Level {
 	if rank := id >> rankShift; rank > 0 && rank <= uint64(len(q.lower)) {
 		return &q.lower[rank-1]
@@ -77,7 +79,7 @@ func (q *queueState) lowerOf(id uint64) *Level {
 	return &q.Level
 }
 
-// assigned reports whether the queue has ever assigned this id.
+// assigned reports whether the queue has ever given this id to a message. A level's ids begin after its base id.
 func (q *queueState) assigned(id uint64) bool {
 	l := q.levelOf(id)
 	return id > 0 && id <= uint64(l.Last) && (l == &q.Level || id != baseOf(int(id>>rankShift)))
@@ -96,6 +98,7 @@ func indexDelta(index, previous uint64, inLogOrder bool) uint64 {
 	if inLogOrder {
 		return d
 	}
+	// This is the zigzag encoding of a signed number, as in binary.AppendVarint.
 	return d<<1 ^ -(d >> 63)
 }
 
@@ -121,7 +124,7 @@ func (i *Info) Published() uint64 {
 	for _, l := range i.Lower {
 		n += uint64(l.Last)
 	}
-	return n % (1 << generationShift) // The higher bits hold the ranks and the generation.
+	return n % (1 << generationShift) // Only the low bits of an id count messages: see recreate.go.
 }
 
 // purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused
@@ -136,7 +139,7 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	return upto, spared
 }
 
-// ReadyByPriority divides the result of Ready by priority, and omits the priorities without ready
+// ReadyByPriority returns the number of ready messages for each priority, and omits the priorities without ready
 // messages. It returns nil for a queue that has only one level.
 //
 // It visits each chunk of the queue, which holds up to 256 messages. A counter for each level would

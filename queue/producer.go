@@ -32,7 +32,7 @@ type producers struct {
 	bytes              int
 	maxCount, maxBytes int       // limits on the number of producers and on their memory
 	last               *producer // the producer that was looked up last
-	epoch              uint64    // raised by each snapshot: see producer.epoch
+	snapshots          uint64    // raised by each snapshot: see producer.snapshots
 }
 
 // producer is the deduplication state of one producer.
@@ -40,11 +40,12 @@ type producer struct {
 	key     string // see splitProducer
 	hasUser bool
 	seen    int64         // batch time of its last publish
-	window  dedupWindow   // of the publishes with the epoch 0; empty only if there are later windows
-	later   []epochWindow // see producer_epochs.go
-	// targets has the queueBit of each queue that may have got a publish. It is not part of the replicated state.
+	window  dedupWindow   // the enqueued sequence numbers, except those in the field "later"
+	later   []epochWindow // separate windows for publishes to relocated queues or to single queues
+	// targets has one bit (queueBit) set for each queue that may have got a publish. A relocated queue takes along
+	// only the producers that have its bit. The field is not part of the replicated state.
 	targets     uint64
-	epoch       uint64 // if this is below producers.epoch, the windows are shared with a snapshot
+	snapshots   uint64 // if this is below producers.snapshots, the windows are shared with a snapshot
 	prev, next  *producer
 	countedSize int // its share of producers.bytes
 }
@@ -86,18 +87,19 @@ func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	isFirst := p == nil
 	if isFirst {
-		p = &producer{key: string(op.producer), hasUser: op.withoutUser != nil, epoch: ps.epoch}
+		p = &producer{key: string(op.producer), hasUser: op.withoutUser != nil, snapshots: ps.snapshots}
 		ps.add(p)
 		ps.last = p
 	}
-	if p.epoch != ps.epoch {
+	if p.snapshots != ps.snapshots {
 		p.window.unshare()
 		p.later = cloneWindows(p.later)
-		p.epoch = ps.epoch
+		p.snapshots = ps.snapshots
 	}
 	p.add(op)
 	ps.count(p)
 	ps.touch(p, now)
+	// A checksum marks a link's publish, and each link may have only a limited number of producers: see checked.go.
 	if isFirst && op.checksum != 0 {
 		ps.limitLink()
 	}
@@ -194,11 +196,13 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// findEnqueued returns nil if a publish is new to the queues of the given epoch. Otherwise it returns the producer that has already
-// enqueued the sequence number, or whose window has moved past that number. It first checks the
-// publish's own producer. Then it checks the producer with the same name but no user, because
-// version 0.1.0 recorded producers without users. Such a producer gets no new sequence numbers, so
-// it is forgotten a day after the upgrade.
+// findEnqueued returns nil if a publish is new. The epoch says when the publish's queues were relocated to this
+// group, and is 0 if they never were. Publishes from before that relocation don't count: see producer_epochs.go.
+//
+// If the publish is not new, findEnqueued returns the producer that has already enqueued the sequence number, or
+// whose window has moved past that number. It first checks the publish's own producer. Then it checks the producer
+// with the same name but no user, because version 0.1.0 recorded producers without users. Such a producer gets no
+// new sequence numbers, so it is forgotten a day after the upgrade.
 func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op, epoch) {
 		return p

@@ -9,23 +9,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A group's record of a producer covers all its queues. But a queue that the op TakeOver has brought was
-// elsewhere when the earlier publishes were recorded, and may lack them. So each publish has an epoch: the
-// highest arrival epoch among its queues. A producer has one window for each epoch. A queue has a publish if
+// A group remembers a producer's sequence numbers once for all its queues. That is not enough for a queue that was
+// relocated to the group: the group may have recorded a publish while the queue was elsewhere and missed it. The
+// retry must then still reach that queue.
 //
-//   - a window has it whose epoch is not below the queue's arrival epoch, or
-//   - one of the windows has it that the queue brought along: see formerProducer.
+// So each queue has an arrival epoch: the epoch of the op TakeOver that brought it, or 0. Later relocations have
+// higher epochs. The epoch of a publish is the highest arrival epoch among its target queues, and a producer has
+// one window of sequence numbers for each epoch. A queue already has a publish if the publish's number is
+//
+//   - in a window whose epoch is at least the queue's arrival epoch, or
+//   - in a window that the queue brought along from a former group: see formerProducer.
 //
 // So a retry reaches exactly the queues that lack the message, wherever they have moved.
 
-// epochWindow holds the sequence numbers of a producer's publishes with one epoch above 0.
+// epochWindow holds the sequence numbers of a producer's publishes with one epoch above 0. producer.later lists
+// these windows, and producer.window is the window of epoch 0.
 type epochWindow struct {
 	epoch uint64
 	queue entry.QueueID // if it is set, the window covers only this queue, and has no epoch: see producer_queues.go
 	dedupWindow
 }
 
-// epochWindowBytes estimates the memory of an epochWindow without its words.
+// epochWindowBytes estimates the memory of an epochWindow without its bitmap and checksums.
 const epochWindowBytes = 48
 
 func cloneWindows(windows []epochWindow) []epochWindow {
@@ -36,7 +41,8 @@ func cloneWindows(windows []epochWindow) []epochWindow {
 	return windows
 }
 
-// queueBit stands for a queue in producer.targets. Several queues share a bit.
+// queueBit returns a queue's bit in producer.targets, the set of queues that the producer may have published to.
+// Several queues share a bit.
 func queueBit(q entry.QueueID) uint64 { return 1 << (q % 64) }
 
 // epochOf returns the epoch of a publish.
@@ -49,8 +55,8 @@ func (qs *queueSet) epochOf(op *Op) (epoch uint64) {
 	return epoch
 }
 
-// hasPublish reports whether q has a publish that some of its other queues may lack.
-// REQUIRES: producers.isNew has seen the publish, if it has a sequence number.
+// hasPublish reports whether q already has a publish, although the publish's other target queues may lack it.
+// REQUIRES: producers.isNew has set op.epoch, if the publish has a sequence number.
 func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	if op.Sequence == 0 {
 		return false
@@ -73,7 +79,8 @@ func (p *producer) highest() uint64 {
 // below reports whether a sequence number is too old to check.
 func (p *producer) below(sequence uint64) bool { return sequence+ProducerWindow <= p.highest() }
 
-// wasEnqueued reports whether the queues of the given epoch have a publish, or whether it is too old to check.
+// wasEnqueued reports whether the target queues with the given arrival epoch already have a publish. It also
+// returns true if the publish is too old to check.
 func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
 	if p.below(op.Sequence) || (epoch == 0 && p.window.hasPublish(op)) {
 		return true
@@ -113,7 +120,8 @@ func (p *producer) findWindow(epoch uint64, q entry.QueueID) *epochWindow {
 	return nil
 }
 
-// addToWindow records a publish in the window of an epoch or of a queue. A new window replaces those that are too old.
+// addToWindow records a publish in the window of an epoch or of a queue. The other of these two arguments is 0.
+// Before it creates a window, it drops the windows whose numbers are all too old to check.
 func (p *producer) addToWindow(epoch uint64, q entry.QueueID, op *Op) {
 	w := p.findWindow(epoch, q)
 	if w == nil {
@@ -217,15 +225,15 @@ func (ps *producers) limitFormer() {
 	}
 	for _, q := range ps.queues.byID {
 		if a := q.arrival; a != nil && len(a.producers) > 0 {
-			// Snapshots share the list, and only a copy frees the memory.
+			// The first copy protects the snapshots that share the list. The second copy frees the unused capacity.
 			kept := slices.DeleteFunc(slices.Clone(a.producers), func(p formerProducer) bool { return a.since-p.idle <= upTo })
 			a.producers = slices.Clone(kept)
 		}
 	}
 }
 
-// sweepFormer frees the producers that an op TakeOver brought over a day ago, once per streamSweep.
-// The argument is the time of the previous batch.
+// sweepFormer frees the producers that an op TakeOver brought over a day ago, once an hour (streamSweep). The
+// argument is the time of the previous batch.
 func (ps *producers) sweepFormer(before int64) {
 	if ps.current.now/int64(streamSweep) == before/int64(streamSweep) {
 		return

@@ -6,16 +6,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A broker may submit a publish before it knows that the route is current. If the route lacked a queue, the publish fails,
-// and its retry must reach that queue and no other. A window for the whole group would take the retry for a duplicate. So
-// such a publish goes into one window for each of its queues.
+// A broker may submit a producer's publish before it has checked that its routes are current. If the route turns
+// out to lack a queue, the client is told that the publish has failed, although the other queues have stored it.
+// The client's retry must then reach only the queue that was left out.
+//
+// A group usually keeps one window of a producer's sequence numbers for all its queues, and would drop that retry
+// as a duplicate. So the op ForEachQueue makes the group record the number in a separate window for each target
+// queue.
 
-// MaxQueueWindows is how many queues of a group should get a producer's publishes with the op ForEachQueue, within one
-// ProducerWindow. Each window takes up to 1 KiB, and a publish looks at all of them.
+// MaxQueueWindows is a limit that the submitting broker must keep. Within ProducerWindow consecutive sequence
+// numbers, a producer should use the op ForEachQueue for at most this many queues of a group. Each queue's window
+// takes up to 1 KiB, and each publish searches the list of those windows.
 const MaxQueueWindows = 16
 
-// AppendForEachQueue precedes AppendProducerSequence. The publish then makes its retry a duplicate only in the queues that
-// it names. Brokers understand the op from format level 6 on.
+// AppendForEachQueue appends the op ForEachQueue. Call it before AppendProducerSequence. A retry then counts as a
+// duplicate only in the queues that this publish names. Brokers understand the op from format level 6 on.
 func AppendForEachQueue(dst []byte) []byte { return append(dst, byte(ForEachQueue)) }
 
 // queueHas reports whether a queue's own window has a publish. p may be nil.
@@ -23,11 +28,12 @@ func (p *producer) queueHas(q entry.QueueID, op *Op) bool {
 	if p == nil {
 		return false
 	}
+	// The first argument is a relocation's epoch, which is always 0 in the window of a single queue.
 	w := p.findWindow(0, q)
 	return w != nil && w.hasPublish(op)
 }
 
-// allQueuesHave reports whether each queue of a publish has it in its own window.
+// allQueuesHave reports whether a publish is recorded in the window of each of its target queues.
 func (p *producer) allQueuesHave(op *Op) bool {
 	for i := range op.Queues() {
 		if !p.queueHas(op.QueueAt(i), op) {
@@ -37,7 +43,8 @@ func (p *producer) allQueuesHave(op *Op) bool {
 	return op.Queues() > 0
 }
 
-// hasQueueWindows reports whether the producer needs a checkpoint of version 12.
+// hasQueueWindows reports whether the producer has a window for a single queue. Only checkpoints from version 12 on
+// can store such a window.
 func (p producerImage) hasQueueWindows() bool {
 	return slices.ContainsFunc(p.later, func(w epochWindow) bool { return w.queue != 0 })
 }

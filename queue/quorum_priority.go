@@ -57,7 +57,10 @@ func (qs *queueSet) addQuorumLevels(op *Op, fx *Effects) {
 		q.settings.MaxPriority = highestQuorumPriority
 		q.addLowerLevels()
 		for i := range q.lower {
+			// Copy the generation, the high bits that tell a recreated queue's ids from earlier ones: see
+			// recreate.go.
 			q.lower[i].Last += q.Last & (generations << generationShift) // A recreated queue repeats no id.
+			// A relocated queue records, for each level, the last id that may come from its former group.
 			if q.arrival != nil {
 				q.arrival.limits = append(q.arrival.limits, q.lower[i].Last)
 			}
@@ -75,6 +78,7 @@ func (d *Dispatcher) addQuorumLevels(fx *Effects) {
 		}
 		dq.addLowerLevels()
 		for i := range dq.lower {
+			// A message with a TTL of 0 gets its one chance of delivery only if its id is above "checked".
 			dq.lower[i].checked = dq.lower[i].base // Every message of the level is new.
 		}
 	}
@@ -85,7 +89,7 @@ func (dq *dispatchQueue) permuted() bool {
 	return dq.lower != nil && dq.state.settings.QuorumPriorities
 }
 
-// peekPermuted implements peek. REQUIRES: dq.permuted().
+// peekPermuted returns the next ready message in the order of delivery. REQUIRES: dq.permuted().
 func (dq *dispatchQueue) peekPermuted() (id uint64, r record, ok bool) {
 	for _, run := range quorumOrder {
 		if id, r, ok = dq.firstReady(run.first, run.last); ok {

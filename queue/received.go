@@ -8,6 +8,11 @@ import (
 	"time"
 )
 
+// This file records which dead letters and tracked publishes each queue has received, so that the queue can ignore
+// repeats: see "Dead letters" and "Tracked publishes" in doc.go. Here a stream is not a type of queue, but a series
+// of numbered messages from one sender. The type Death names a stream, a number in it and a time. Tracked publishes
+// use that type too, although nothing has died.
+
 const (
 	// streamMemory is how long a queue remembers a stream (see Death.Stream) after the time of the
 	// stream's last message. streamSweep is how often a Machine looks for streams that are older than that.
@@ -81,7 +86,8 @@ type receipts struct {
 	runs [origins]int // the number of runs in the records of all queues
 }
 
-// receive records that a message came to a queue, and reports whether it came for the first time.
+// receive records that a message came to a queue, and reports whether it came for the first time. The sender will
+// never again need to enqueue a number up to "settled", so those numbers count as received too.
 func (rs *receipts) receive(q *queueState, from origin, id Death, settled uint64) bool {
 	s := q.received[from].streams[id.Stream]
 	if s.has(id.Sequence) {
@@ -98,7 +104,7 @@ func (rs *receipts) receive(q *queueState, from origin, id Death, settled uint64
 	return true
 }
 
-// count adds (sign 1) or subtracts (sign -1) a queue's runs.
+// count adds a queue's runs to the group's totals if sign is 1, and subtracts them if sign is -1.
 func (rs *receipts) count(q *queueState, sign int) {
 	for from := range origins {
 		for _, s := range q.received[from].streams {

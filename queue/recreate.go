@@ -8,6 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// After a crash, the topology may still register a queue that its group no longer has. This file builds the op that
+// creates the queue again.
+
 // The message ids of a recreated queue start at generation << generationShift. The generation is
 // between 1 and the constant "generations". The bits below the generation count the messages.
 const (
@@ -18,8 +21,10 @@ const (
 // AppendRecreate appends an op that creates an empty queue under the id of a deleted queue. The op
 // does nothing if the queue exists. The new queue must not repeat the old queue's message ids, because
 // moves and links detect duplicates by those ids. A Create op always starts the ids at 1, so this op
-// is instead an Adopt op that expects no messages. The generation is derived from the current time,
-// because the same queue may be recreated again later and then needs new ids again.
+// is an Adopt op instead. That op normally brings a queue from another group, and so it can say after which id each
+// priority level goes on (arrival.limits). Here the arrival is marked as complete, so the queue waits for no
+// messages. The generation is derived from the current time, because the same queue may be recreated again later
+// and then needs new ids again.
 func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
 	q := &queueState{settings: s}
 	q.addLowerLevels()

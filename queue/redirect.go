@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// A transaction keeps its publishes as encoded ops until it commits. If a target queue is relocated meanwhile, its
+// publishes must go to another group. This file takes encoded enqueues apart, so that their queues can be replaced.
+
 // PublishOp is an encoded enqueue that can be re-encoded for a subset of its queues.
 type PublishOp struct {
 	Queues     []entry.QueueID
@@ -37,6 +40,8 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 		for i := range p.Queues {
 			p.Queues[i] = op.QueueAt(i)
 		}
+		// An enqueue ends with: queue count | queue ids | content size | content. op.Offset is the start of the
+		// content, so count back from there to the end of the ids (behind), and to the start of the count (before).
 		behind := int(op.Offset) - uvarintSize(uint64(op.Size))
 		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
 		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]

@@ -13,7 +13,8 @@ import (
 
 // An entry holds the messages of many queues, so one waiting message can keep many consumed ones on disk. This file finds
 // the messages that an entry still needs, so that the log can drop the others: see entry.Thin. Tracking that at each ack
-// would slow acks down. So another goroutine reads a snapshot, and examines only the entries whose counts have changed.
+// would slow acks down. So another goroutine reads a snapshot, and examines only the entries whose numbers of
+// messages have changed since its previous pass.
 
 // maxCollected bounds the references that are collected in one pass over the messages. Each takes 16 bytes.
 const maxCollected = 1 << 19
@@ -25,13 +26,15 @@ type References struct {
 	delayed []*chunk[delayedRecord]
 }
 
-// Examined says which entries a pass has looked at. The zero value has none.
+// Examined records a finished pass over References.Changed: the highest index that the pass covered, and how many
+// messages each entry had then. The zero value stands for no earlier pass.
 type Examined struct {
 	counts tableImage[uint32]
 	upto   uint64
 }
 
-// References costs O(queues + messages/256). It first finishes the work of Free.
+// References takes a snapshot of where the messages lie. It costs O(queues + messages/256). It first releases all
+// log entries that a large purge has left for Machine.Free.
 func (m *Machine) References() *References {
 	m.entries.freeAll()
 	r := &References{counts: imageOf(&m.entries.counts)}
@@ -61,8 +64,9 @@ func (m *Machine) NeedsEntryUpTo(index uint64) bool {
 // Examined returns the record of a complete pass over Changed.
 func (r *References) Examined(upto uint64) Examined { return Examined{r.counts, upto} }
 
-// Changed yields the messages of each entry up to an index, unless the entry has lost none since an earlier pass.
-// Entries and offsets ascend. A message of several queues appears once.
+// Changed yields the remaining messages of each entry up to the index "upto". It skips the entries that the earlier
+// pass "since" has covered, if no message has left them since then. Entries and offsets ascend. A message of
+// several queues appears once.
 func (r *References) Changed(since Examined, upto uint64) iter.Seq[[]entry.Ref] {
 	return func(yield func([]entry.Ref) bool) {
 		wanted, total := map[uint64][]entry.Ref{}, 0
@@ -74,7 +78,7 @@ func (r *References) Changed(since Examined, upto uint64) iter.Seq[[]entry.Ref] 
 				continue
 			}
 			wanted[index] = make([]entry.Ref, 0, count)
-			total += int(count) + 4 // The map takes about as much as four references.
+			total += int(count) + 4 // An element of the map takes about as much as four references.
 			if total < maxCollected {
 				continue
 			}
@@ -119,7 +123,9 @@ func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.R
 	return true
 }
 
-// ThinPayload returns a payload with only the given messages of another one. FirstSession of its first bytes stays the same.
+// ThinPayload returns a copy of an entry's payload that holds only the given messages. The payload may have been
+// thinned before. The copy keeps a short head with the batch's first session, so that FirstSession can still tell
+// which session submitted the entry.
 func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
 	head := payload
 	if entry.IsThin(payload) {

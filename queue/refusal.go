@@ -29,6 +29,7 @@ func (r *refusals) add(seq uint64, op uint32) {
 		r.runs[n-1].last = op
 		return
 	}
+	// Make room by forgetting all runs of the oldest submission.
 	if len(r.runs) == maxRefusals {
 		r.floor = r.runs[0].seq + 1
 		n := 1

@@ -84,7 +84,8 @@ func (rm *remover) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 }
 
 // removalCause reports whether the replicated state requires the removal of a message, and why.
-// A message must be removed if it was dropped for the length limit, or was requeued too often.
+// A message must be removed if it was dropped for the length limit, or was requeued too often. A queue that is
+// being copied to another group (departed) leaves the delivery limit to that group.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
@@ -92,9 +93,10 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit && !q.departed
 }
 
-// removeByCount removes a message in the range if the message has no owner and removalCause
-// reports a cause for it. The cost is linear in the number of messages in the range.
+// removeByCount removes each ready message in the range whose delivery count requires it: see removalCause. The
+// cost is linear in the number of messages in the range.
 func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
+	// Skip the search if even a message with the queue's highest delivery count could stay.
 	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
 		return
 	}
@@ -115,8 +117,9 @@ func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
 	})
 }
 
-// openInherited opens the queues in which an earlier leader may have left removals
-// unfinished. It sorts them by id to keep simulations deterministic.
+// openInherited prepares a new leader's dispatcher. It sets the timers for delays, pauses and expired keys. It also
+// creates the dispatcher's state for the queues that have paused messages, or in which an earlier leader may have
+// left removals unfinished. It sorts those queues by id to keep simulations deterministic.
 func (d *Dispatcher) openInherited() {
 	var queues []entry.QueueID
 	for id, q := range d.machine.queues.byID {
@@ -151,7 +154,8 @@ func (d *Dispatcher) openInherited() {
 // removeInherited finishes the removals of an earlier leader. It is called by the first
 // dispatch, Get or Removable: by then all gateways have reported their unacked messages.
 //
-// O(messages) for each queue in which a message has passed its delivery limit, or was dropped, since it was last empty.
+// It costs O(messages) for each queue that has had a dropped message, or a message above its delivery limit, since
+// the queue was last empty.
 func (d *Dispatcher) removeInherited() {
 	for _, dq := range d.inherited {
 		if d.queues[dq.state.id] != dq {

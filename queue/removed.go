@@ -5,9 +5,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// A Settle op doesn't say why its messages leave. So the leader keeps that reason as the owner of each
-// settling message, and counts the message when the op is applied. Counting earlier would be wrong: the
-// op may never be committed, a purge may come first, and a no-ack delivery may be requeued.
+// This file counts the messages that leave a queue, by reason. A Settle op doesn't say why its messages leave, so
+// the leader remembers the reason. Each message that is not ready has a number in dispatchQueue.owners, called its
+// owner, and the state "settling" has one such number for each reason. The leader counts the message when the op is
+// applied. Counting earlier would be wrong: the op may never be committed, a purge may come first, and a no-ack
+// delivery may be requeued.
 
 // Removed says that messages have left a queue, or that the queue did not store them.
 type Removed struct {
@@ -37,8 +39,10 @@ func (fx *Effects) noteRemoved(q entry.QueueID, why figures.Removal, n uint64) {
 	}
 }
 
-// settled forgets the messages of an applied Settle op, and counts those that the op has removed. A
-// message that was not settling counts as acked: its ack was dependent, or came after its consumer was given up.
+// settled forgets the messages of an applied Settle op, and adds them to fx.Removed by reason. The argument "count"
+// is how many messages the op has removed. A message that was not settling counts as acked. Either its ack was an
+// op SettleIfStored, which the dispatcher doesn't see in advance, or the ack came after the leader had taken the
+// message back.
 func (d *Dispatcher) settled(op Change, count uint64, fx *Effects) {
 	var reasons figures.Removed
 	dq := d.find(op.Queue)
@@ -51,7 +55,8 @@ func (d *Dispatcher) settled(op Change, count uint64, fx *Effects) {
 	for why := figures.Acked + 1; why <= figures.Moved && rest > 0; why++ {
 		n := min(reasons[why], rest) // A purge in the same entry may have removed some of the messages.
 		rest -= n
-		// The no-ack consumer of a departed queue carries the messages to the queue's next group.
+		// A relocated (departed) queue's messages are copied to its next group by a no-ack consumer. They stay in
+		// the queue there, so they are not counted.
 		if n > 0 && (why != figures.TakenWithoutAck || !dq.state.departed) {
 			fx.noteRemoved(op.Queue, why, n)
 		}

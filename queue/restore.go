@@ -12,6 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file reads a checkpoint. "Checkpoint" in doc.go has the layout, and says which version added which fields. A
+// blockReader keeps its first error, so the code checks for errors only where it must not go on.
+
 // Restore reads a checkpoint, up to the end of r. For invalid input it returns an error that wraps
 // ErrMalformed. Even then, its memory use is at most a few times the size of the input.
 func Restore(r io.Reader) (*Machine, error) {
@@ -58,6 +61,7 @@ func (m *Machine) restore(in *blockReader) {
 		if version > 9 {
 			m.restoreSections(in, q)
 		}
+		// Add the queue's records of dead letters and tracked publishes to the group's total.
 		m.receipts.count(q, 1)
 		previous = id
 	}
@@ -139,6 +143,7 @@ func (q *queueState) restoreBodySizes(in *blockReader) {
 	t := table[uint32]{pool: &q.pools.counts}
 	readTable(in, &t, q.has, func() uint32 {
 		w := in.atMost(math.MaxUint32)
+		// Each size is stored plus 1.
 		q.bodyBytes += w - min(w, 1)
 		return uint32(w)
 	})
@@ -176,6 +181,8 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 func (ps *producers) restore(in *blockReader, version uint64) {
 	for range in.uvarint() {
 		key, hasUser := in.producerKey(version)
+		// A checkpoint doesn't say which queues a producer has published to, so the set "targets" includes all
+		// queues.
 		p := &producer{key: key, hasUser: hasUser, seen: in.time(), targets: math.MaxUint64}
 		if version > 10 {
 			p.restoreWindows(in, version)
@@ -194,6 +201,7 @@ func (ps *producers) restore(in *blockReader, version uint64) {
 // restore decodes the data that dedupWindow.append wrote.
 func (w *dedupWindow) restore(in *blockReader) {
 	w.highest = in.uvarint()
+	// No window has the highest sequence 0. That value is a marker, which says that checksums come first.
 	if w.highest == 0 {
 		w.restoreChecksums(in)
 		w.highest = in.uvarint()
@@ -211,6 +219,7 @@ func (w *dedupWindow) restore(in *blockReader) {
 func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 	r := in.next()
 	rest, start := r.Rest(), r.Offset()
+	// The first name is the vhost.
 	if _, name := readName(r), readName(r); len(name) == 0 {
 		r.Fail("producer's name")
 	}
@@ -221,7 +230,7 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 	return string(withoutUser), false
 }
 
-// readName reads one part of a producer's key.
+// readName reads a name of at most 255 bytes, such as one part of a producer's key.
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
 // readTable decodes the output of tableImage.append into an empty table. It rejects a key if

@@ -6,9 +6,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file enqueues messages that were in a queue before, and bring their delivery state along. They come from a
+// backup, or from another broker in a migration.
+
 // restoredFields holds a message's delivery state from a backup.
 type restoredFields struct {
-	present     bool
+	present     bool // an op Restored or Relocated precedes the enqueue
 	deliveries  uint64
 	redelivered bool
 	retry       RetryState
@@ -30,11 +33,12 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 
 // enqueueRestored puts a message from a backup into its queues.
 func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
+	// Only a message of a relocated queue has an id from a former group.
 	if op.Former > 0 {
 		m.enqueueRelocated(op, fx)
 		return
 	}
-	if m.queues.lacksAll(op) { // A migration's bridge must not ack the message at the old broker.
+	if m.queues.lacksAll(op) { // No queue exists. Report that, or a migration would ack the message at its source.
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
 	for i := range op.Queues() {

@@ -14,8 +14,8 @@ import (
 
 // Retry holds the settings of delayed retry. The zero value turns delayed retry off.
 type Retry struct {
-	// AfterFailure makes a message pause after a Requeue op. AfterReturn makes a message pause after
-	// a nack or a consumer timeout.
+	// AfterFailure makes a message pause after a basic.reject or the closing of its channel (the Reason Failed).
+	// AfterReturn makes a message pause after a nack or a consumer timeout.
 	AfterFailure, AfterReturn bool
 	// Min and Max bound the pause. They are whole numbers of milliseconds, at most maxTTL.
 	Min, Max time.Duration
@@ -28,7 +28,7 @@ type Retry struct {
 func (r *Retry) Enabled() bool { return r.AfterFailure || r.AfterReturn }
 
 // pause returns how long a message waits. The argument "acquired" counts all returns of the message,
-// and "failures" counts some of them. Both include the present return.
+// and "failures" is its delivery count, which only the Reason Failed raises. Both include the present return.
 func (r *Retry) pause(failures, acquired uint32) time.Duration {
 	times := func(d time.Duration, factor uint32) time.Duration {
 		if d > r.Max/time.Duration(factor) {
@@ -103,7 +103,7 @@ func AppendReturn(dst []byte, q entry.QueueID, why Reason, ranges []entry.Range)
 // RetryState is the state that Return ops and delayed retry add to a message. Most messages have the
 // zero value.
 type RetryState struct {
-	Acquired uint16        // see Delivery.Acquired
+	Acquired uint16        // how often the message has returned to its queue, for any reason
 	Pause    time.Duration // the rest of the message's pause, or 0
 }
 

@@ -2,11 +2,14 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// This file is the leader's part of delayed retry. A paused message has the owner "pausing". So the
-// message is not ready, and like an unacked message it neither expires nor counts as queue length.
+// This file is the leader's part of delayed retry. The table dispatchQueue.owners gives each message that is not
+// ready an owner, which is a consumer or a state. A paused message has the owner "pausing". So the message is not
+// ready, and like an unacked message it neither expires nor counts as queue length.
 
-// holdPaused gives the owner "pausing" to the paused messages in a range that have no owner. A paused
-// message has an owner if its Requeue op was stale: see makeReady.
+// holdPaused gives the owner "pausing" to the paused messages in a range that have no owner. A message may already
+// have another owner, for example if it was delivered again before a late Requeue op paused it. It keeps that
+// owner. Nothing is held in a queue that is leaving the group (departed), because all its messages must be copied
+// to the next group.
 func (ow *ownership) holdPaused(dq *dispatchQueue, in entry.Range) {
 	if dq.state.retries == nil || dq.state.departed {
 		return
@@ -24,7 +27,8 @@ func (ow *ownership) holdPaused(dq *dispatchQueue, in entry.Range) {
 	})
 }
 
-// holdNewlyPaused handles fx.Paused, which also lists messages that this leader has never delivered.
+// holdNewlyPaused calls holdPaused for one element of Effects.Paused. This leader may never have delivered those
+// messages, for example if they were restored. So the queue's dispatcher state is created if needed.
 func (d *Dispatcher) holdNewlyPaused(p *PausedMessages) {
 	if dq := d.open(p.Queue); dq != nil {
 		for _, r := range p.Ranges {
@@ -33,7 +37,8 @@ func (d *Dispatcher) holdNewlyPaused(p *PausedMessages) {
 	}
 }
 
-// unpause makes the messages ready whose pauses have ended.
+// unpause is called for messages whose pauses have ended, and makes them ready. It first gives them the owner
+// "requeuing", because makeReady handles only messages with that owner.
 func (d *Dispatcher) unpause(ended Change) {
 	dq := d.find(ended.Queue)
 	if dq == nil {

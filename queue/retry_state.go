@@ -8,11 +8,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// This file is the replicated part of delayed retry, in which a message that returns to its queue pauses before its
+// next delivery. "Delayed retry" in doc.go has the rules.
+
 // retries is a queue's state for returned messages. A returned message costs 8 bytes, and 28 more
 // while it pauses.
 type retries struct {
 	// acquired maps ids to the number of all returns. A message is added when it returns to a queue
-	// with delayed retry, or for a blameless Reason.
+	// with delayed retry, or for a blameless reason. Those reasons are a consumer's timeout and the end of a link,
+	// and never raise the delivery count.
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]
@@ -56,7 +60,7 @@ func (r *retries) rebuildOrder() {
 	heap.Init(&r.order)
 }
 
-// acquired returns the value of Delivery.Acquired for a message.
+// acquired returns how often a message has returned, or 0 if retries.acquired doesn't have the message.
 func (q *queueState) acquired(id uint64) uint16 {
 	if q.retries == nil {
 		return 0
@@ -81,8 +85,8 @@ func (q *queueState) nextDue() int64 {
 	return min(q.delayed.nextDue(), q.nextPauseEnd())
 }
 
-// describePauses counts a queue's paused messages as delayed. In a departed queue they count as
-// ready: see Machine.depart.
+// describePauses counts a queue's paused messages as delayed. In a queue that is leaving the group they count as
+// ready, because they are copied with the ready messages: see Machine.depart.
 func (q *queueState) describePauses(info *Info) {
 	if q.retries == nil || q.retries.ends.live == 0 || q.departed {
 		return
@@ -129,9 +133,12 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (p
 	}
 	retry, acquired := &q.settings.Retry, uint32(q.acquired(id))
 	if acquired > 0 || retry.Enabled() || why.isBlameless() {
+		// Earlier returns may be recorded only in the delivery count, so go on from the higher of the two counts.
 		acquired = min(max(acquired, r.deliveries())+1, math.MaxUint16)
 		rt.retriesOf(q).acquired.put(id, acquired)
 	}
+	// With delayed retry, only a failure raises the delivery count. Without it, every reason does that is not
+	// blameless.
 	if why == Failed || (!why.isBlameless() && !retry.Enabled()) {
 		countDelivery(id, r)
 	}

@@ -16,9 +16,10 @@ func (sc *scheduler) schedule(dq *dispatchQueue) {
 	}
 }
 
-// joinServiceQueue puts a consumer into its queue's serviceQueue, if the consumer can receive and is
-// not there yet.
+// joinServiceQueue puts a consumer at the end of the list of consumers that its queue serves in turn, if the
+// consumer can receive and is not there yet.
 func (sc *scheduler) joinServiceQueue(c *consumer) {
+	// The consumer's room for messages may have changed, which a queue that refuses publishes reports to the log.
 	sc.reports.noteChange(c.queue)
 	if c.list == nil && c.canReceive() {
 		c.queue.consumersAt(c.Priority).push(c)
@@ -54,8 +55,8 @@ func (sc *scheduler) wakeNext(dq *dispatchQueue) {
 	dq.woken = dq.woken[:0]
 }
 
-// retryAwaiting reschedules a queue that waits for a higher mark, because its next message may have
-// changed. A message of another priority may not have to wait.
+// retryAwaiting reschedules a queue that waits for a higher high-water mark. Call it when the queue's next message
+// may have changed: each priority has its own mark, so the new message may not have to wait.
 func (sc *scheduler) retryAwaiting(dq *dispatchQueue) {
 	if dq.awaitsReserve {
 		dq.awaitsReserve = false

@@ -23,7 +23,8 @@ func newSessionTable(current *currentEntry) sessionTable {
 	return sessionTable{current: current, byID: map[entry.SessionID]*session{}, recipients: map[entry.SessionID]struct{}{}}
 }
 
-// accept reports whether a submission is new, and records its sequence number if so.
+// accept reports whether a submission is new, and records its sequence number if so. Session 0 is the leader
+// itself, whose submissions always count as new.
 func (st *sessionTable) accept(id entry.SessionID, seq uint64) bool {
 	if id == 0 {
 		return true
@@ -40,7 +41,8 @@ func (st *sessionTable) accept(id entry.SessionID, seq uint64) bool {
 	return true
 }
 
-// refuse records that an op was refused, also for a repetition of its submission.
+// refuse reports in fx that an op was refused. It also records the refusal in the session, so that a repeated
+// submission reports it again. ordinal is the op's position in its submission.
 func (st *sessionTable) refuse(ordinal int, op *Op, why Code, fx *Effects) {
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: why})
 	if s := st.byID[st.current.batch.Session]; s != nil {

@@ -13,7 +13,7 @@ import (
 // fields; empty fields are not written. A broker that doesn't know a tag keeps the field and passes
 // it on, so brokers that run different releases keep equal states.
 type Settings struct {
-	Vhost     string // for diagnostics
+	Vhost     string // for diagnostics, and to choose the producers that a relocated queue takes along
 	Name      string // for diagnostics
 	AckQuorum string // "leader", a number, "majority" or "all"; empty for the broker's default
 	// Expires is true if messages expire after MessageTTL, which is a whole number of milliseconds
@@ -37,7 +37,7 @@ type Settings struct {
 	SingleActive bool   // only one of the queue's consumers at a time gets messages
 	Extra        []byte // encoded fields with tags that this version doesn't know
 
-	// The remaining fields need format level 3.
+	// The next four fields need format level 3.
 
 	// Retry makes a returned message wait before it is delivered again.
 	Retry Retry
@@ -52,7 +52,7 @@ type Settings struct {
 	// GroupHeader names the header whose value orders the messages by key.
 	GroupHeader string
 
-	// Stream needs format level 4. A stream has none of the settings above, except its names and its ack quorum.
+	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum.
 	Stream StreamSettings
 
 	// The remaining fields need format level 6.

@@ -9,6 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
+// This file ends deliveries on the leader: by an ack, a requeue, a rejection or the closing of a channel. doc.go
+// has a diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner: a
+// state such as "requeuing", or, from firstSlot on, the consumer that holds the message.
+
 // Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.
 // It returns how many of the messages the channel held. Those messages stop counting towards the
 // prefetch limit at once. The caller must propose a Settle op, and the messages are in the state
@@ -17,7 +21,8 @@ func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return d.SettleAs(ch, q, ranges, figures.Acked)
 }
 
-// SettleAs is like Settle, but the messages count under the given reason. REQUIRES: why <= figures.Moved.
+// SettleAs is like Settle, but the messages count under the given reason. REQUIRES: why <= figures.Moved; the later
+// reasons are for messages that were never stored.
 func (d *Dispatcher) SettleAs(ch ChannelID, q entry.QueueID, ranges []entry.Range, why figures.Removal) (n uint64) {
 	d.owners.takeFrom(ch, d.find(q), ranges, settlingAs(why), func(uint64) { n++ })
 	return n
@@ -51,7 +56,7 @@ func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 }
 
 // Reject is like Settle, for messages that will be dead-lettered. It returns the messages that the
-// channel held. RejectLate handles the others.
+// channel held. For messages that the leader has already taken back from the channel, call RejectLate.
 func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range) (held []entry.Range) {
 	d.owners.takeFrom(ch, d.find(q), ranges, settlingAs(figures.Rejected), func(id uint64) {
 		held = entry.AppendID(held, entry.MessageID(id))
@@ -191,6 +196,7 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 				return
 			}
 			d.reports.subtractBytes(dq, id)
+			// Dispatching has passed this id, and finds earlier messages only in the set dq.requeued.
 			if id < dq.levelOf(id).cursor {
 				dq.requeued.put(id, 1)
 			}
@@ -259,6 +265,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 			case c.detached:
 			case !c.forGet:
 				d.Detach(c.ID)
+			// The remaining cases are placeholder consumers, which hold the channel's answers to Get.
 			case c.unacked == 0:
 				d.owners.removeConsumer(c)
 			default:

@@ -14,14 +14,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// A stream is a queue that never has messages for the Dispatcher. The machine turns an entry's messages
-// into chunks, decides where in the stream's segments each chunk lies, and hands the chunks to its owner
-// (Effects.Streams). It keeps only the list of segments, and no reference to the entry.
+// A stream is a queue whose messages lie in files of their own, called segments, and never reach the Dispatcher. A
+// segment consists of chunks, and a chunk is a run of messages in the format of the stream protocol.
+//
+// While the machine applies a log entry, it collects each stream's new messages in an open chunk. It seals that
+// chunk when the chunk is full or the entry ends, and decides in which segment the chunk lies. The caller of Apply
+// gets the chunk in Effects.Streams, and writes it. The machine keeps only the list of segments, and no reference
+// to the log entry.
 
 const (
 	// maxChunkBytes keeps a chunk within the frames that the stream protocol's clients accept.
 	maxChunkBytes = 512 << 10
-	// A chunk with filter values takes no further frame once it has filteredEntries, because filters skip only whole chunks.
+	// A reader's filter can skip only whole chunks. So a chunk with filter values is sealed after the op that
+	// brings it to filteredEntries entries. An entry of a chunk is one message, or one batch of messages from a
+	// client.
 	filteredEntries = 100
 	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
 	MaxSegmentBytes = 3_000_000_000
@@ -35,8 +41,8 @@ type StreamSettings struct {
 	SegmentBytes uint64
 	// MaxBytes bounds all segments but the last one together.
 	MaxBytes uint64
-	// MaxAge is the age of its newest message at which a segment is removed; 0 for never. A segment whose
-	// oldest message has that age gets no further chunk.
+	// A segment is removed when its newest message is MaxAge old; 0 means never. A segment whose oldest message has
+	// that age gets no further chunk.
 	MaxAge      time.Duration
 	FilterBytes uint8 // the size of a chunk's filter
 }
@@ -47,12 +53,12 @@ func (s StreamSettings) Enabled() bool { return s.SegmentBytes > 0 }
 // streamState is the extra state of a stream.
 type streamState struct {
 	chunks.Stream
-	bytes     uint64 // of all segments
-	lastChunk uint64 // the first offset of the newest chunk
-	offsets   namedNumbers
+	bytes     uint64         // of all segments
+	lastChunk uint64         // the first offset of the newest chunk
+	offsets   namedNumbers   // the offset that readers have stored under each name
 	producers namedNumbers   // the highest id of each producer of the stream protocol
-	turns     namedNumbers   // the epoch of the latest turn of each name
-	claims    namedNumbers   // the claim that holds each producer's name
+	turns     namedNumbers   // for each name of single active consumers, the log index at which its latest turn began
+	claims    namedNumbers   // for each producer's name, the number of the client that may use it: see stream_epochs.go
 	open      chunks.Builder // Invariant: it is empty between two entries.
 }
 
@@ -64,8 +70,9 @@ type namedNumber struct {
 	used  uint64 // the index of the entry that set the value
 }
 
-// set first forgets the least recently set tenth of the names, if there is no room. That costs
-// O(names × log names). A search for only the oldest name would let a client with many names stall the group.
+// set stores a name's number. If there is no room, it first forgets the least recently set tenth of the names, and
+// returns them. That costs O(names × log names). A search for only the oldest name would let a client with many
+// names stall the group.
 func (n namedNumbers) set(name []byte, number namedNumber) (forgotten []string) {
 	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
 		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
@@ -101,7 +108,7 @@ type streamWriter struct {
 	queues   *queueSet
 	sessions *sessionTable
 
-	skew     int64         // from the op WallClock of the current entry: see stream_time.go
+	skew     int64         // the wall clock's lead over the current entry's time, in ms: see stream_time.go
 	unsealed []*queueState // the streams that may have an open chunk
 	trimDue  int64         // see Machine.NextTrim; not part of the replicated state
 }
@@ -122,6 +129,7 @@ func (sw *streamWriter) put(q *queueState, op *Op, fx *Effects) {
 	encoded := sw.current.contentOf(op)
 	content, err := entry.ParseContent(encoded)
 	if err != nil {
+		// Store a malformed content as the body of a message. Two zero bytes encode "no properties".
 		content = entry.Content{Properties: []byte{0, 0}, Body: encoded}
 	}
 	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Sections: content.Sections, Body: content.Body}
@@ -176,10 +184,12 @@ func (sw *streamWriter) applyAppend(q *queueState, op *Op, fx *Effects) {
 		}
 		b, filterBytes := sw.builder(q, len(p.Entry), fx), int(q.settings.Stream.FilterBytes)
 		if op.Kind == AppendClaimed {
+			// Only this op stores each entry's filter value in the chunk.
 			b.AddAndKeep(p.Entry, p.Value, filterBytes)
 		} else {
 			b.Add(p.Entry, p.Value, filterBytes)
 		}
+		// A producer without a name is never checked for duplicates.
 		highest.value, known = p.ID, len(op.name) > 0
 	}
 	if open := &q.stream.open; open.KeepsValues() && open.Entries() >= filteredEntries {
@@ -216,7 +226,8 @@ func (s *streamState) newest() int64 {
 	return s.Segments[len(s.Segments)-1].Newest
 }
 
-// place adds a chunk to the last segment, or to a new one.
+// place adds a chunk to the last segment. It begins a new segment if the last one is full or too old, or if the
+// wall clock has stepped, which changes the skew.
 func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
 	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: sw.skewOf(s)}
@@ -233,7 +244,7 @@ func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	sw.trim(q, fx)
 }
 
-// expiry returns when a message of the given time, in milliseconds, is too old, in nanoseconds.
+// expiry takes a message's time in milliseconds, and returns when the message reaches MaxAge, in nanoseconds.
 func (s StreamSettings) expiry(millis int64) int64 {
 	if s.MaxAge == 0 {
 		return math.MaxInt64
@@ -306,7 +317,8 @@ type StreamInfo struct {
 	// Offset is the offset that is stored under the name. Sequence is the highest id of the producer with the name.
 	Offset, Sequence       uint64
 	HasOffset, HasSequence bool
-	// Turn is the epoch of the latest turn of the single active consumers with the name, or 0.
+	// Turn is the epoch of the latest turn of the single active consumers with the name: the log index at which
+	// that turn began. It is 0 if there was no turn.
 	Turn uint64
 }
 

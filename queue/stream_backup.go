@@ -8,20 +8,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// AppendRestoreStream appends an op that gives a stream a part of a backup, with its offsets and times. The op
-// changes nothing, and its result is Full, unless the stream's next offset is the expected one. So it is
-// harmless when it is repeated, and never removes a message that a client has published.
+// This file lists streams for a backup, and restores them. A backup holds a stream as a series of parts
+// (chunks.Part). Each part has consecutive chunks of messages, and the last part has the readers' stored offsets
+// and the producers' highest ids.
+
+// AppendRestoreStream appends an op that adds one part of a backup to a stream. The messages keep their offsets and
+// times. The op changes nothing, and its result is Full, unless the stream's next offset is the expected one. So it
+// is harmless when it is repeated, and never removes a message that a client has published.
 func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunks.Part) []byte {
 	return p.AppendFields(binary.AppendUvarint(appendOp(dst, RestoreStream, to), expected))
 }
 
+// applyPart applies the op RestoreStream. op.Number is the expected next offset. The op is also refused if the part
+// would make the stream's offsets or times go backwards.
 func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effects) {
+	// Finish the chunk of the entry's earlier publishes, so that the stream's next offset includes them.
 	sw.seal(q, fx)
 	s, p := q.stream, op.part
 	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || (len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest()) {
 		sw.sessions.refuse(ordinal, op, Full, fx)
 		return
 	}
+	// A gap before the part means that retention had removed all earlier messages from the original stream. So
+	// remove the segments that were restored so far. A change with a segment and no chunk deletes that segment.
 	if p.First > s.Next {
 		for _, g := range s.Segments {
 			fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: g})
@@ -30,7 +39,7 @@ func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effect
 	}
 	for c, rest := chunks.Chunk(nil), p.Chunks; len(rest) > 0; {
 		c, rest = chunks.Split(rest)
-		sw.place(q, slices.Clone(c), fx) // The files take over the chunk.
+		sw.place(q, slices.Clone(c), fx) // Copy the chunk, because the caller of Apply keeps it.
 	}
 	for _, n := range p.Names {
 		names := s.offsets
@@ -44,10 +53,10 @@ func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effect
 // BackloggedStream describes a stream for a backup.
 type BackloggedStream struct {
 	First uint64      // the offset of the oldest message
-	Last  chunks.Part // follows the chunks, and has the stored offsets and the producers
+	Last  chunks.Part // the stream's last part, which has no chunks, but the stored offsets and the producers
 }
 
-// Streams returns the streams. Next doesn't return their messages, because those are not in the log.
+// Streams returns the streams. Backlog.Next doesn't return their messages, because those are not in the log.
 func (b *Backlog) Streams() []BackloggedStream { return b.streams.list }
 
 func (b *Backlog) addStream(q *queueImage) {

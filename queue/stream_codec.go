@@ -13,6 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file encodes and decodes the ops, the settings and the checkpoint section of streams. doc.go has the
+// layouts. An "entry" here is not a log entry, but a unit of the stream protocol: one message, or a client's batch
+// of messages.
+
 // MaxStreamName is the maximum size of the name of a stored offset or of a stream's producer, in bytes.
 const MaxStreamName = 255
 
@@ -23,6 +27,8 @@ func AppendToStream(dst []byte, q entry.QueueID, producer string, entries []chun
 	return appendPublished(varint.AppendBytes(appendOp(dst, Append, q), producer), entries)
 }
 
+// appendPublished appends entries, each after its id and its filter value. The value's size is stored plus 1, so
+// that 0 means no value.
 func appendPublished(dst []byte, entries []chunks.Published) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(entries)))
 	for _, p := range entries {
@@ -62,7 +68,9 @@ func (o *Op) readStreamOp(r *varint.Reader) {
 	}
 }
 
+// readEntries checks the entries that appendPublished wrote, and keeps their bytes for eachPublished.
 func (o *Op) readEntries(r *varint.Reader) {
+	// Each takes at least 6 bytes: 1 for the id, 1 for the filter value's size, and 4 for the entry's own size.
 	n := r.Count(6)
 	rest, start := r.Rest(), r.Offset()
 	for ; n > 0 && !r.Failed(); n-- {
@@ -115,7 +123,7 @@ func readStreamSettings(r *varint.Reader) StreamSettings {
 	return s
 }
 
-// snapshot costs O(segments + names).
+// snapshot returns a copy of the stream's state for a checkpoint or a backup. It costs O(segments + names).
 func (s *streamState) snapshot() *streamState {
 	return &streamState{
 		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next, Cut: s.Cut}, lastChunk: s.lastChunk,
@@ -176,7 +184,9 @@ func (q *queueState) restoreStream(in *blockReader) {
 	s.producers.restore(in)
 }
 
-// restoreTrimDue follows all sections of a queue, because the segments' skews have a section of their own.
+// restoreTrimDue lowers sw.trimDue, the time of the next op Trim, to the first expiry among a stream's segments.
+// Call it after all sections of the queue are read. A segment's expiry depends on its skew (the difference between
+// the wall clock and the group's clock), which is in a later section than the segment.
 func (sw *streamWriter) restoreTrimDue(q *queueState) {
 	if q.stream == nil {
 		return

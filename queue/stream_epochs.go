@@ -9,19 +9,27 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A broker that was cut off or paused submits its clients' old requests when it returns. The ops in this
-// file keep those requests from changing what a successor has done.
+// A broker that was cut off or paused submits its clients' old requests when it returns. By then, a successor may
+// have replaced such a client of a stream. The ops in this file protect the successor in two ways.
+//
+// A named producer first claims its name with a unique number, its claim. The stream then refuses messages that
+// come with another claim.
+//
+// A single active consumer first begins a turn, which gets a growing number, its epoch. The stream then keeps
+// offsets from earlier turns from overwriting the successor's offset.
 
-// AppendClaimProducer appends an op that gives a producer's name to the holder of a claim, which is a number
-// that no other producer uses. The result is NoQueue if there is no such stream.
+// AppendClaimProducer appends an op that makes the given claim the only valid one for a producer's name. The result
+// is NoQueue if there is no such stream.
 func AppendClaimProducer(dst []byte, q entry.QueueID, producer string, claim uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(appendOp(dst, ClaimProducer, q), producer), claim)
 }
 
-// AppendClaimedToStream is like AppendToStream. If another claim has taken the name, the op adds nothing, and
-// its result is Full. Otherwise its ids would make the stream drop the successor's messages as duplicates.
+// AppendClaimedToStream appends an op that adds messages to a stream, as AppendToStream does. If the producer's
+// name has another claim by now, the op adds nothing, and its result is Full. Without that check, the old
+// producer's message ids would make the stream drop the successor's messages as duplicates.
 //
-// The op also keeps the entries' filter values. A producer without a name uses it for that, and needs no claim.
+// Unlike the op Append, this op also stores the value by which readers can filter each message. So a producer
+// without a name uses it too, and needs no claim.
 func AppendClaimedToStream(dst []byte, q entry.QueueID, producer string, claim uint64, entries []chunks.Published) []byte {
 	dst = varint.AppendBytes(appendOp(dst, AppendClaimed, q), producer)
 	return appendPublished(binary.AppendUvarint(dst, claim), entries)
@@ -36,9 +44,10 @@ func AppendBeginTurn(dst []byte, q entry.QueueID, name string) []byte {
 // KnownTurn is the latest turn that the sender of an offset knows.
 type KnownTurn struct {
 	Epoch uint64
-	// Own is set if the sender is that turn's consumer. After the next turn has begun, the stream ignores its
-	// offsets. Any other sender can then still raise the offset, because some clients store their offsets
-	// over a second connection, which learns of no turn.
+	// Own is set if the sender is that turn's consumer. Once a later turn has begun, the stream ignores all offsets
+	// from that consumer. If Own is not set, an offset with an outdated epoch is ignored only if it would lower the
+	// stored offset. The reason is that some clients store their offsets over a second connection, which is not
+	// told of new turns.
 	Own bool
 }
 
@@ -55,6 +64,7 @@ type StaleOffset struct {
 	Offset uint64
 }
 
+// storeInTurn applies the op StoreInTurn by the rules at KnownTurn.Own. op.Number is the offset.
 func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 	s := q.stream
 	stale := op.turn.Epoch < s.turns[string(op.name)].value
@@ -66,7 +76,8 @@ func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 }
 
 // appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may
-// be nil. The repetition of an op may be refused although the op was stored; its producer then sends it again.
+// be nil. The function also gives the result for a repeated submission. That result may be a refusal although the
+// first submission stored the messages; the producer then sends them again.
 func appendRefusal(q *queueState, op *Op) Code {
 	if q == nil || q.stream == nil {
 		return NoQueue
@@ -79,13 +90,13 @@ func appendRefusal(q *queueState, op *Op) Code {
 	return OK
 }
 
-// streamEpochsSection holds the part of a stream's state that release 0.4.0 doesn't know.
+// streamEpochsSection is the checkpoint section for the stream state that needs format level 5.
 type streamEpochsSection struct {
 	turns, claims namedNumbers
-	skews         []int64 // of the segments
+	skews         []int64 // for each segment, the wall clock's lead over the group's clock: see stream_time.go
 }
 
-// snapshotEpochs returns nil unless an op of format level 5 has changed the stream.
+// snapshotEpochs returns the section, or nil if the stream has no turns, no claims and no skew other than 0.
 func (s *streamState) snapshotEpochs() *streamEpochsSection {
 	image := &streamEpochsSection{turns: maps.Clone(s.turns), claims: maps.Clone(s.claims)}
 	needed := len(s.turns)+len(s.claims) > 0

@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// A stream's retention removes its oldest segments by size (MaxBytes) and by age (MaxAge), even if a slow reader
+// has not read them. This file measures how close each reader is to losing messages in that way.
+
 // RetentionUsed says for each offset how near retention is to removing its message: from 0 for a message
 // that is safe or yet to come, to 1 for one that is removed. "now" is on the group's clock, in nanoseconds.
 // It costs O(segments + offsets × log segments).
@@ -27,6 +30,8 @@ func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) [
 		case offset < s.Next:
 			i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > offset })
 			g, last := s.Segments[i], s.Segments[len(s.Segments)-1]
+			// unread estimates the bytes from the offset to the stream's end. The message is removed when they have
+			// grown to unread+room. The result is the used share of that size or of MaxAge, whichever is higher.
 			unread := float64(after[i]) + float64(g.Bytes)*float64(g.Next-offset)/float64(g.Next-g.First)
 			room := limits.room(g.Bytes+after[i]-last.Bytes, last.Bytes)
 			used[n] = max(unread/(unread+room), limits.ageUsed(limits.expiryOf(g), now))
@@ -35,8 +40,9 @@ func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) [
 	return used
 }
 
-// room returns how many more bytes a stream takes before MaxBytes removes a segment. "full" is the size of
-// that segment and of the later ones, without the last one. That sum grows only when a new segment begins.
+// room returns how many more bytes a stream can take before MaxBytes removes a certain segment. MaxBytes doesn't
+// count the newest segment, whose size is "last". "full" is the size of all other segments, from the one in
+// question on. That sum grows only when a new segment begins, so room counts how many segments must still fill up.
 func (s StreamSettings) room(full, last uint64) float64 {
 	if s.MaxBytes == math.MaxUint64 {
 		return math.Inf(1)

@@ -10,8 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// StreamNames returns a stream's stored offsets and then its producers, each in the order of their names.
-// It costs O(names × log names). REQUIRES: the queue is a stream.
+// This file handles the offsets that a stream's readers store under their names, and the op CutStream, which
+// removes a stream's oldest messages.
+
+// StreamNames returns a stream's stored offsets and then its producers' highest message ids, each in the order of
+// their names. It costs O(names × log names). REQUIRES: the queue is a stream.
 func (m *Machine) StreamNames(id entry.QueueID) []chunks.Named {
 	return m.queues.find(id).stream.names()
 }
@@ -31,6 +34,7 @@ type ForgottenOffsets struct {
 	Names []string
 }
 
+// storeOffset stores the offset op.Number under the op's name. That may push older names out: see ForgottenOffsets.
 func (sw *streamWriter) storeOffset(q *queueState, op *Op, fx *Effects) {
 	if names := q.stream.offsets.set(op.name, namedNumber{op.Number, sw.current.index}); names != nil {
 		fx.ForgottenOffsets = append(fx.ForgottenOffsets, ForgottenOffsets{q.id, names})
@@ -60,12 +64,14 @@ func (q *queueState) cutStream(offset uint64, fx *Effects) {
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Cut: offset})
 	for len(s.Segments) > 0 && s.Segments[0].Next <= offset {
 		s.bytes -= s.Segments[0].Bytes
+		// A change with a segment and no chunk deletes that segment's files.
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: s.Segments[0]})
 		s.Segments = s.Segments[1:]
 	}
 }
 
-// streamCutSection holds a chunks.Stream.Cut.
+// streamCutSection is the checkpoint section for the offset of the latest op CutStream, before which messages are
+// hidden.
 type streamCutSection uint64
 
 func (streamCutSection) tag() byte { return sectionStreamCut }

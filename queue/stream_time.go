@@ -52,8 +52,9 @@ func (sw *streamWriter) chunkTime(s *streamState) int64 {
 // expiryOf returns when all messages of a segment are too old, in nanoseconds on the group's clock.
 func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.Newest - g.Skew) }
 
-// Search returns the fields Offset and Time of the chunks.Query that finds a stream's first chunk that is not
-// older than "since". If there is no such chunk, it returns the next offset and 0. "wall" and "now" are the
+// Search tells a reader where to find a stream's first chunk that is not older than "since". It returns the first
+// offset of that chunk's segment, and the lowest chunk time to accept from there on. The caller puts both into a
+// chunks.Query. If there is no such chunk, Search returns the stream's next offset and 0. "wall" and "now" are the
 // present on the wall clock and on the group's clock. All times are in Unix milliseconds.
 //
 // If the wall clock has stepped back, the earlier chunks count as older by that step. Otherwise a search for
@@ -64,9 +65,12 @@ func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint6
 	s := m.queues.find(id).stream
 	since = min(since, math.MaxInt64/2)
 	offset = s.Next
+	// Walk from the newest segment to the oldest. "later" is the segment after g, and at first stands for the
+	// present. "undone" is how far the wall clock has stepped back in total since g was written.
 	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)
 	for _, g := range slices.Backward(s.Segments) {
-		// The skew also falls when a restart sets the group's clock. But the times stay in order then.
+		// A step forward (back < 0) always counts. A step back counts only if the two segments' times overlap. The
+		// skew also falls when a restart advances the group's clock, but the times don't overlap then.
 		if back := g.Skew - later.Skew; isStep(back) && (back < 0 || g.Newest > later.Oldest) {
 			undone += back
 		}

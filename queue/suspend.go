@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Suspend stops deliveries to channels until Resume, because the link to their gateway is broken.
-// Their consumers stay attached and keep their unacked messages. Unknown channels are ignored.
+// Suspend stops deliveries to channels until Resume, because the connection to their gateway is broken. Their
+// consumers stay attached and keep their unacked messages. Unknown channels are ignored.
 func (d *Dispatcher) Suspend(ids ...ChannelID) {
 	for _, id := range ids {
 		ch := d.channels[id]
@@ -30,7 +30,7 @@ func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
 		d.reports.noteChange(c.queue)
-		c.leaveList() // If the consumer was woken, wakeNext wakes the channel's next consumer.
+		c.leaveList() // If c was offered its channel's free prefetch, scheduler.wakeNext passes the offer on.
 	}
 }
 
@@ -42,8 +42,8 @@ func (d *Dispatcher) Unpause(id ConsumerID) {
 	}
 }
 
-// Reattach records that a consumer still exists, and that n of its deliveries are waiting
-// for a call of Credit. It reports whether the consumer is known.
+// Reattach records that a consumer still exists, and that n of its deliveries are not yet written to its client
+// (see Credit). It reports whether the consumer is known.
 func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	c := d.consumers[id]
 	if c == nil {
@@ -107,6 +107,7 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 // resume implements Resume for one queue. The resumed channels hold n of its messages.
 func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bool, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []entry.Range) {
 	dq.owners.update(0, ^uint64(0), func(id uint64, owner *uint32) bool {
+		// Skip the messages that no consumer holds, and stop once all n messages were seen.
 		if *owner < firstSlot || n == 0 {
 			return n > 0
 		}
@@ -142,6 +143,8 @@ func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery De
 	if c == nil {
 		return Delivery{}, false
 	}
+	// A no-ack delivery is in the state "settling" from the start. In any other state, the message was requeued or
+	// is gone.
 	if owner, _ := c.queue.owners.get(uint64(message)); !isSettling(owner) {
 		return Delivery{}, false
 	}

@@ -162,8 +162,8 @@ func (t *table[V]) each(from uint64, fn func(key uint64, v V) bool) {
 	}
 }
 
-// countRank returns the number of keys that have a rank. The ranks are so far apart that no chunk has
-// keys of two ranks. It costs O(chunks of the rank).
+// countRank returns the number of keys that are message ids with the given priority rank. The ids of different
+// ranks are so far apart that no chunk has keys of two ranks. It costs O(chunks of the rank).
 func (t *table[V]) countRank(rank int) (n int) {
 	for i := t.locate(baseOf(rank+1) - 1); i >= 0 && t.chunks[i].base >= baseOf(rank); i-- {
 		n += t.chunks[i].live
@@ -222,6 +222,9 @@ func (t *table[V]) insert(key uint64, v V) {
 	var zero V
 	i := t.locate(key)
 	if i < 0 {
+		// The key lies before all chunks. A chunk stores its keys as 32-bit offsets from its base, so the first
+		// chunk can take the key only if it is near enough. The method chunk.holds makes the same check for higher
+		// keys.
 		if len(t.chunks) == 0 || t.chunks[0].end()-key > math.MaxUint32 {
 			t.insertChunk(0, 0, key, v)
 			return
@@ -242,8 +245,9 @@ func (t *table[V]) insert(key uint64, v V) {
 		c.insert(slot, key, v)
 		t.live++
 	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.holds(t.chunks[i+1].base)):
-		// Keys are added in order, either in the whole table or within one message priority.
-		// So the next chunk is likely to fill up too.
+		// The key comes after a full and mostly live chunk of the largest size, and no other chunk follows nearby.
+		// So keys are being added in order, either in the whole table or within one message priority. The next
+		// chunk is likely to fill up too, and gets the largest size at once.
 		t.insertChunk(i+1, chunkClasses-1, key, v)
 	default:
 		t.makeRoom(i)
@@ -251,7 +255,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	}
 }
 
-// insertChunk puts a new chunk with one key into the spine.
+// insertChunk puts a new chunk with one key into the spine at index i. The class gives its size; 0 is the smallest.
 func (t *table[V]) insertChunk(i, class int, key uint64, v V) {
 	c := t.pool.get(class, key, t.epoch)
 	c.push(key, v)

@@ -6,9 +6,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// AppendTracked precedes AppendProducerSequence. Each target queue then also records the publish's sequence
-// number itself, so it recognizes a retry in any group. The stream names the producer. The producer will
-// never need to enqueue a number up to "settled" again. Brokers understand the op from format level 4 on.
+// A group remembers its producers' sequence numbers, but a relocated queue may not take all of them along. So each
+// target queue of a tracked publish also records the number itself, and recognizes a retry in any group: see
+// "Tracked publishes" in doc.go.
+//
+// The queue uses the same kind of record as for dead letters (see received.go). That is why a publish is described
+// by a Death here, and why the number that identifies its producer is called a stream.
+
+// AppendTracked makes a publish a tracked one. Call it before AppendProducerSequence. The argument "stream"
+// identifies the producer. The producer will never again need to enqueue a sequence number up to "settled". Brokers
+// understand the op from format level 4 on.
 func AppendTracked(dst []byte, stream, settled uint64) []byte {
 	return binary.AppendUvarint(binary.LittleEndian.AppendUint64(append(dst, byte(Tracked)), stream), settled)
 }
