@@ -7,6 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A consumer of AMQP 1.0 may add annotations, which are keys with values, to a message when it settles the message
+// with the outcome "modified". The queue stores them with the message.
+
 // SettleAnnotated is like Settle for one delivery, but first adds annotations to the message. It ignores an unknown tag.
 // REQUIRES: the channel has no transactions and reads no stream.
 func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) {
@@ -26,8 +29,9 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 	}
 }
 
-// submitAnnotations submits the buffered annotations. They must reach the group before their messages are settled. A flush
-// hands rejections over before it submits the buffer's other ops, so the annotations need an earlier submission of their own.
+// submitAnnotations submits the buffered annotations. They must reach the group before their messages are settled. A
+// flush hands rejected messages to the dead-letter worker before it submits the buffer's other ops, so the
+// annotations need an earlier submission of their own.
 func (b *groupBuffer) submitAnnotations() {
 	if b.annotations == nil {
 		return

@@ -1,22 +1,27 @@
 package messaging
 
-// Assembly joins a message that a protocol must have whole before it can publish it. It holds memory as a body
-// in pieces does: see heldMemory. The zero value is empty. The reader owns it.
+// Assembly collects the pieces of a message, for a protocol that needs the whole message before it can publish it.
+// The pieces count toward the memory that clients hold with unfinished requests (heldMemory). The protocol calls
+// Assemble for each piece, Expect to reserve memory for a large message, and Discard at the end.
+//
+// The zero value is empty. The reader owns the Assembly.
 type Assembly struct {
 	bytes      []byte
-	expected   int  // see Expect
-	isReserved bool // see holding.awaitContents
+	expected   int  // the size that was passed to Expect, or 0
+	isReserved bool // that size fitted into the budget: see holding.awaitContents
 }
 
 // Bytes returns the pieces so far, or nil if there are none.
 func (a *Assembly) Bytes() []byte { return a.bytes }
 
-// IsExpected reports whether the pieces so far are small, or within the size that Expect has announced. If
-// not, the protocol should call Expect before it reads on.
+// IsExpected reports whether the pieces so far need no further reservation. They may exceed the size that was passed
+// to Expect, which is 0 at first, by less than largeContent. After the result false, the protocol should call Expect
+// before it reads on.
 func (a *Assembly) IsExpected() bool { return len(a.bytes) < a.expected+largeContent }
 
-// Expect waits until there is room for a message of the given size, and reserves it. The client must then keep sending.
-// Expect first frees the assembly's earlier reservation, because two clients could otherwise wait for each other's memory.
+// Expect waits until there is room for a message of the given size, and reserves it. The client must then keep
+// sending, or the broker closes its connection when memory is short. Expect first frees the assembly's earlier
+// reservation, because two clients could otherwise wait for each other's memory.
 func (c *Connection) Expect(a *Assembly, size int) {
 	c.holding.freeContents(a.expected, a.isReserved)
 	a.expected, a.isReserved = size, c.holding.awaitContents(size, &c.cpu, &c.outbox)

@@ -12,15 +12,18 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// This file declares what the service needs from the rest of the broker. Package broker supplies it.
+
 // Metadata gives access to the topology and the broker's queues. All methods are safe from any
 // goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
 	declare.Metadata
 	routing.Metadata
 
-	// Await waits until a condition holds, which it checks like View after each change.
+	// Await waits until the function "holds" returns true. It calls that function under the topology's read lock,
+	// and again after each change of the topology.
 	Await(ctx context.Context, holds func(*topology.State) bool) error
-	// NextRelocation returns a channel that is closed when the result of Relocations changes.
+	// NextRelocation returns a channel that is closed at the next step of any queue's relocation.
 	NextRelocation() <-chan struct{}
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
@@ -48,11 +51,11 @@ type Group interface {
 	// Precedence returns a consumer's rank, so that the consumer can keep that rank in another group:
 	// see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
-	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
-	// consumer, written lists those messages, and Credit settles them.
+	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the argument
+	// "written" lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
-	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets what it can have now.
-	// No delivery follows the callback until the next Credit.
+	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets the messages that
+	// are ready, as far as its credit goes. No delivery follows the callback until the next Credit.
 	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
 	CountStreamAcks(id queue.ConsumerID, n uint64)
@@ -60,6 +63,7 @@ type Group interface {
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
 	EndTurn(id queue.ConsumerID)
 	InSession() bool
+	// Known returns the leader that has accepted this broker's gateway, or "" if none has, and the last known term.
 	Known() (leader string, term uint64)
 	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
 	Limit(channel queue.ChannelID, prefetch uint32)
@@ -69,8 +73,10 @@ type Group interface {
 	// DeadLetter hands over messages that the channel rejected. The caller must not also submit an op
 	// that settles them. The callback runs when the messages are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
-	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the failed ones
-	// count against their delivery limit. The callback runs when the requeue is applied. For sentAway, see gateway.NewSentAway.
+	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the messages in the
+	// argument "failed" count against their delivery limit. The callback runs when the requeue is applied. The flag
+	// sentAway says that the broker has disconnected the client; a stored auto-delete queue then waits for a new
+	// consumer.
 	EndChannel(channel queue.ChannelID, failed gateway.Failed, sentAway bool, done func())
 	// Unlike the others, the methods for streams wait for the leader.
 	streams.Leader
@@ -85,8 +91,8 @@ type Group interface {
 type Bodies interface {
 	// Content returns a message's content, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Session returns the session for a message's entry.Identity. The call invalidates the content
-	// that Content last returned.
+	// Session returns the id of a gateway that submitted ops to the message's log entry. That id is a part of the
+	// message's entry.Identity. The call invalidates the content that Content last returned.
 	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
 	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)

@@ -28,7 +28,9 @@ func (s *Service) Block(reason string) {
 	}
 }
 
-// Passage is a kind of messages that can't wait for an alarm's end. Each kind has an allowance for one alarm.
+// Passage is a kind of message that the broker accepts during an alarm, because the message can't wait for the
+// alarm's end. Each kind has an allowance: the bytes of that kind that the broker accepts from all clients during
+// one alarm.
 type Passage uint8
 
 // These are the passages.
@@ -66,15 +68,16 @@ func (c *Connection) IsBlocking() bool { return c.alarm.blocking.Load() }
 // client at its next Pause.
 func (c *Connection) WillPublish() { c.alarm.willPublish() }
 
-// BlockAtEachAlarm makes each alarm block the client at once. It serves a protocol that must withdraw the client's
-// permission to publish: see ReadDuringAlarms.
+// BlockAtEachAlarm makes each alarm block the client at once, even if the client publishes nothing. It serves a
+// protocol that stops publishers with its own flow control, and so must hear of the alarm before the next publish:
+// see ReadDuringAlarms.
 func (c *Connection) BlockAtEachAlarm() { c.alarm.blockAtEachAlarm() }
 
-// HoldsPublishes reports whether Commit would publish messages. An alarm then blocks it like a publish.
+// HoldsPublishes reports whether Commit would publish messages. An alarm then blocks the commit like a publish.
 func (ch *Channel) HoldsPublishes() bool {
 	return ch.transactions.open != nil && ch.transactions.open.bytes > 0
 }
 
-// WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client.
-// REQUIRES: the reader has not paused yet.
+// WhileBlocked sets a function that Pause calls every watchInterval while an alarm blocks the client. A WebSocket
+// uses it to notice the client's close while nothing else is read. REQUIRES: the reader has not paused yet.
 func (c *Connection) WhileBlocked(look func()) { c.stalls.look.Store(&look) }

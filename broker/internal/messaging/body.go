@@ -18,8 +18,9 @@ type Body struct {
 // SharedBody returns a Body for bytes that many clients get, and that never change.
 func SharedBody(bytes []byte) *Body { return &Body{shared: bytes, size: len(bytes)} }
 
-// KeepBody returns the delivery's LargeBody. Its queue has it only until the message is settled. Only
-// Sink.AppendDelivery may call it. REQUIRES: LargeBody is set, and the consumer acks messages of a queue.
+// KeepBody returns a reference to the delivery's LargeBody. The body can be loaded only until the message is
+// settled, because the queue then deletes it. Only Sink.AppendDelivery may call KeepBody. REQUIRES: LargeBody is
+// set, and the consumer acks messages of a queue.
 func (d *Delivery) KeepBody() *Body { return &Body{delivery: new(*d.of), size: d.Size} }
 
 // Size returns the body's size in bytes.
@@ -32,8 +33,9 @@ type bodyOutput struct {
 	loaded func()
 }
 
-// SendBody queues the head, and directly after it the body. The writer calls loaded, unless that is nil, once it
-// no longer needs the message in its queue. If it can't load the body, the connection closes. Safe from any goroutine.
+// SendBody queues the bytes in head, and directly after them the body. For a body from KeepBody, the writer calls
+// the optional callback "loaded" once it has copied the whole body; the message may then be settled. If the writer
+// can't load the body, the connection closes. Safe from any goroutine.
 func (c *Connection) SendBody(head []byte, body *Body, loaded func()) {
 	c.outbox.SendBody(len(head), &bodyOutput{head, body, loaded})
 }

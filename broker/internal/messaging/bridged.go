@@ -9,6 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// A migration moves queues from another broker, the old one, to this cluster. Its bridge is the connection that
+// passes the messages on. The bridge publishes each message straight to its queue, through the default exchange, so
+// the message would lose its original exchange, routing key and delivery count. The bridge therefore sends those
+// three in a header, entry.BridgeHeader, and this file puts them back.
+
 // maxBridgedDeliveries keeps a delivery count from another broker within the 16 bits that a queue stores.
 const maxBridgedDeliveries = 1 << 15
 
@@ -31,8 +36,10 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 			settings, deduplicates = queueargs.Settings(q), q.Deduplication().Header != ""
 		}
 	})
-	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would
-	// dead-letter a copy each time. Nor may a queue drop the message because it knows the message's key.
+	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would dead-letter a
+	// copy each time. Nor may a queue drop the message because it knows the message's deduplication key. So the
+	// message is enqueued as a restored one, like a message from a backup. That op skips both checks, and also
+	// carries the delivery count.
 	if deliveries > 0 || settings.Refuses() || deduplicates {
 		in.Options.Sequence = 0 // An op is either restored or idempotent.
 		in.Options.Restored = &queueargs.Restored{
@@ -56,7 +63,8 @@ func shortText(table amqp.RawTable, name string) []byte {
 	return append([]byte(nil), text[:min(len(text), 255)]...)
 }
 
-// priority returns the consumer's priority in its queue's group.
+// priority returns the consumer's priority in its queue's group. A bridge that asks for a negative priority gets
+// queue.BridgePriority, which is below that of all clients. It then takes only the messages that no client takes.
 func (s *consumer) priority() int32 {
 	priority := consumerPriority(s.arguments)
 	if priority < 0 && s.channel.conn.bridge {

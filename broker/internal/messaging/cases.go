@@ -7,9 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-// ClientCases looks at this broker's clients, and returns the cases that need attention. One goroutine
-// must call it every few seconds, because each call measures the time since the earlier calls. It takes
-// O(channels) time, and at worst O(unacked deliveries) if consumers share a channel.
+// ClientCases looks at this broker's clients, and returns the cases that need an operator's attention: consumers
+// that settle nothing, messages that are requeued again and again, and publishes that reach no queue. One goroutine
+// must call it every few seconds, because each call measures the time since the earlier calls. It takes O(channels)
+// time, and at worst O(unacked deliveries) if consumers share a channel.
 func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 	return apitypes.ClientCases{
 		apitypes.ReasonStuckConsumers: s.stuckConsumers(now),
@@ -18,7 +19,8 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 	}
 }
 
-// noteRedelivery notes a redelivered message, if it has returned many times.
+// noteRedelivery records a redelivered message for ClientCases, if the message has come back to its queue many
+// times. A delivery has two counts of that, and each omits some requeues, so the higher count is used.
 func (s *Service) noteRedelivery(d *delivery) {
 	to, returns := d.to, max(d.deliveries, uint32(d.acquired))
 	if returns < incidents.ManyReturns || to.channel.conn.isLink {

@@ -51,10 +51,12 @@ func (c Catalog) BindingsLike(b topology.Binding) (found []topology.Binding) {
 	return found
 }
 
-// SuperStream is the argument that marks the exchange of a super stream.
+// SuperStream is the argument that marks the exchange of a super stream. A super stream is a partitioned stream: an
+// exchange that is bound to one stream for each partition.
 const SuperStream = "x-super-stream"
 
-// IsUnfinished reports whether an exchange is marked as a super stream, but has no partitions.
+// IsUnfinished reports whether an exchange is marked as a super stream, but has no bindings. That is so while a
+// client is still creating the super stream, or if the creation was interrupted.
 func (c Catalog) IsUnfinished(exchange string) (unfinished bool) {
 	c.metadata.View(func(s *topology.State) { unfinished = isUnfinished(s, c.vhost, exchange) })
 	return unfinished

@@ -52,8 +52,8 @@ type Channel struct {
 	pull    *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
-	releases    bool // see ReleaseAtClose
-	released    bool // guarded by the mutex of the connection's channelSet
+	releases    bool // the close counts against no message's delivery limit: see ReleaseAtClose
+	released    bool // release was called; guarded by the mutex of the connection's channelSet
 
 	groups        []*groupBuffer // the groups that know the channel's id
 	channelQueues map[channelQueueKey]*channelQueue
@@ -65,9 +65,9 @@ type Channel struct {
 
 // channelOutput holds a channel's state that changes in one step with the output. The outbox's lock guards it.
 type channelOutput struct {
-	dying unfinishedRejections
-	acks  unstoredAcks
-	tags  map[string]*consumer
+	deadLetters unfinishedRejections
+	acks        unstoredAcks
+	tags        map[string]*consumer
 	// The client hears of a consumer's end only after the answer to its own deletion of the queue.
 	deleting  entry.QueueID // the queue that the client is deleting on this channel
 	cancelled []string      // the tags of the channel's consumers that this deletion has ended
@@ -121,6 +121,7 @@ func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(con
 		ctx, cancel := bound(ch.conn.AsAuthor(ctx))
 		defer cancel()
 		if err := f(ctx); err != nil {
+			// After a timeout, tell the client the context's cause, which says more than the context's error.
 			if cause := context.Cause(ctx); cause != nil && cause != context.Canceled && errors.Is(err, ctx.Err()) {
 				err = amqp.InternalError("%v", cause).OfKind(apitypes.KindOf(cause))
 			}
@@ -166,11 +167,12 @@ func (ch *Channel) Fail(e *amqp.Error) {
 func (ch *Channel) release(done func()) {
 	open := ch.conn.channels.release(ch)
 	if open {
-		ch.announce(false) // It still has its consumers.
+		ch.announce(false) // Report the channel's end now, while its consumers can still be counted.
 	}
 	ch.conn.consumers.closeChannel(ch)
 	if open {
 		ch.conn.service.counts.channelsClosed.Add(1)
+		// Channels and consumers share one budget of memory.
 		ch.conn.service.held.Consumers.Add(-weightBytes)
 		ch.conn.quota.removeChannel()
 	}
@@ -210,7 +212,8 @@ func (ch *Channel) Close(answer Encode) {
 			return
 		}
 		<-releasing.Done()
-		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's place.
+		// The client gets the answer only once the channel is no longer busy, so it can reuse the channel's number
+		// at once.
 		c.outbox.SendAfter(answer, done)
 	}()
 }

@@ -30,16 +30,18 @@ type channelQueue struct {
 	// These fields serve the consumer timeout, and never change.
 	subscription subscription
 	ownTimeout   any // the consumer's argument x-consumer-timeout
-	// deduplicates says whether the queue deduplicates under these policies. Its arguments never change.
+	// The next two fields depend on the queue's policies. They were computed for the value in the field "policies",
+	// and readPolicies renews them when that value is outdated.
 	deduplicates bool
-	early        bool // settlements may take effect before their fsync, under these policies
+	early        bool // settlements may take effect before their fsync
 	policies     *policies.Applied
-	// moved is the answer of hasRelocated, for this value of Metadata.Relocations.
+	// The field "moved" caches the result of hasRelocated. It is valid while Metadata.Relocations equals the field
+	// "relocations".
 	moved       bool
 	relocations uint64
 
-	window *window // set before the first delivery
-	pace   ackPace // guarded by the mutex of channel.unacked
+	window *window // enforces the consumer's prefetch; set before the first delivery
+	pace   ackPace // detects a stuck consumer; guarded by the mutex of channel.unacked
 
 	// Messages that are settled but not yet submitted, by outcome.
 	acked, requeued, nacked, released []entry.Range
@@ -77,9 +79,9 @@ func (ch *Channel) getterQueue(q *topology.Queue, b *groupBuffer) *channelQueue 
 	return s
 }
 
-// newChannelQueue returns the state for a consumer with the given first id and arguments, or for
-// Get if the id is 0. When the channel first uses b's group, the channel's shared prefetch limit
-// is sent to that group.
+// newChannelQueue returns the state for a consumer with the given first id and arguments, or for Get if the id is 0.
+// A consumer gets a new id at each relocation, so only its first id names it for good. When the channel first uses
+// b's group, the channel's shared prefetch limit is sent to that group.
 func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.ConsumerID, arguments amqp.Table) *channelQueue {
 	if !slices.Contains(ch.groups, b) {
 		ch.groups = append(ch.groups, b)
@@ -89,13 +91,13 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 	}
 	ch.Declarer.WarnOfTextTimeout(q.Name, arguments)
 	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
-	s.readDeduplication()
+	s.readPolicies()
 	return s
 }
 
-// readDeduplication sets s.deduplicates and s.early. It reads the policies first, so that a concurrent
+// readPolicies sets s.deduplicates and s.early. It reads the policies first, so that a concurrent
 // change of them causes another call.
-func (s *channelQueue) readDeduplication() {
+func (s *channelQueue) readPolicies() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
 	s.early = routing.PromisesNothing(s.queue) && !s.channel.conn.isLink
@@ -124,8 +126,9 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 		s.buffer.settled = append(s.buffer.settled, s)
 		s.buffer.markDirty()
 		if s.policies != s.queue.Policies() {
-			s.readDeduplication()
+			s.readPolicies()
 		}
+		// The settlement may free a deduplication key, so it must be submitted before the client's next publish.
 		if s.deduplicates {
 			s.buffer.submitter.noteFreedKeys()
 		}
@@ -146,6 +149,8 @@ func (s *channelQueue) noteOutcome(message entry.MessageID, to Outcome) {
 func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	s.noteOutcome(message, to)
 	if s.stream != nil {
+		// A stream keeps its messages, so each outcome only gives credit, as an ack does. But only a real ack
+		// advances the offset that is stored for the consumer.
 		if to == Acked {
 			s.stream.Bookmark.Ack(message)
 		}

@@ -20,19 +20,20 @@ type Client struct {
 	Name        string       // see ConnectionName
 	Log         *slog.Logger // names the connection in each line
 	User, Vhost string
-	Identity    *login.Identity // has the name User; nil for one of the topology's users
-	// Properties are shown in the HTTP API. The keys connection_name and product name the client, and the
-	// keys in package entry mark links.
+	Identity    *login.Identity // the login of User; nil for one of the topology's users
+	// Properties are shown in the HTTP API. The keys connection_name and product name the client, and keys such as
+	// entry.LinkProperty mark a link.
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
-	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker chooses the producer
-	// names of such a client, so they are not stored with its messages, and its queues track them:
-	// see queue.AppendTracked.
+	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker itself names such a client as
+	// an idempotent producer. That name is removed from the stored messages, and each queue records the sequence
+	// numbers itself: see queue.AppendTracked.
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
-	// PromisesAll says that an answer may promise earlier publishes without a confirm: see Connection.TakeUnrefreshed.
+	// PromisesAll says that some answers of the protocol promise all earlier publishes, as a receipt of STOMP does.
+	// The routes of publishes without confirms must then be checked too: see Connection.TakeUnrefreshed.
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool
@@ -41,8 +42,8 @@ type Client struct {
 	// InProcess marks the HTTP API and the links. They are exempt from the limits of users and vhosts, so
 	// that limits can't lock out the operator.
 	InProcess bool
-	// Essential exempts a connection of the broker itself from the broker's limit on connections too. A will
-	// is due even at that limit.
+	// Essential exempts a connection of the broker itself from the broker's limit on connections too. The broker
+	// must publish an MQTT client's will even at that limit.
 	Essential bool
 }
 

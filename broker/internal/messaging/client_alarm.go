@@ -7,14 +7,14 @@ import "sync/atomic"
 type clientAlarm struct {
 	outbox   *output
 	peer     Peer
-	blocking atomic.Bool // the state is Blocking
+	blocking atomic.Bool // the state is Blocking: an alarm is on, and the next publish will block the client
 
 	// The outbox's lock guards these fields.
 	reason     string // why publishers are blocked, "" when they are not
 	publishing bool   // the client has published during this alarm
-	always     bool   // see Connection.BlockAtEachAlarm
+	always     bool   // each alarm blocks the client, even before it publishes
 	told       bool   // the client was told that it is blocked
-	readsOn    bool   // see Connection.ReadDuringAlarms
+	readsOn    bool   // the reader goes on while the client is blocked; the protocol stops the publishes
 }
 
 // block makes the reader pause as soon as the client publishes. An empty reason unblocks the client.
@@ -29,7 +29,7 @@ func (a *clientAlarm) block(reason string) {
 	a.outbox.Broadcast()
 }
 
-// willPublish is like setPublishing, but takes no lock unless that would block the client.
+// willPublish is like setPublishing, but takes the lock only if this publish is the one that blocks the client.
 func (a *clientAlarm) willPublish() {
 	if a.blocking.Load() {
 		a.setPublishing()

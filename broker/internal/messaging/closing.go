@@ -50,8 +50,8 @@ func (c *Connection) Abort(err error) { c.life.abort(err) }
 // HasLeft reports whether the client has closed its socket, as far as is known. Safe from any goroutine.
 func (c *Connection) HasLeft() bool { return c.outbox.HasLeft() }
 
-// CountEndIn makes the connection count as 1 in a counter, once its client has left or End has begun. A call with
-// nil undoes that. Safe from any goroutine.
+// CountEndIn lets a server count its connections that are ending. The connection adds 1 to the counter once its
+// client has left or End has begun. A call with nil subtracts that 1 again. Safe from any goroutine.
 func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.CountEndIn(ends) }
 
 // leave handles a client that disconnected before all its input was read. It stops counting the client
@@ -100,8 +100,9 @@ func (c *Connection) Release() {
 	})
 }
 
-// ReleaseInOrder is Release for a client that has asked to close its connection. It reports whether the protocol may
-// answer that, which promises that the channels' acks are stored. Otherwise the connection fails.
+// ReleaseInOrder is like Release, for a clean close: the client has asked to close its connection. The answer to
+// that request promises that the channels' acks are stored, so ReleaseInOrder waits for the acks. It returns true if
+// the protocol may send the answer. Otherwise it closes the connection with an error.
 func (c *Connection) ReleaseInOrder() (mayAnswer bool) {
 	ctx, cancel := c.service.releaseContext()
 	defer cancel()
@@ -138,13 +139,16 @@ func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 // that both sides agreed on. End releases the client's resources, calls the callback, and waits for the
 // remaining output. So the callback must set a deadline if Peer.Write can block.
 //
-// When End returns, the connection counts toward no limit, and the protocol may write its last words.
+// When End returns, the connection counts toward no limit, and the protocol may write its last bytes straight to the
+// socket.
 func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.cpu.release()
 	c.outbox.BeginEnd()
 	if err != nil {
 		c.outbox.ClientHasLeft()
 		c.quota.removeConnection() // Do this first: releasing the client's resources may be slow.
+		// Thousands of sockets can break at once. Only a limited number of those connections end at a time, so that
+		// other clients are still served.
 		defer c.service.exit.Enter().Leave()
 	}
 	c.life.cancelRequests()

@@ -20,8 +20,9 @@ func (ch *Channel) EnableConfirms() error {
 	return nil
 }
 
-// HasFailedPublish reports whether the channel has nacked a publish, or is about to, because the cluster has not
-// answered. If not, each nack so far stands for a queue's refusal. Safe from any goroutine.
+// HasFailedPublish reports whether a publish on the channel has failed through the cluster's fault, for example by a
+// timeout. The nack for that publish may not be sent yet. If the result is false, each nack so far means that a
+// queue has refused the message. Safe from any goroutine.
 func (ch *Channel) HasFailedPublish() bool { return ch.Publisher.confirms.failedPublish.Load() }
 
 // confirms holds the confirm tags of a channel's publishes, and how many of them are answered.
@@ -57,8 +58,8 @@ type sharedConfirm struct {
 	refused  bool
 }
 
-// errRefused says that a publish was refused. Either a queue is full, or the publish's sequence
-// number is too far below the producer's highest sequence number.
+// errRefused says that a publish was refused. Either a queue is full or is being relocated, or the publish's
+// sequence number is too far below the producer's highest sequence number.
 var errRefused = errors.New("broker: a publish was refused")
 
 func isRefusal(r *queue.OpResult) bool {

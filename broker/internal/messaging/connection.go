@@ -55,7 +55,8 @@ type Connection struct {
 	exclusive  exclusiveQueues // whether queues end with the connection
 
 	work sync.WaitGroup // counts waiting requests, closing channels and the pumps of streams
-	// streamReads has an element for each consumer that holds chunks. It is nil until a consumer reads a stream.
+	// streamReads is a semaphore that limits how many consumers of streams keep chunks in memory at a time. It is
+	// nil until a consumer reads a stream.
 	streamReads chan struct{}
 }
 
@@ -193,7 +194,7 @@ func (c *Connection) CPUSlot() CPUSlot { return CPUSlot{&c.cpu} }
 // Unflushed reports whether Flush has something to do.
 func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 
-// Flush submits the publishes and settlements of all channels. It waits while too much is in flight.
+// Flush submits the publishes and settlements of all channels. It waits while too many submissions are in flight.
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
 func (c *Connection) Flush() { c.submitter.flushAndCount() }
 
@@ -206,10 +207,10 @@ func (c *Connection) MustPause() bool { return c.outbox.MustPause() }
 
 // Pause waits while an alarm blocks the client, or while the client doesn't read its output.
 //
-// The client may disconnect meanwhile. Pause then asks handleFirst whether the next piece of
-// input must be handled before the client's resources are released, as an ack must. If so, Pause
-// returns, and MustPause stays true. Otherwise the state becomes Abandoned, and Pause calls release,
-// which must call Release.
+// The client may disconnect meanwhile. Pause then asks the callback handleFirst whether the next piece of input must
+// be handled before the client's resources are released, as an ack must. If so, Pause returns, and MustPause stays
+// true. Otherwise the state becomes Abandoned, and Pause calls the callback "release", which must call
+// Connection.Release.
 func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.submitter.flush()
 	// Pending output counts toward the memory that the connection holds, because the output stays in
@@ -220,6 +221,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.stalls.begin() // The work between the waits must not restart the checks.
 	defer c.stalls.end()
 	for again := true; again; {
+		// Run the function that the protocol has set with WhileBlocked.
 		if c.stalls.mustLook() && !c.HasLeft() {
 			(*c.stalls.look.Load())()
 		}
@@ -249,20 +251,20 @@ func (c *Connection) AwaitStored() bool { return c.submitter.awaitStored() }
 // It promises nothing about other publishes, or about settlements. It returns false if the connection closes first.
 func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 
-// TakeRefused reports whether a queue has refused a publish since the last call, and no nack has told its client.
-// Call AwaitStored first.
+// TakeRefused reports whether, since the last call, a queue has refused a publish that was sent without confirms.
+// The client got no nack for such a publish. Call AwaitStored first.
 func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 
 // TakeUnrefreshed reports whether a publish without a confirm may have missed a queue since the last call, because this
 // broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
 func (c *Connection) TakeUnrefreshed() bool { return c.producers.takeUnrefreshed() }
 
-// SetSettled gives a sequence number of an MQTT client's publishes. Each publish up to that number is stored
-// already, or the client will never repeat it. This keeps the queues' records small.
+// SetSettled declares that each publish of an MQTT client up to the given sequence number is stored already, or will
+// never be repeated. The queues remember sequence numbers to recognize retries, and may now forget these.
 func (c *Connection) SetSettled(sequence uint64) { c.producers.setSettled(sequence) }
 
-// Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum
-// must return to 0. If all clients hold too much, the service closes some. Safe from any goroutine.
+// Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum must
+// return to 0. If all clients hold too much, the service closes some connections. Safe from any goroutine.
 func (c *Connection) Hold(n int) { c.holding.add(n) }
 
 // BlockState returns how an alarm affects the client now. Safe from any goroutine.
@@ -283,5 +285,6 @@ func (c *Connection) SendHeartbeat() { c.outbox.SendIfIdle(c.peer.AppendHeartbea
 // keeps in memory; they count as unread output. Safe from any goroutine.
 func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.SendInOrder(size, encode) }
 
-// Resume lets the deliveries go on that Puller.HasRoom has stopped. Safe from any goroutine.
+// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. Safe
+// from any goroutine.
 func (c *Connection) Resume() { c.outbox.RecheckStale() }

@@ -23,9 +23,9 @@ type connections struct {
 		places  int                    // number of open connections whose clients have not left
 		blocked string                 // why publishers are blocked, "" if they are not
 		closing *amqp.Error            // set when the broker stops; refuses new connections
-		away    *amqp.Error            // see Service.SendAway
+		away    *amqp.Error            // set from SendAway until Readmit; refuses new connections, except the broker's own
 		ended   ended
-		endedIn map[string]figures.Counters // the counters of ended, by vhost
+		endedIn map[string]figures.Counters // the counters of the ended connections, by vhost
 		endedAs protocolCounts
 	}
 }

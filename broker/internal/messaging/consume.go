@@ -19,7 +19,8 @@ const (
 	maxUnwritten    = 512
 	minUnwritten    = 16
 	unwrittenBudget = 1 << 16
-	// creditFactor multiplies that bound if the prefetch already keeps it: see widenCredit.
+	// creditFactor multiplies that bound if the consumer's prefetch alone limits the waiting deliveries enough: see
+	// widenCredit.
 	creditFactor = 16
 )
 
@@ -44,7 +45,7 @@ type consumer struct {
 	isAnnounced  bool // the ClientObserver knows it; the outbox's lock guards the field
 	prefetch     uint32
 	arguments    amqp.Table
-	identities   *identities     // nil unless the client asked for them
+	identities   *identities     // nil unless the client wants a unique id with each message: see identity.go
 	stream       *streamConsumer // nil unless the queue is a stream
 
 	// The field "get" is true for a Get. The field "written" is an optional callback that runs
@@ -52,8 +53,9 @@ type consumer struct {
 	get     bool
 	written func()
 
-	// lostBodies is set when its queue in another broker's memory has ended. That broker's next run reuses
-	// the references of the waiting deliveries, for messages of other queues.
+	// lostBodies is set when the consumer's queue was in another broker's memory, and has ended. The writer must
+	// then not fetch the bodies of the waiting deliveries: after a restart, that broker uses the same references for
+	// messages of other queues.
 	lostBodies atomic.Bool
 
 	maxUnwritten int // limit on deliveries that wait for the socket; set by consumer.attach
@@ -74,7 +76,8 @@ type ConsumerSpec struct {
 	Exclusive bool
 	Arguments amqp.Table
 	Stream    *StreamSpec // if it is set, the queue must be a stream
-	// Puller makes the consumer pull: see Channel.SetCredit. It must then be the channel's first and only one.
+	// Puller makes the consumer pull: see Channel.SetCredit. The consumer must then be the channel's first and only
+	// consumer.
 	Puller Puller
 	// Selects is a further filter for a stream's messages, as they are stored. One goroutine at a time calls it.
 	Selects func(stored []byte) bool
@@ -155,6 +158,8 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	s.widenCredit()
 	c.supervisor.watch(s.timeout())
 	var err error
+	// The queue may be relocated meanwhile. If the attempt fails for that reason, retarget switches to the new group
+	// and asks for another attempt.
 	for again := true; again; again = s.retarget(err) {
 		result := make(chan error, 1)
 		s.channelQueue.buffer.group.Attach(s.spec(), &s.channelQueue.buffer.receiver, func(err error) {
@@ -185,8 +190,9 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	return declare.OrNoSuchQueue(err, s.queue)
 }
 
-// economize saves memory while the broker has many consumers or much unread output. Each consumer after a connection's first
-// then gets the smallest limit on unwritten deliveries.
+// economize saves memory while the broker has many consumers or much unread output. Each consumer after a
+// connection's first then gets the smallest limit on unwritten deliveries. While much output is unread, the reader
+// also pauses if its client keeps adding consumers without reading.
 func (s *consumer) economize() {
 	c := s.channel.conn
 	isCongested := c.service.held.width() == narrow

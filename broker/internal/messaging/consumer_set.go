@@ -23,12 +23,13 @@ type consumerSet struct {
 	counters *counters
 	client   *clientInfo
 	crowd    *budget.Budget // the broker's budget for channels and consumers
-	weight   atomic.Int64   // the part of it that is this connection's consumers
+	weight   atomic.Int64   // what this connection's consumers use of that budget, in units of weightBytes
 
 	byID map[queue.ConsumerID]*consumer // guarded by the outbox's lock
 }
 
-// addConsumer registers a new consumer, and gives it its share of unwrittenBudget.
+// addConsumer registers a new consumer, and gives it its share of the deliveries that may wait for the connection's
+// socket.
 func (cs *consumerSet) addConsumer(s *consumer) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -89,8 +90,8 @@ func (cs *consumerSet) unregister(id queue.ConsumerID) {
 	}
 }
 
-// transferTag gives a consumer's tag to its replacement, and registers that one. It returns false if the
-// consumer was cancelled.
+// transferTag serves a relocation, in which the consumer "next" replaces the consumer s in the queue's new group. It
+// registers the replacement under the tag of s. It returns false if s was cancelled meanwhile.
 func (cs *consumerSet) transferTag(s, next *consumer) bool {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -185,7 +186,8 @@ func (cs *consumerSet) consumesFrom(queues map[entry.QueueID]bool) bool {
 	return false
 }
 
-// maxSearchedConsumers bounds the work of a redeclaration under the outbox's lock.
+// maxSearchedConsumers bounds the search of mayConsumeFrom, which runs under the outbox's lock whenever a client
+// redeclares a queue.
 const maxSearchedConsumers = 64
 
 // mayConsumeFrom reports whether a channel has a consumer on the queue, or too many to search.
@@ -205,6 +207,8 @@ func (cs *consumerSet) mayConsumeFrom(ch *Channel, q entry.QueueID) bool {
 
 // describeConsumers appends the wanted consumers to a list. The callback must not call the outbox.
 func (cs *consumerSet) describeConsumers(list []apitypes.Consumer, wanted func(*consumer) bool) []apitypes.Consumer {
+	// Only the gateway knows which consumer is a queue's single active one. The gateway has a lock of its own, so it
+	// is asked about these consumers after the outbox's lock is released.
 	contenders := make(map[int]*consumer) // by their index in the list
 	cs.outbox.Lock()
 	for _, s := range cs.byID {

@@ -11,7 +11,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// deliver queues a group's deliveries. Called on the group's goroutine.
+// These methods of consumerSet put deliveries into the outbox. A queue's deliveries come from its group, and a
+// stream's from the consumer's pump.
+
+// deliver queues a group's deliveries. The epoch is the number of pauses of this process before their arrival: see
+// stale.go. Called on the group's goroutine.
 func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -65,7 +69,8 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 	})
 }
 
-// sendParked queues the deliveries of a consumer that a prefetch has stopped.
+// sendParked lets all waiting deliveries of a consumer pass, although they exceed the consumer's prefetch or the
+// channel's shared prefetch.
 func (cs *consumerSet) sendParked(s *consumer) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -73,7 +78,8 @@ func (cs *consumerSet) sendParked(s *consumer) {
 	s.channel.prefetch.shared.sendAllTo(s, cs.outbox)
 }
 
-// replacePump stops the goroutine of a stream's consumer, and then runs another.
+// replacePump stops the pump of a stream's consumer, if it has one. A new goroutine waits for that pump's end, and
+// then calls run. replacePump does nothing if the consumer has ended.
 func (cs *consumerSet) replacePump(s *consumer, run func(context.Context)) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -117,6 +123,8 @@ func (cs *consumerSet) deliverFromStream(ctx context.Context, to *consumer, at *
 	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
 	r.credit.Add(-int64(len(at.Items)))
 	for i, item := range at.Items {
+		// A stream's delivery uses three fields in its own way: ref.Index is its index in the batch, "message" is
+		// its offset, and "remaining" is the number of messages in a whole chunk.
 		ref := entry.Ref{Index: uint64(i), Size: item.Size}
 		cs.outbox.PutDelivery(delivery{to: to, message: entry.MessageID(item.Offset), ref: ref, remaining: item.Records, isMark: item.IsMark})
 	}

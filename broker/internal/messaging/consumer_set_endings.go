@@ -5,7 +5,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// beginCancel takes a tag from its consumer, which it returns. It returns nil if no consumer has the tag.
+// A consumer ends in one of four ways: the client cancels it, it times out, its queue is gone, or its channel
+// closes.
+//
+// Some of its deliveries may still wait at that time. The writer holds back those beyond the consumer's own
+// prefetch, until liftWindow removes that limit. Those beyond the channel's shared prefetch are parked in
+// prefetch.shared, and must be sent or dropped.
+
+// beginCancel unregisters a tag that the client cancels, and returns the tag's consumer. It returns nil if no
+// consumer has the tag.
 func (cs *consumerSet) beginCancel(ch *Channel, tag string) *consumer {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -40,8 +48,10 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	}
 }
 
-// endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client.
+// endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client. The
+// flag "unseen" says that the queue ended while the consumer had no leader, so no leader has reported a deletion.
 func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
+	// The bodies of a queue in another broker's memory can't be fetched any more.
 	s.lostBodies.Store(s.channel.conn.service.declaring.IsElsewhere(s.queue))
 	lost := s.whyLost(unseen)
 	cs.outbox.Lock()
@@ -64,8 +74,9 @@ func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 	cs.tellCancelled(s.channel, s.tag)
 }
 
-// tellCancelled tells the client that the broker has ended a consumer. It says nothing after the connection's
-// close, because a library would not restore that consumer on its next connection. REQUIRES: the outbox's lock is held.
+// tellCancelled tells the client that the broker has ended a consumer. It says nothing after the connection's close,
+// because a client library would forget the cancelled consumer, and not restore it on its next connection. REQUIRES:
+// the outbox's lock is held.
 func (cs *consumerSet) tellCancelled(ch *Channel, tag string) {
 	if cs.client.hearsCancels && ch.IsOpen() && !cs.outbox.IsClosed() {
 		cs.outbox.Put(func(dst []byte) []byte { return ch.sink.AppendCancelled(dst, tag) })

@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The client's connection measures the consumer timeout. A queue's leader could do it too. But then
-// each new leader would restart the time, and a late ack could settle a message that another consumer
-// has received since.
+// The consumer timeout takes messages back from a consumer that leaves a delivery unsettled for too long. The
+// client's connection measures that time. A queue's leader could measure it too. But then each new leader would
+// restart the time, and a late ack could settle a message that another consumer has received since.
 //
 //  1. While a timeout applies to a connection, a timer looks at its unacked deliveries (overdue.Timer).
 //  2. If a delivery is overdue, the leader pauses the delivery's consumer (gateway.NewTimeOut).
@@ -47,7 +47,7 @@ func (s *Service) PoliciesChanged(queues []*topology.Queue) {
 func (s *channelQueue) timeout(q *topology.Queue) time.Duration {
 	c := s.channel.conn
 	if c.isLink || s.stream != nil {
-		return 0 // A link holds messages for as long as its destination refuses them. A stream's consumer withholds nothing.
+		return 0 // A link holds messages for as long as its destination refuses them. A stream stays readable for others.
 	}
 	return queueargs.ConsumerTimeout(q, s.ownTimeout, c.service.config.ConsumerTimeout)
 }
@@ -75,8 +75,8 @@ func (ch *Channel) endIfOverdue(from *channelQueue, timeout time.Duration) {
 	}
 }
 
-// timeOut takes steps 2 to 5. It closes the channel unless tellCancelled can tell the client what has
-// happened. REQUIRES: the caller owns the channel.
+// timeOut takes steps 2 to 6. It closes the channel if a cancel can't inform the client: the client doesn't read,
+// has used Get, or doesn't understand cancels. REQUIRES: the caller owns the channel.
 func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	c, of := ch.conn, from.subscription
 	s := c.consumers.consumerOf(ch, of)
@@ -115,9 +115,10 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost returns an error if the consumer's queue was lost, and nil if its leader has reported an ordinary deletion. A queue
-// counts as lost if it has ended with the broker that had it in memory, or while this broker was out of touch.
-// gateway.Receiver explains the argument. Safe from any goroutine.
+// whyLost returns an error if the consumer's queue was lost, and nil if its leader has reported an ordinary
+// deletion. A queue counts as lost if it has ended with the broker that had it in memory, or while this broker was
+// out of touch. The flag "unseen" says that the queue ended while the consumer had no leader. A queue in this
+// broker's own memory is left to Service.QueuesLost. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.consumers.placeOf(s)

@@ -17,8 +17,8 @@ func (t CPUSlot) Begin() {
 	t.of.idle.Store(false)
 }
 
-// End gives the slot up. REQUIRES: Flush was called after the last publish, because a relocation does
-// not wait for a reader that has no slot.
+// End gives the slot up. REQUIRES: Flush was called after the last publish, because End also marks the reader as
+// idle: see readerSlot.idle.
 func (t CPUSlot) End() {
 	t.of.beginIdle()
 	t.of.slot.End()
@@ -29,9 +29,11 @@ func (t CPUSlot) End() {
 type readerSlot struct {
 	stalls *stalls
 	slot   slots.Slot
-	// idle is set while no publish is buffered. The next publish is routed only after this flag is cleared.
+	// A queue's relocation waits until each reader has submitted the publishes that it routed to the old group. The
+	// flag "idle" tells the relocation that this reader has no buffered publish. The reader clears the flag before
+	// it routes the next one.
 	idle    atomic.Bool
-	settled base.Signal // submitter.isSettled may have become true, or the connection has ended
+	settled base.Signal // wakes a relocation that waits for this connection
 }
 
 // wait calls f, which blocks on something inside this broker: see stalls.wait.
@@ -53,8 +55,10 @@ func (t *readerSlot) beginIdle() {
 
 func (t *readerSlot) isIdle() bool { return t.idle.Load() }
 
-// releaseDuring is like wait, for a channel or connection that closes. It does not count as a stall.
+// releaseDuring is like wait, for a channel or connection that closes. Unlike wait, it starts no checks for the
+// client's hangup.
 func (t *readerSlot) releaseDuring(f func()) { t.slot.ReleaseDuring(f) }
 
-// release gives the slot up for good. Unlike CPUSlot.End, it allows for publishes that are not submitted yet.
+// release gives the slot up for good. Unlike CPUSlot.End, it doesn't mark the reader as idle, so publishes may still
+// be buffered.
 func (t *readerSlot) release() { t.slot.End() }

@@ -7,11 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// takeDelay applies the delay headers to the publish that is arriving, and returns the properties to
-// store. The result is valid until the next call. REQUIRES: the publish has its final route.
+// takeDelay reads the headers that delay a message, such as x-delay. It sets the delay of the arriving publish, and
+// returns the properties to store. The result is valid until the next call. REQUIRES: the publish has its final
+// route.
 //
-// The headers have no effect in two cases. An unroutable message is returned unchanged. A migration
-// passes messages that have had their delay.
+// The headers have no effect in two cases. An unroutable message is returned unchanged. And a migration (c.bridge)
+// passes messages that have already waited at the old broker.
 func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 	in, c := &p.incoming, p.parts
 	if len(in.Route.Targets) == 0 || c.bridge {
@@ -19,9 +20,12 @@ func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties 
 	}
 	var header int64
 	in.Options.Delay, header = queueargs.ParseDelay(properties, time.Now())
+	// Messages with the same due time keep their order, even across relocations and restores.
 	in.Options.Delay.Dated = true
 	if header == 0 {
 		return properties
 	}
+	// The publish has x-delay. The stored value is negated, so that the message isn't delayed again when it is
+	// passed on.
 	return c.producers.withNegatedDelay(properties, header)
 }

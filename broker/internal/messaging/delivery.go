@@ -18,14 +18,15 @@ type delivery struct {
 	ref         entry.Ref
 	annotations entry.Annotations
 	deliveries  uint32 // how often the message was requeued before
-	remaining   uint32 // messages left in the queue; only for Get
-	epoch       uint32 // when the delivery arrived, as an epoch of the detector of process pauses
-	acquired    uint16 // see queue.Delivery
+	remaining   uint32 // for Get, the messages left in the queue; for a stream's chunk, its messages
+	epoch       uint32 // how often this process had been paused when the delivery arrived: see stale.go
+	acquired    uint16 // also counts the requeues that "deliveries" omits, but may be 0: see queue.Delivery
 	redelivered bool
 	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.
 	isEnd bool
-	// isMark says that a stream's consumer gets a mark instead of a message: see streams.Marks.
+	// isMark says that a stream's consumer gets a mark, which tells it its position, instead of a message: see
+	// streams.Marks.
 	isMark bool
 }
 
@@ -60,7 +61,7 @@ type (
 	outgoing = outbox.Batch[delivery, bodyOutput]
 )
 
-// spareDeliveries is the pool of all outboxes: see outbox.Outbox.Init.
+// spareDeliveries holds the slices of deliveries that idle outboxes have given up for reuse: see outbox.Outbox.Init.
 var spareDeliveries sync.Pool
 
 // upcoming holds the deliveries whose bodies the writer will read next.

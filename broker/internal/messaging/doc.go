@@ -6,8 +6,24 @@
 // Package broker creates one Service and supplies its dependencies (backend.go). A protocol owns the
 // sockets, parses the input, and encodes the output.
 //
-// A group is a replicated log that holds queues, and an op is one change in that log. A late publish is
-// one that the reader handles after its connection has begun to close: see Channel.TakesLatePublishes.
+// # Terms
+//
+//   - A group is a replicated log that holds queues, and an op is one change in that log. A group whose id is at
+//     least entry.Volatile is the exception: it holds one broker's in-memory queues, and has no log.
+//   - A late publish is one that the reader handles after its connection has begun to close: see
+//     Channel.TakesLatePublishes.
+//   - A publish is unrefreshed if this broker could not bring its topology up to date in time. Its route may lack a
+//     queue, so no answer may promise it. A route is unproved while that check is still pending.
+//   - An idempotent producer gives its publishes sequence numbers above 0, so that a group can drop a retry.
+//   - A submission is early if a standalone broker applies it before its fsync. It is provisional if it has
+//     completed before the disks of a majority have it.
+//   - A relocation begins with a hold, which pauses the publishes to the queue. During the hold, the field Next of
+//     the queue's record in the topology names the new group. The field Arrival changes when the queue switches
+//     groups.
+//   - A consumer pulls if it gets only as many messages as its client has asked for, as in AMQP 1.0.
+//   - The sections of a message are what a client of AMQP 1.0 has sent besides the body.
+//   - A stream stores its messages in chunks. A pump is the goroutine that reads a stream for one consumer.
+//   - An alarm says that memory or disk space is short. It blocks publishers.
 //
 // # How a protocol uses the package
 //

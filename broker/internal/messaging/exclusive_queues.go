@@ -18,7 +18,7 @@ func (e *exclusiveQueues) willDeclare() { e.declared.Store(true) }
 // mayExist reports whether willDeclare was called since the last deleteAll.
 func (e *exclusiveQueues) mayExist() bool { return e.declared.Load() }
 
-// areGivenUp reports whether their deletion has begun.
+// areGivenUp reports whether the deletion of the connection's exclusive queues has begun.
 func (e *exclusiveQueues) areGivenUp() bool { return e.deleting.Load() }
 
 // deleteAll deletes the owner's exclusive queues. It waits for that until ctx ends.

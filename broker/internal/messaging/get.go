@@ -24,8 +24,8 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 	return nil
 }
 
-// getFrom asks the queue's group for a message. A group that the queue has left finds none, so the request
-// then follows the queue.
+// getFrom asks the queue's group for a message. If the queue has been relocated meanwhile, its old group finds no
+// message. So after an empty answer, getFrom looks the queue up again, and asks the new group if there is one.
 func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) error {
 	c := ch.conn
 	b := c.submitter.buffer(q.Group)

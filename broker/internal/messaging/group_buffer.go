@@ -26,19 +26,20 @@ type groupBuffer struct {
 	// provisional is set if a submission has completed before it was on the disks of a majority: see
 	// stored.go. Guarded by the outbox's lock.
 	provisional bool
-	pace        redeclarePace // safe from any goroutine
+	pace        redeclarePace // recognizes a client that redeclares before each publish; safe from any goroutine
 
 	ops       []byte                 // encoded, in order
 	published int                    // the number of publishes in ops; acks are appended after them
 	early     int                    // how many of those publishes may take effect before their fsync
 	confirms  []confirmRange         // confirm tags of the publishes in ops
-	unproved  routing.UnprovedRoutes // of those publishes
+	unproved  routing.UnprovedRoutes // the routes of those publishes that still need a check
 	quorum    replicate.Quorum       // the ack quorum of those publishes
 	delays    bool                   // some of those publishes are delayed
 	patient   bool                   // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue        // queues whose settlements are not in ops yet
 	dirty     bool                   // whether this buffer is in submitter.dirty
 
+	// The queues that remember this connection's sequence numbers themselves: see producers.go.
 	recorded    recordedQueues
 	annotations []byte // ops that must precede the settlements, or nil
 }
@@ -50,7 +51,8 @@ func (b *groupBuffer) GroupID() entry.GroupID { return b.id }
 func bufferOf(t *routing.Target) *groupBuffer { return t.Buffer.(*groupBuffer) }
 
 // quorumFor returns the ack quorum of a publish to t. The publish's headers may ask for more than its queues do, and
-// the argument least has that minimum.
+// the argument "least" has that minimum. It has no effect if it is the weakest quorum, or if the queues are in
+// memory.
 func (b *groupBuffer) quorumFor(t *routing.Target, least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || b.id >= entry.Volatile {
 		return t.Quorum
@@ -110,6 +112,8 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
+	// The acks of a relocated queue complete only after the queue's new group has them too. So the publishes go
+	// first, in a submission without settlements.
 	if settled := b.settled; b.published > 0 && slices.ContainsFunc(settled, (*channelQueue).hasRelocated) {
 		b.settled = nil // The confirms must not wait for another group.
 		b.flush()
@@ -118,8 +122,8 @@ func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
 	var relocated []relocatedAcks
 	var ackers []*Channel
-	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
-	// requeued message must be redelivered promptly.
+	// Acks may be delayed, because no client waits for them, except during AwaitStored (submitter.promises).
+	// Requeues must not be delayed, because a requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
 	early := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
@@ -138,6 +142,7 @@ func (b *groupBuffer) flush() {
 		return
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
+	// A submission may time out only if nacks can tell the client of that. Settlements never time out.
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}

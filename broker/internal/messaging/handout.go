@@ -14,28 +14,28 @@ import (
 //  1. Even a late ack deletes the message.
 //  2. Each copy that the group has sent to this connection arrives before the ack's result.
 //
-// MayComeAgain reports the exceptions: the channel has ignored the ack, the writer may still hold a copy back, or the
-// queue has moved to another group.
+// MayComeAgain reports the exceptions: the channel has ignored the ack, the writer may still hold a copy back after
+// a pause of this process, or the queue has moved to another group.
 
 // Handout records which group made a delivery, and when.
 type Handout struct {
 	queue *topology.Queue // the record that names the delivering group
-	epoch uint32          // see delivery.epoch
+	epoch uint32          // how often this process had been paused when the delivery arrived
 }
 
 // MayComeAgain reports whether the channel's queue may deliver a message again, although the channel has acked it.
 // Only the reader calls it. REQUIRES: AwaitStored has returned true since the ack.
 func (ch *Channel) MayComeAgain(ctx context.Context, tag uint64, h Handout) bool {
 	isIgnored := !ch.IsOpen() || ch.unacked.mayHaveExpired(tag)
-	mayBeHeldBack := h.epoch != ch.conn.service.config.Pause.Epoch() // A stale copy can fall behind: see stale.go.
+	mayBeHeldBack := h.epoch != ch.conn.service.config.Pause.Epoch() // See stale.go.
 	return isIgnored || mayBeHeldBack || ch.conn.mayHaveLeft(ctx, h.queue)
 }
 
-// mayHaveLeft reports whether a queue has left the group that q names. If so, a message that this group has taken back
-// moves to the next group. That group may deliver it before the ack has followed.
+// mayHaveLeft reports whether a queue has left the group that q names. If so, a message that this group has taken
+// back moves to the next group. That group may deliver it before this broker has forwarded the ack to it.
 //
-// The local topology may lag. But a move begins with a hold (topology.Queue.Next), and the queue switches groups only after
-// all brokers have seen that hold. So only a held queue needs a refresh.
+// The local topology may lag. But a move begins with a hold (topology.Queue.Next), and the queue switches groups
+// only after all brokers have seen that hold. So the topology needs a refresh only if it shows a hold.
 func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
 	now := c.service.routing.CurrentRecord(q)
 	if now.Next != 0 {

@@ -40,7 +40,8 @@ const (
 // unread output occupies.
 var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 
-// heldMemory has the budgets of all clients, and the state of the goroutines that free them. It is safe for concurrent use.
+// heldMemory has the budgets of all clients, and the state of the checks that close connections when a budget is
+// exceeded. It is safe for concurrent use.
 //
 // The budget Unfinished counts client data that can't be submitted until the client sends more: partly
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
@@ -128,8 +129,8 @@ func (s *Service) closeHolders() {
 	}
 }
 
-// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
-// quietTime, but only if memory is short. Stalled connections call this method periodically.
+// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for quietTime, but
+// only if memory is short. Connections that wait for something inside this broker call this method periodically.
 func (s *Service) closeQuietHolders() {
 	lacksContents, lacksInput := !s.held.Incoming.HasRoom(), !s.held.Input.HasRoom()
 	if !lacksContents && !lacksInput {
@@ -152,6 +153,6 @@ func (s *Service) closeQuietHolders() {
 	}
 }
 
-// isHeldUp reports whether the broker keeps the client from sending. It does so during a stall. It also does so while an alarm
-// blocks the client, even if the reader goes on: see ReadDuringAlarms.
+// isHeldUp reports whether the broker keeps the client from sending. It does so during a stall, in which the socket
+// is not read. It also does so while an alarm blocks the client, even if the reader goes on: see ReadDuringAlarms.
 func (c *Connection) isHeldUp() bool { return c.stalls.now() || c.BlockState() == Blocked }

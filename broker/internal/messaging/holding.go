@@ -7,7 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 )
 
-// holding is one connection's share of heldMemory. Its methods are safe from any goroutine, unless they say otherwise.
+// holding counts the memory that one connection holds, and records whether its client makes progress. When the
+// broker's budgets (heldMemory) run short, these figures decide which connections are closed. A content is a
+// message's header and body. Its methods are safe from any goroutine, unless they say otherwise.
 type holding struct {
 	service *Service
 
@@ -21,13 +23,14 @@ type holding struct {
 	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
 	input    inputBuffer
 
-	output      atomic.Int64  // see Connection.HoldOutput
-	writerWaits atomic.Bool   // see Connection.OutputAwaitsMemory
+	output      atomic.Int64  // bytes of messages that the protocol keeps for its client
+	writerWaits atomic.Bool   // the writer waits for memory
 	writeSteps  atomic.Uint64 // the beginnings and the ends of writes to the socket; odd during a write
 	writes      progress      // records when holding.writeSteps last grew; owned by closeStalledReaders
 }
 
-// add implements Connection.Hold.
+// add adds n bytes, which may be negative, to the held memory. If all clients together then hold too much, it closes
+// some connections.
 func (h *holding) add(n int) {
 	h.bytes.Add(int64(n))
 	held := &h.service.held
@@ -65,6 +68,7 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
 func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
 	contents := &h.service.held.Incoming
+	// count ignores its argument, which is false if the wait has ended without room.
 	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
 		h.contents.Add(int64(size))
 		contents.Add(int64(size))
@@ -99,7 +103,8 @@ func (h *holding) held() (all, unreserved int64) {
 	return all, all - h.reserved.Load()
 }
 
-// isQuiet reports whether nothing has arrived for quietTime in the middle of a content. now counts from processStart.
+// isQuiet reports whether nothing has arrived for quietTime in the middle of a content. The argument is the time
+// since processStart.
 func (h *holding) isQuiet(now time.Duration) bool {
 	return h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime
 }
@@ -115,7 +120,8 @@ func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 func (h *holding) beginWrite() { h.writeSteps.Add(1) }
 func (h *holding) endWrite()   { h.writeSteps.Add(1) }
 
-// writeBlockedFor returns for how long its calls have seen the same unfinished write.
+// writeBlockedFor returns for how long the current write to the socket has been blocked, or 0. The time counts from
+// the first call of writeBlockedFor that saw this write.
 func (h *holding) writeBlockedFor(now time.Time) time.Duration {
 	steps := h.writeSteps.Load()
 	return h.writes.stalledFor(steps, 1, now, steps%2 == 1)
@@ -127,9 +133,8 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since the counter (the argument count) last grew significantly; the
-// argument least is the smallest significant growth. If the flag counts is false, the measurement
-// restarts.
+// stalledFor returns the time since the counter (the argument count) last grew significantly; the argument least is
+// the smallest significant growth. If the flag "counts" is false, the measurement restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now

@@ -6,12 +6,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// This file is the service's side of links that pass each message exactly once: see entry.Identity.
+// A link that passes each message exactly once must recognize a message that is delivered again. So its consumer
+// asks for identities, and each delivery then has a header with an entry.Identity. Two different messages must never
+// have the same identity, or the second would be dropped as a duplicate. If the broker can't promise that, it omits
+// the header.
 
 // identities is the state of a consumer that asked for the identities of its messages. It is owned
 // by the connection's writer goroutine.
 type identities struct {
-	// If known is set, available and lostBrokers were computed for this version of the topology.
+	// If the flag "known" is set, the fields "available" and lostBrokers were computed for this version of the
+	// topology. The first says whether deliveries get an identity. The second is a part of each identity.
 	version     uint64
 	known       bool
 	available   bool
@@ -31,11 +35,13 @@ func identitiesFor(arguments amqp.Table) *identities {
 // doesn't sync its log may lose committed entries, and reuse their message ids within the same gateway session.
 func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
-// follow brings the fields up to date with the topology. Once a queue has begun to leave a group,
-// that group's deliveries get no identity. The reason is that a late publish to the old group takes an
-// id that the new group also gives to another message. If the queue later returned to the old group
-// with that other message, the two messages could have the same identity. A relocation with an epoch
-// needs no such rule, because a sealed queue delivers no late publish.
+// follow brings the fields up to date with the topology.
+//
+// A relocation at an old format level has no epoch (q.Epoch is 0). Once such a relocation has begun, the old group's
+// deliveries get no identity. The reason is that a publish which still reaches the old group takes an id that the
+// new group also gives to another message. If the queue later returned to the old group with that other message, the
+// two messages could have the same identity. A relocation with an epoch needs no such rule, because it seals the
+// queue, and the old group then delivers nothing.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()
@@ -73,6 +79,7 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	if content, err = w.bodies.Content(id.Group, d.ref); err != nil {
 		return content, err
 	}
+	// A relocated message carries the group and the session of its first log entry, and so keeps its identity.
 	if origin := content.Origin; origin != (entry.Origin{}) {
 		id.Group, id.Session, available = origin.Group, origin.Session, ids.available
 	}

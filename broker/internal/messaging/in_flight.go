@@ -16,14 +16,14 @@ type inFlight struct {
 
 	// The outbox's lock guards these fields.
 	windows outbox.Windows
-	marks   []*Mark // those that have submissions in flight
+	marks   []*Mark // the results of Connection.Mark that still wait for submissions
 	failed  bool    // a submission has failed: see Connection.AwaitStored
 	refused bool    // a publish without a confirm was refused: see Connection.TakeRefused
 }
 
-// tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
-// MustNotWait is true. It reports whether it reserved the bytes. In both cases, it adds the
-// caller's local counts (the tally) to the shared counters.
+// tryReserve reserves the given number of bytes for a submission to a group, if they fit or if the connection is
+// closing and must not wait. It reports whether it reserved the bytes. In both cases, it adds the caller's local
+// counts (the tally) to the shared counters.
 func (f *inFlight) tryReserve(to *outbox.GroupWindow, size int, counted *tally) bool {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
@@ -42,6 +42,7 @@ func (f *inFlight) complete(s *submission, v verdict) {
 		if v.failed {
 			r.to.failedPublish.Store(true)
 		}
+		// A publish to several groups is answered after its last group, and nacked if any group has refused it.
 		if r.shared != nil {
 			r.shared.left--
 			r.shared.refused = r.shared.refused || nack
@@ -117,10 +118,10 @@ func (f *inFlight) arePipelining(publishes []confirmRange) bool {
 	return all
 }
 
-// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all
-// deleted. A queue leaves its group before it leaves the topology, so such a publish still had a
-// route. Its body is gone and can't be returned, and an ack alone would say that a queue has it.
-// A publish to several groups is refused once the last of those groups has reported no queue.
+// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all deleted. A queue
+// leaves its group before it leaves the topology, so such a publish still had a route. Its body is gone and can't be
+// returned, and a confirm without a return would say that a queue has it. A publish to several groups is refused
+// once the last of those groups has reported no queue.
 func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
@@ -138,6 +139,7 @@ func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult
 				continue
 			}
 		}
+		// The queue is not full, but this code makes the publish count as refused.
 		results[i].Code = queue.Full
 	}
 	return results

@@ -14,14 +14,14 @@ import (
 //   - Once half of it is used, readers stop reading ahead.
 //   - Once all of it is used, a frame that needs a large buffer waits.
 //
-// Each large buffer counts with the largest size at once. Otherwise a reader might wait for more memory while it holds
-// some, and two readers could wait for each other.
+// Each large buffer counts with the largest possible size from the start. Otherwise a reader might wait for more
+// memory while it holds some, and two readers could wait for each other.
 
 // inputBuffer is a connection's part of heldMemory.Input.
 type inputBuffer struct {
 	isLarge      bool        // owned by the reader
-	isIncomplete atomic.Bool // see buffers.Budget
-	receives     progress    // guarded by heldMemory.closing
+	isIncomplete atomic.Bool // the reader waits for the rest of a frame that needs a large buffer
+	receives     progress    // when the client last sent enough bytes; guarded by heldMemory.closing
 }
 
 // InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its slot.
@@ -37,12 +37,14 @@ func (b inputBudget) MayReadAhead() bool {
 
 func (b inputBudget) Await() {
 	c, input := b.c, &b.c.service.held.Input
-	// Other readers may keep their buffers until this one has finished its large content.
+	// A reader in the middle of a large message must not wait. Other readers may be waiting for that message's
+	// memory while they keep their buffers, so none could go on.
 	hasReservation := c.holding.contents.Load() > 0
 	if c.holding.input.isLarge || input.HasRoom() || hasReservation {
 		b.Count(true)
 		return
 	}
+	// The buffer is counted even if the wait ends without room, because the connection is ending.
 	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
 	c.cpu.wait(func() { c.outbox.AwaitRoom(&budget.Waiter{Wake: c.outbox.Wake}, input, 0, count) })
 }
@@ -62,7 +64,8 @@ func (b inputBudget) Count(isLarge bool) {
 
 func (b inputBudget) SetIncomplete(is bool) { b.c.holding.input.isIncomplete.Store(is) }
 
-// frameTrickledFor is like holding.trickledFor, for a frame in a large buffer. REQUIRES: heldMemory.closing is held.
+// frameTrickledFor returns for how long the client has sent almost nothing of a frame that occupies a large buffer.
+// REQUIRES: heldMemory.closing is held.
 func (c *Connection) frameTrickledFor(now time.Time) time.Duration {
 	own := &c.holding.input
 	received, _ := c.peer.Traffic()

@@ -29,7 +29,7 @@ type lifecycle struct {
 	peer    Peer
 	outbox  *output
 	log     *slog.Logger
-	settled *base.Signal // see readerSlot
+	settled *base.Signal // wakes a relocation that waits for this connection
 
 	state          atomic.Uint32
 	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
@@ -71,7 +71,8 @@ func (l *lifecycle) forceClosed(e *amqp.Error) {
 	l.closeForOperator(e)
 }
 
-// closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left.
+// closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left by choice,
+// so their auto-delete queues are deleted. After forceClosed, a stored auto-delete queue waits for a new consumer.
 func (l *lifecycle) closeForOperator(e *amqp.Error) {
 	l.forced.Store(true)
 	l.Fail(e)

@@ -2,7 +2,9 @@ package messaging
 
 import "slices"
 
-// Mark stands for the publishes and settlements that a connection has made up to some point.
+// Mark stands for the publishes and settlements that a connection has submitted up to some point. With a Mark,
+// another goroutine can wait for exactly those, while the reader submits more. The reader numbers its submissions,
+// so the Mark counts down as the submissions up to its number complete.
 type Mark struct {
 	inFlight *inFlight
 	last     uint64 // the number of the last submission before the mark
@@ -16,7 +18,8 @@ func (c *Connection) Mark() *Mark {
 	return c.inFlight.addMark(c.submitter.submitted)
 }
 
-// AwaitConfirms is like Connection.AwaitConfirms, for the publishes before the mark. The reader must not call it.
+// AwaitConfirms waits until the submissions before the mark have completed, and the writer has taken their confirms.
+// It returns false if the connection closes first. The reader must not call it.
 func (m *Mark) AwaitConfirms() bool { return m.inFlight.awaitMark(m) }
 
 // addMark returns a mark for the submissions that are in flight now. The argument is the number of the latest one.

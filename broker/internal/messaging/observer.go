@@ -40,7 +40,8 @@ func (c *Connection) protocolName() string {
 	return d.Protocol
 }
 
-// requester implements journal.Requester.
+// requester implements journal.Requester. It names a connection's client as the author of changes in the journal,
+// which records who has changed the topology.
 type requester struct{ conn *Connection }
 
 func (requester) Journaled() {}
@@ -57,8 +58,8 @@ func (r requester) Author() journal.Author {
 	return journal.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
 }
 
-// AsAuthor returns a context whose changes of the topology have the client as their author. A request of the
-// HTTP API keeps its own. Safe from any goroutine.
+// AsAuthor returns a context whose changes of the topology have the client as their author. A request of the HTTP
+// API keeps the author that its context has already. Safe from any goroutine.
 func (c *Connection) AsAuthor(ctx context.Context) context.Context {
 	if c.inProcess && journal.RequesterOf(ctx) != nil {
 		return ctx

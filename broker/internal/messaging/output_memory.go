@@ -82,7 +82,8 @@ func (s *Service) holdOutput(n int) {
 
 var errStalled = errors.New("client has stopped reading, and the memory of its output is needed")
 
-// closeStalledReaders runs every watchInterval while the output exceeds its limit.
+// closeStalledReaders takes step 3: it ends the connections whose clients have stopped reading. It runs every
+// watchInterval while the budget Output is exceeded.
 func (s *Service) closeStalledReaders() {
 	now := time.Now()
 	for _, c := range s.connections.list() {
@@ -91,11 +92,12 @@ func (s *Service) closeStalledReaders() {
 		}
 	}
 	s.held.isOutputWatched.Store(false)
+	// Schedule the next run, if the budget is still exceeded.
 	s.holdOutput(0)
 }
 
-// lacksRoomForHeaders reports whether a delivery must wait. A writer whose protocol holds output never waits,
-// because only that writer can free it.
+// lacksRoomForHeaders reports whether a delivery must wait. The writer never waits while its protocol keeps messages
+// (HoldOutput), because their memory is freed only when this writer sends them.
 func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
 	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)
 	return areLarge && !w.service.held.Output.HasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
@@ -121,8 +123,11 @@ func (w *writer) countBuffer() {
 	}
 }
 
-// writeBuffer writes the buffer to the socket. That may take any time, so it counts all memory that the writer
-// keeps meanwhile. The body that the writer has loaded last may be freed.
+// writeBuffer writes the buffer to the socket. That may take any time, so it counts all memory that the writer keeps
+// meanwhile. The body that the writer has loaded last may be freed:
+//
+//   - A large body with a reservation is freed if the write blocks for long while other writers need memory.
+//   - Other loaded bodies count toward the budget ReadAhead. If that budget is exceeded, they are freed at once.
 func (w *writer) writeBuffer() error {
 	w.countBuffer()
 	held, kept := &w.service.held, w.bodies.Size()

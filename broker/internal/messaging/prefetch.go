@@ -9,7 +9,7 @@ type prefetch struct {
 	perConsumer atomic.Uint32  // for consumers created from now on
 	global      atomic.Uint32  // a copy of shared.limit, which needs no lock
 	shared      sharedPrefetch // guarded by the outbox's lock
-	awaitsRoom  atomic.Bool    // see window.admits
+	awaitsRoom  atomic.Bool    // the writer holds deliveries back until the client settles others
 	freed       int            // deliveries settled since the last call of free; belongs to the channel's owner
 }
 
@@ -34,8 +34,8 @@ func (p *prefetch) setShared(n uint32, held *unacked) {
 	p.shared.set(int(n), held.len(), p.outbox)
 }
 
-// free tells the shared prefetch how many deliveries were settled since the
-// last call. It also wakes a writer that waits for room in a window.
+// free tells the shared prefetch how many deliveries were settled since the last call. It also wakes a writer that
+// holds deliveries back because of a consumer's own prefetch.
 func (p *prefetch) free() {
 	if p.awaitsRoom.Load() {
 		p.awaitsRoom.Store(false)

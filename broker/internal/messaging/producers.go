@@ -21,8 +21,8 @@ type producers struct {
 	service *Service
 	client  *clientInfo
 
-	unrefreshed bool   // see Connection.TakeUnrefreshed
-	settled     uint64 // see Connection.SetSettled
+	unrefreshed bool   // a publish without a confirm was unrefreshed: see Connection.TakeUnrefreshed
+	settled     uint64 // an MQTT client needs no retry up to this sequence number
 
 	// One publish may pass through all three buffers, so they can't share their memory.
 	linkProperties    []byte // see withoutLinkProducer
@@ -43,8 +43,9 @@ func (p *producers) takeUnrefreshed() bool {
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
-// The rest concerns relocations below topology.HoldEpochLevel. After later ones, the group itself tells
-// which queues have a publish: see producer_epochs.go in package queue.
+// Usually the op has the producer's plain name. The following paragraphs explain when the name gets a suffix. The
+// suffix protects against relocations at format levels below topology.HoldEpochLevel. From that level on, the group
+// itself knows which queues have a publish: see producer_epochs.go in package queue.
 //
 // A group keeps one record per producer name, shared by all the group's queues. Suppose that one group
 // stored a publish and another did not. If the second group's queue is then relocated to the first
@@ -58,12 +59,13 @@ func (p *producers) takeUnrefreshed() bool {
 // A link's retry may come days later, when the other queues have been unbound. That retry goes to a
 // single queue, so it has the plain name, and it must not count as a duplicate.
 //
-// The same holds for an MQTT client. But its publishes are tracked, so each queue recognizes a retry
-// under any name.
+// An MQTT client never uses its plain name for several queues either. But each queue records that client's sequence
+// numbers itself (isTracked), and so recognizes a retry under any name.
 func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops
 	}
+	// A producer's name is valid within its user. All moves of messages between queues use one fixed user.
 	user := p.client.user
 	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.isLocalLink {
 		user = queue.MoveUser
@@ -143,10 +145,11 @@ func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routin
 	return true
 }
 
-// recordedQueues lists the queues of one group that have their own windows for a connection's producers.
+// recordedQueues lists the queues of one group that remember the sequence numbers of a connection's producers
+// themselves.
 type recordedQueues struct {
 	queues    []entry.QueueID
-	publishes int // since the list was emptied; the group forgets older windows too
+	publishes int // since the list was emptied; the group remembers only queue.ProducerWindow numbers
 }
 
 // admit adds a publish's queues, and reports whether all of them fit.

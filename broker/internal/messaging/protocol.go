@@ -22,8 +22,9 @@ type Encode = func(dst []byte) []byte
 // Peer is the protocol's side of a connection. The methods may be called before Connect returns. All
 // but Write must be safe from any goroutine, and must not block.
 type Peer interface {
-	// Write writes output to the client. Only the connection's writer calls it, always with the same slot.
-	// Write must release that slot while it blocks. It must not wait for the slot before it begins: see stale.go.
+	// Write writes output to the client. Only the connection's writer calls it, always with the same slot. Write
+	// must release that slot while it blocks. It must begin to write without waiting for the slot, because the
+	// writer has just checked that the deliveries are not stale, and a wait would outdate that check: see stale.go.
 	Write(b []byte, slot *slots.Slot) error
 	// Interrupt wakes the reader, now or in its next read. The reader then calls Connection.Attend if the
 	// state is Running, and Connection.Release otherwise.
@@ -62,9 +63,9 @@ type Sink interface {
 	// AppendDelivery appends a message. The client has it only once Peer.Write has got these bytes: after a
 	// pause of the process, the writer may discard them.
 	AppendDelivery(dst []byte, d Delivery) []byte
-	// AppendPiece appends the beginning of the rest of a large body, and returns how many bytes it took:
-	// from 1 to the limit. The calls directly follow AppendDelivery, until no rest remains,
-	// or Puller.HasRoomForPiece interrupts them.
+	// AppendPiece appends the next piece of a large body. The argument "rest" is the part of the body that is not
+	// appended yet. AppendPiece returns how many bytes it took: from 1 to the limit. The calls directly follow
+	// AppendDelivery, until no rest remains, or Puller.HasRoomForPiece interrupts them.
 	AppendPiece(dst, rest []byte, limit int) (extended []byte, taken int)
 	// AppendEmpty answers a Get that found no message.
 	AppendEmpty(dst []byte) []byte
@@ -104,7 +105,7 @@ type Delivery struct {
 	Sections             []byte     // see entry.Content
 	Properties           amqp.RawProperties
 	Size                 int // of the body, in bytes
-	// Of these two, one is nil. The Sink may look at a large body, but appends it only in AppendPiece.
+	// Either Body or LargeBody is nil. The Sink may look at a large body, but appends it only in AppendPiece.
 	Body, LargeBody []byte
 	// IsEncoded says that the body is the result of Puller.Encode, because the message has large Sections.
 	IsEncoded bool

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// protocolCounts divides a broker's counts by Client.CountsAs.
+// protocolCounts holds a broker's counts for each protocol. The key is the protocol's label in the metrics.
 type protocolCounts map[string]figures.Protocol
 
 // add adds the counters of a connection.
@@ -34,6 +34,7 @@ func (s *Service) CountProtocols() map[string]figures.Protocol {
 		p.Consumers += c.consumers.countConsumers()
 		for _, ch := range c.channels.open() {
 			counts, _, _ := c.counters.figuresOf(ch)
+			// A channel counts as a publisher if it has published, or if the stream protocol has declared it as one.
 			if _, declared := ch.sink.(PublisherSink); declared || counts.Publish > 0 {
 				p.Publishers++
 			}

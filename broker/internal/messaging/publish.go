@@ -48,12 +48,13 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 	return nil
 }
 
-// SetRetained says whether the protocol keeps the begun publish for later subscribers. Such a message needs no
-// attention if it reaches no queue. REQUIRES: the channel expects PropertiesPart.
+// SetRetained says whether the protocol keeps the begun publish for later subscribers, as MQTT does with a retained
+// message. Such a message is not reported to the operator if it reaches no queue. REQUIRES: the channel expects
+// PropertiesPart.
 func (p *Publisher) SetRetained(retained bool) { p.incoming.retained = retained }
 
-// IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish.
-// A route that depends on more than the key counts, as with a federated exchange.
+// IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish. The
+// result is also true if the route depends on more than the key, as with a federated exchange.
 func (p *Publisher) IsRouted(exchange, key []byte) (bool, error) {
 	r, err := p.parts.verifier.Find(exchange, key, p.isAnswered())
 	return err == nil && (r.Varies || len(r.Targets) > 0), err
@@ -98,6 +99,8 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if options.Sequence > 0 {
 		properties = c.producers.withoutLinkProducer(properties, options.Producer)
 	}
+	// The headers CC and BCC add routing keys. A migration's publish to the default exchange ignores those keys,
+	// because it must reach only the queue that it names.
 	var more, bcc []string
 	if options.Rewrites {
 		if properties, more, bcc, err = rewriteHeaders(properties); err != nil {
@@ -186,7 +189,9 @@ func (p *Publisher) assemble() {
 	}
 }
 
-// appendOrigin appends the ops that precede the enqueue of the arriving publish.
+// appendOrigin appends the ops that precede the enqueue of the arriving publish. They name its idempotent producer
+// and the deduplicating exchanges that it has passed. A numbered publish that is submitted before its route's proof
+// may miss a new queue. Each queue then records the number itself, so that the retry still reaches the new queue.
 func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target) []byte {
 	if p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0 {
 		ops = queue.AppendForEachQueue(ops)
@@ -219,6 +224,7 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 		p.unroutable(r, mandatory, tag, properties, body)
 		return nil
 	case in.Unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
+		// So a publish that may have missed a queue is not stored at all, and its retry reaches every queue.
 		c.inFlight.failPublish(&p.confirms, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):

@@ -2,18 +2,22 @@ package messaging
 
 import "math"
 
-// A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling
-// gives no credit. The connection's writer keeps that account, because it knows what was really sent. It passes
-// the credit on to the group in portions, in place of the credit for written deliveries.
+// A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling gives no
+// credit. The connection's writer counts the client's credit, because it knows what was really sent. It grants that
+// credit to the queue's group in portions. Unlike with other consumers, writing a delivery gives the group no credit
+// back.
+//
+// A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit.
 
-// Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). The credit may use all 32 bits, so it is
-// not the difference of two serial numbers.
+// Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). The credit may use all 32 bits, so it has
+// a field of its own: the difference of two counts that wrap around could express only 31 bits.
 type Credit struct {
 	Count uint32 // the deliveries so far, with the credit that drains have used up; it wraps around
 	Left  uint32 // the messages that the receiver still wants
 }
 
-// Set takes the receiver's credit, which begins at the receiver's count. The deliveries on their way use a part of it.
+// Set takes the credit that the receiver has announced, and the number of deliveries that the receiver had seen by
+// then. The deliveries that were still on their way use up a part of that credit.
 func (c *Credit) Set(count, credit uint32) {
 	onTheirWay := int64(int32(c.Count - count))
 	c.Left = uint32(min(max(int64(credit)-onTheirWay, 0), math.MaxUint32))
@@ -68,6 +72,7 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.pull
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
+		// An answer that is due for an earlier echo stays due. One for an earlier drain doesn't.
 		l.drain, l.answerDue = drain, drain || echo || (l.answerDue && !l.drain)
 		if l.consumer != nil {
 			l.consumer.exhausted = false
@@ -102,7 +107,8 @@ func (s *consumer) mayAnswer() bool {
 	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || (!l.drain && s.granted <= l.left()))
 }
 
-// isCurrent reports whether the consumer may get its channel's credit.
+// isCurrent reports whether the consumer may get its channel's credit. After a relocation, the new consumer gets
+// none while the writer holds back deliveries of the former one (the field "stale" counts them).
 func (s *consumer) isCurrent() bool {
 	l := s.channel.pull
 	return l.consumer == s && (l.former == nil || l.former.stale == 0)
@@ -151,7 +157,7 @@ func (s *consumer) reclaim(drain bool) {
 	s.asking = true
 	ch := s.channel
 	done := func() {
-		ch.conn.SendInOrder(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back.
+		ch.conn.SendInOrder(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back, so only the held-back ones still count as granted. If a drain has left credit unused, the queue had no more messages.
 			s.asking, s.exhausted, s.granted = false, drain && ch.pull.drain && s.granted > s.stale, s.stale
 			return ch.ResumeCredit(dst)
 		})

@@ -29,7 +29,7 @@ func (q *quota) addConnection() *amqp.Error {
 	})
 }
 
-// undoAddConnection is for a connection that connections.add has refused.
+// undoAddConnection stops counting the connection for its vhost and user.
 func (q *quota) undoAddConnection() { q.changeUse(-1, 0, noLimit) }
 
 // removeConnection stops counting a listed connection toward the limits of the broker, the vhost and the
@@ -80,7 +80,8 @@ func (s *consumer) weight() int64 {
 	return 1
 }
 
-// crowd and crowdBudget return the use and the limit of that budget, as numbers of channels.
+// crowd and crowdBudget return the use and the limit of the budget for channels and consumers, as numbers of
+// channels.
 func (s *Service) crowd() int64       { return s.held.Consumers.Used() / weightBytes }
 func (s *Service) crowdBudget() int64 { return s.held.Consumers.Limit / weightBytes }
 

@@ -11,15 +11,15 @@ import "sync/atomic"
 // publishes rarely, is never delayed. Safe from any goroutine.
 type redeclarePace struct {
 	redeclared atomic.Bool  // a redeclaration has followed the last submission of publishes
-	inFlight   atomic.Int32 // the submissions with the flag followsRedeclare
-	early      atomic.Bool  // the last of them has waited for no disk, so lingering would only cost a timer
+	inFlight   atomic.Int32 // the submissions in flight that have followed a redeclaration
+	early      atomic.Bool  // the last such submission waited for no fsync, so lingering would save nothing
 }
 
 // note records a redeclaration that does not wait for earlier publishes.
 func (p *redeclarePace) note() { p.redeclared.Store(true) }
 
-// begin decides whether a submission of the reader may linger. A confirm or a requeue may be awaited, so it
-// leaves submissions with confirms or settlements alone.
+// begin decides whether a submission of the reader may linger. A submission with confirms or settlements is left
+// unchanged, because a client may be waiting for the confirm or for a requeued message.
 func (p *redeclarePace) begin(s *submission) {
 	if len(s.confirms) > 0 || len(s.Settlements) > 0 || !p.redeclared.Swap(false) {
 		return

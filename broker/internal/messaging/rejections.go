@@ -64,22 +64,22 @@ func (u *unfinishedRejections) finishOne() (waiting []func()) {
 	return waiting
 }
 
-// beginDeadLetters counts a channel's rejected messages until endDeadLetters. It blocks until their size fits
-// or until MustNotWait is true.
+// beginDeadLetters counts a channel's rejected messages until endDeadLetters. It blocks until their size fits into
+// the connection's window for dead letters, or until the connection is closing.
 func (f *inFlight) beginDeadLetters(ch *Channel, size int) {
 	f.windows.Reserve(&f.windows.DeadLetters, size)
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
-	ch.out.dying.count++
+	ch.out.deadLetters.count++
 }
 
-// endDeadLetters undoes beginDeadLetters. After the channel's last rejection, it calls the callbacks of afterDeadLetters.
-// After a failure, awaitStored promises nothing.
+// endDeadLetters undoes beginDeadLetters. After the channel's last rejection, it calls the callbacks of
+// afterDeadLetters. If the flag "failed" is set, the next Connection.AwaitStored returns false.
 func (f *inFlight) endDeadLetters(ch *Channel, size int, failed bool) {
 	f.outbox.Lock()
 	f.failed = f.failed || failed
 	f.windows.Release(&f.windows.DeadLetters, size)
-	waiting := ch.out.dying.finishOne()
+	waiting := ch.out.deadLetters.finishOne()
 	f.outbox.Unlock()
 	for _, done := range waiting {
 		done()
@@ -90,9 +90,9 @@ func (f *inFlight) endDeadLetters(ch *Channel, size int, failed bool) {
 // for that, because a client may remove the dead letters' binding as soon as it has the answer.
 func (f *inFlight) afterDeadLetters(ch *Channel, done func()) {
 	f.outbox.Lock()
-	waits := ch.out.dying.count > 0
+	waits := ch.out.deadLetters.count > 0
 	if waits {
-		ch.out.dying.waiting = append(ch.out.dying.waiting, done)
+		ch.out.deadLetters.waiting = append(ch.out.deadLetters.waiting, done)
 	}
 	f.outbox.Unlock()
 	if !waits {

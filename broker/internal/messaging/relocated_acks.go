@@ -29,10 +29,17 @@ var errUnknownGroup = errors.New("this broker doesn't know the queue's new group
 type trail struct {
 	service *Service
 	queue   *topology.Queue // the record in which the queue's group is the last one that was reached
-	hold    uint64          // the epoch of the last hold whose destination was reached
+	hold    uint64          // identifies the last hold whose destination was reached: see topology.Queue.Epoch
 }
 
-// advance returns the next group that may have the messages, or 0.
+// advance returns the next group that may have the messages, or 0 if the settlement need go no further. It compares
+// the queue's current record with the trail, and finds one of four cases:
+//
+//  1. The queue has not switched groups, and has no hold that the trail has not followed yet. The trail ends.
+//  2. The queue was relocated at an old format level, which could reuse message ids. The trail must end.
+//  3. The queue has switched groups. Its present group is next.
+//  4. The queue has a new hold. The hold's destination is next, because the local topology may not show the switch
+//     yet.
 func (t *trail) advance() entry.GroupID {
 	now := t.service.routing.CurrentRecord(t.queue)
 	switch {
@@ -48,7 +55,7 @@ func (t *trail) advance() entry.GroupID {
 	return now.Next
 }
 
-// follow calls send for one group after the other, and then done. Safe from any goroutine.
+// follow calls send for one group after the other, and then the callback "done". Safe from any goroutine.
 func (t *trail) follow(send func(to Group, done func(error)), done func(error)) {
 	id := t.advance()
 	if id == 0 {

@@ -61,8 +61,9 @@ func (s *Service) isGone(q *topology.Queue) (gone bool) {
 	return gone
 }
 
-// locate is like CurrentRecord, but misses no switch of groups that came before the call. A queue switches only
-// after every broker has seen its hold, so only a held queue costs a refresh.
+// locate returns a queue's current record, which shows each switch of groups that came before the call. The local
+// topology may lag. But a queue switches only after every broker has seen its hold, so locate refreshes the topology
+// only if the record shows a hold.
 func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	if now := s.routing.CurrentRecord(q); now.Next == 0 {
 		return now, nil

@@ -21,7 +21,8 @@ import (
 // channel. RabbitMQ has no such queue, so the reply queue is hidden from clients: they can only
 // declare it passively and publish to it.
 
-// WithoutHiddenQueues removes the reply queues and the history queues from a list. The result reuses the slice.
+// WithoutHiddenQueues removes the reply queues and the queues in which exchanges keep their recent history from a
+// list. The result reuses the slice.
 func WithoutHiddenQueues(queues []*topology.Queue) []*topology.Queue {
 	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return declare.IsReplyQueue(q.Name) || q.IsHidden() })
 }

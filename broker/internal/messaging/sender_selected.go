@@ -6,6 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// A publisher may give further routing keys in the headers CC and BCC; RabbitMQ calls that sender-selected
+// distribution. Consumers see CC, but must not see BCC.
+
 // rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
 // that the client copied from another message. It returns two lists of routing keys: the first
 // (more) from CC and BCC, and the second (bcc) from BCC only. Few publishes have any of these headers.

@@ -31,7 +31,7 @@ type Config struct {
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
 	PublishTimeout   time.Duration   // how long a publish waits for a refresh of the topology; 0 or less for no limit
 	MaxConnections   int             // 0 for no limit
-	ReplayRate       int64           // bytes per second and processor: see streams.Replays; 0 or less for no limit
+	ReplayRate       int64           // bytes per second and processor for streams' old messages; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
@@ -41,13 +41,15 @@ type Config struct {
 	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
-	// Bound watches a subscriber's queue in this broker's memory: see bounds.Bound. It is nil if there is no bound.
+	// Bound limits the size of a subscriber's queue in this broker's memory: see subscriber.go. It is nil if there
+	// is no limit.
 	Bound func(entry.QueueID, Subscriber)
 	// IsNearWatermark reports whether this broker's memory alarm may come soon. It may be nil.
 	IsNearWatermark func() bool
-	// Leads is used as topology.Message.IsLocal. It runs while the topology is locked, and may be nil.
+	// Leads reports whether this broker leads a queue, for exchanges that prefer local queues. It runs while the
+	// topology is locked, and may be nil.
 	Leads func(*topology.Queue) bool
-	// Replay copies the history of a new binding's source to the binding's destination. It returns
+	// Replay copies the recent messages that a new binding's exchange keeps to the binding's destination. It returns
 	// the number of copied messages, also with an error.
 	Replay func(context.Context, *topology.Binding) (uint64, error)
 	// AwaitAlarm waits briefly for an alarm to end. It describes the alarm that remains, or returns "".
@@ -63,7 +65,8 @@ type Config struct {
 	CatchUp func(context.Context) error
 	// Enqueues returns a number that grows while the broker's replicas of queues get messages.
 	Enqueues func() uint64
-	// Tap holds the traces, and may be nil. Firehose publishes a copy; it neither blocks nor keeps the bytes.
+	// Tap holds the traces, and may be nil. Firehose publishes a copy of a published or delivered message; it
+	// neither blocks nor keeps the bytes.
 	Tap      *traces.Tap
 	Firehose func(traces.Copy)
 	// Unique maps n to a number that no other broker of the cluster uses.
@@ -88,10 +91,10 @@ type Service struct {
 	connections *connections
 	usage       usage
 	memoryAlarm atomic.Bool
-	passed      [passages]atomic.Int64 // the bytes that have passed the current alarm
+	passed      [passages]atomic.Int64 // the bytes that were accepted despite the current alarm
 	counts      churn
 	slots       *slots.Slots
-	exit        slots.Door // for the connections whose sockets have broken
+	exit        slots.Door // limits how many connections with broken sockets end at a time
 	windows     outbox.SharedWindows
 	replays     streams.Replays
 	held        heldMemory
@@ -160,7 +163,7 @@ func (s *Service) CountClosed() { s.counts.closed.Add(1) }
 type Greeting struct {
 	ClusterName string
 	ClusterID   string   // "" if the broker belongs to no cluster yet
-	ForLinks    []string // the capabilities of package entry that the cluster has
+	ForLinks    []string // the features that the cluster offers to links, such as entry.IdentityCapability
 }
 
 // Greeting returns the current greeting.

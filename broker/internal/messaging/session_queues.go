@@ -16,7 +16,8 @@ func (s *Service) DeleteSessionQueue(ctx context.Context, q *topology.Queue) err
 	return err
 }
 
-// DeleteSharedQueue deletes the queue of a shared subscription, unless that has just got a new member.
+// DeleteSharedQueue deletes the queue of a shared subscription, unless a session has joined the subscription
+// meanwhile.
 func (s *Service) DeleteSharedQueue(ctx context.Context, q *topology.Queue) error {
 	_, err := s.metadata.Change(ctx, topology.AppendDeleteSharedQueue(nil, q))
 	return err

@@ -38,6 +38,7 @@ func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
 		known = true
 		one(tag, d)
 	}
+	// A tag is unknown too if the consumer timeout has taken its delivery back. That is not the client's error.
 	if !known && !ch.unacked.mayHaveExpired(tag) {
 		return amqp.PreconditionFailed("unknown delivery tag %d", tag)
 	}

@@ -82,8 +82,9 @@ func (w *writer) encodeEnd(d *delivery) {
 	w.encoded = append(w.encoded, e)
 }
 
-// writeStale goes through all held-back deliveries in order, and writes those whose channel is
-// known to still own the message. It takes linear time, so it runs only after a leader has answered.
+// writeStale goes through all held-back deliveries in order, and writes those whose channel is known to still own
+// the message. It takes linear time, so it runs only on request: after a leader has answered, or when the client has
+// room for more deliveries.
 func (w *writer) writeStale() error {
 	stale := w.stale
 	w.stale = nil
@@ -103,13 +104,14 @@ func (w *writer) writeStale() error {
 	return nil
 }
 
-// removeStale takes the deliveries out of the buffer and holds them back, because they were
-// encoded before a pause. Other output stays in the buffer.
+// removeStale takes the deliveries out of the buffer and holds them back, because they were encoded before a pause.
+// Other output stays in the buffer, and so do three kinds of deliveries: a large one that is partly written (its
+// range is empty), a stream's, and one to a consumer that pulls.
 func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i]
-		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil { // A link has numbered its transfers already.
+		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil { // AMQP 1.0 has numbered its transfers already.
 			w.written(e)
 			continue
 		}

@@ -25,7 +25,7 @@ type stalls struct {
 	outbox  *output
 	alarm   *clientAlarm
 	holding *holding
-	look    atomic.Pointer[func()] // see Connection.WhileBlocked
+	look    atomic.Pointer[func()] // the reader calls it after each check while an alarm blocks the client
 
 	mu struct {
 		sync.Mutex
@@ -47,6 +47,7 @@ func (s *stalls) now() bool {
 func (s *stalls) wait(slot *slots.Slot, f func()) {
 	s.begin()
 	slot.ReleaseDuring(f)
+	// The wait was not the client's fault, so it doesn't count as the client's silence.
 	s.holding.touch()
 	s.end()
 }
@@ -84,7 +85,9 @@ func (s *stalls) check() {
 	}
 }
 
-// checkHangup checks whether the client has hung up. The argument n counts the calls during one stall, starting at 0.
+// checkHangup checks whether the client has hung up. The argument n counts the calls during one stall, starting at
+// 0. If the client is still there, checkHangup does the stall's other periodic work. That includes closing other
+// connections that hold scarce memory and send almost nothing.
 func (s *stalls) checkHangup(n int) {
 	hungUp := s.life.noticeHangup()
 	if hungUp {

@@ -143,7 +143,8 @@ func (s *consumer) describe() apitypes.Consumer {
 	}
 }
 
-// singleActivity is like activity, in a queue with a single active consumer. It takes the gateway's lock.
+// singleActivity reports whether the consumer is its queue's single active consumer, and gives RabbitMQ's word for
+// that state. It takes the gateway's lock.
 func (s *consumer) singleActivity() (active bool, status string) {
 	if queue.IsActive(s.channelQueue.buffer.group.Precedence(s.id)) {
 		return true, "single_active"

@@ -17,8 +17,8 @@ import (
 
 // A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
 // Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
-// deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only
-// give credit, unless the reader has a name (streams.Bookmark).
+// deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only give
+// credit, with one exception: if the consumer has named itself, an ack also stores its offset (streams.Bookmark).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -37,7 +37,7 @@ type StreamSpec struct {
 // streamConsumer is the extra state of a stream's consumer.
 type streamConsumer struct {
 	streams.Selection
-	pump  *pump // the first one; a consumer that pulls keeps it across its goroutines
+	pump  *pump // the first pump; reclaimFromStream runs it again on a new goroutine
 	start *queueargs.StreamStart
 
 	takesTurns atomic.Bool // it is a single active consumer
@@ -56,7 +56,8 @@ type streamConsumer struct {
 	stop    context.CancelFunc // stops the latest pump; nil before the first one
 	stopped chan struct{}      // closed when that pump has ended
 
-	// The pump sets these fields before it queues a batch. The writer then owns them until it signals written.
+	// The pump sets these fields before it queues a batch. The writer then owns them until it signals on the channel
+	// "written".
 	batch     [][]byte                     // a delivery's ref.Index is its index here
 	whole     weak.Pointer[streams.Cursor] // has the large messages that the batch lacks: see stream_large.go
 	values    streams.FilterValues
@@ -144,7 +145,9 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	return nil
 }
 
-// reclaimFromStream is like Group.Reclaim.
+// reclaimFromStream takes back the unused credit of a stream's consumer that pulls, and then calls done. With drain,
+// the consumer first gets the messages up to the stream's present end, as far as its credit goes. The pump then runs
+// without an end (the offset 0), and waits for new credit.
 func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
 	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) {
@@ -226,7 +229,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if m.RoutingKey == nil { // The message came by the stream protocol.
 		m.RoutingKey = []byte(d.to.queue.Name)
 	}
-	if d.to.identities != nil { // A stream gives no identities, and a stored one would be taken for this message's.
+	if d.to.identities != nil { // A stream gives no identities (identity.go), so a stored header would mislead.
 		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
 	}
 	if value, has := r.values[d.ref.Index]; has {
@@ -235,8 +238,9 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Sections: m.Sections, Body: m.Body}
 }
 
-// writtenFromStream counts a stream's delivery that was written. After the last one of its batch, it wakes the
-// pump, and tells the leader how many messages to count.
+// writtenFromStream counts a stream's delivery that was written. After the last one of its batch, it wakes the pump,
+// and tells the leader how many messages were delivered, for the statistics. If a delivery is a whole chunk,
+// d.remaining is the number of its messages.
 func (w *writer) writtenFromStream(d *delivery) {
 	to, messages := d.to, max(d.remaining, 1)
 	w.tally.of(&to.channel.counts).Deliver += uint64(messages)

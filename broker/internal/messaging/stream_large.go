@@ -10,8 +10,9 @@ import (
 // memory. Such a batch gets copies of its small messages, and only weak pointers to the large ones. The writer
 // reserves memory for a large message as for a queue's, and reads it again if the garbage collector has taken it.
 
-// batchLimit returns a tight limit once the broker's batches have used up their budget. Readers can't wait for
-// that memory, because a client that never reads never frees its batch.
+// batchLimit returns a tight limit once the broker's batches have used up their budget. With that limit, a batch
+// keeps no chunks (Run), and only a few bytes of copied messages (Copies). Pumps can't wait for memory instead,
+// because a client that never reads never frees its batch.
 func (h *heldMemory) batchLimit() streams.Limit {
 	if !h.mayReadAhead() {
 		return streams.Limit{Run: 0, Copies: 16 << 10}
@@ -21,7 +22,8 @@ func (h *heldMemory) batchLimit() streams.Limit {
 
 var errOvertaken = errors.New("retention has removed the message, or no replica of the stream answers")
 
-// storedOf returns the stored form of a stream's delivery. Memory must be reserved for a large one.
+// storedOf returns the stored form of a stream's delivery. It looks in the batch, then behind the weak pointer
+// r.whole, and at last reads the stream again. REQUIRES: memory is reserved, if the message is large.
 func (w *writer) storedOf(d *delivery) (stored []byte, err error) {
 	r := d.to.stream
 	stored = r.batch[d.ref.Index]

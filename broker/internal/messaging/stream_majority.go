@@ -12,8 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A stream's reader gets its messages from its own broker's replica. Without the group's majority, that replica
-// stops growing, and the reader would take it for a quiet stream. So the broker ends such readers.
+// In this file, a reader is a stream's consumer. It gets its messages from its own broker's replica. Without the
+// group's majority, that replica stops growing, and the reader would believe that nobody publishes. So the broker
+// ends such readers, once the majority has been missing for gateway.ReaderGrace.
 
 // lastLoss records when this broker last lost another one. A majority that is missing has been missing at
 // least since then.
@@ -42,9 +43,12 @@ func (l *lastLoss) grace() time.Duration {
 	return gateway.ReaderGrace - time.Since(l.at)
 }
 
-// endPartitionedReaders costs O(connections + consumers).
+// endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It either cancels
+// the reader or closes its connection. It costs O(connections + consumers).
 func (s *Service) endPartitionedReaders() {
-	// SendAway is about to close all connections, and a library would not restore a cancelled reader afterwards.
+	// A connection that owns exclusive queues usually stays open, and only its reader is cancelled. But a
+	// partitioned broker with PausesMinority is about to close all connections anyway. A cancel would then do harm,
+	// because a client library doesn't restore a cancelled reader when it reconnects.
 	keepsOwners := !s.config.PausesMinority || !s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
@@ -76,8 +80,8 @@ func (s *Service) AwaitMajority(ctx context.Context, g entry.GroupID, patience t
 	return base.Await(ctx, s.config.Cluster.NextChange, func() bool { return !s.config.Cluster.LacksMajority(g) }) == nil
 }
 
-// reachesMajority is like AwaitMajority. It waits only shortly after a loss, so that a stream without a
-// majority doesn't hold up a connection's other requests.
+// reachesMajority is like AwaitMajority. It waits only for the rest of the grace period after the last loss of a
+// broker, so that a stream without a majority doesn't hold up a connection's other requests.
 func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
 	return !s.config.Cluster.LacksMajority(g) || s.AwaitMajority(ctx, g, s.lastLoss.grace())
 }
@@ -111,7 +115,7 @@ func (c *Connection) AwaitLeader(ctx context.Context, g entry.GroupID) {
 	}
 }
 
-// awaitTurn waits while the leader may have replaced a single active consumer without its knowledge. It
+// awaitTurn waits while the leader may have replaced a single active consumer without this broker's knowledge. It
 // returns false if ctx ends first.
 func (s *consumer) awaitTurn(ctx context.Context) bool {
 	if !s.stream.takesTurns.Load() {

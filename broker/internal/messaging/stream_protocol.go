@@ -13,7 +13,7 @@ import (
 
 // This file has what only the stream protocol needs: single active consumers, and notices of deletion.
 
-// A protocol may not import the packages of these names.
+// These aliases let the stream protocol use types from packages that it may not import.
 type (
 	StreamStart = queueargs.StreamStart
 	StreamInfo  = queue.StreamInfo
@@ -26,9 +26,10 @@ const MaxPartitions = 1000
 // The kinds of a StreamStart.
 const StartNext, StartLast, StartOffset, StartTime = queueargs.StartNext, queueargs.StartLast, queueargs.StartOffset, queueargs.StartTime
 
-// TakeTurns makes a stream's consumer one of the single active consumers with the given name. partition is
-// the stream's index in its super stream, or -1. The callback says alternately that the consumer must start
-// and stop. It must neither block nor call this package. After each stop, the reader must call the result.
+// TakeTurns makes a stream's consumer one of the single active consumers with the given name. partition is the
+// stream's index in its super stream, or -1. The callback says alternately that the consumer must start and stop. It
+// must neither block nor call this package. After each stop, the connection's reader must call the returned
+// function, so that the next consumer can start. The callback's epoch is the number of the turn.
 func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(active bool, epoch uint64)) (stopped func()) {
 	c := ch.conn
 	s := c.consumers.consumerByTag(ch, tag)
@@ -38,6 +39,7 @@ func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(activ
 	s.stream.takesTurns.Store(true)
 	s.stream.progress.partition.Store(int32(partition))
 	group := s.channelQueue.buffer.group
+	// The gateway counts partitions from 1, and uses 0 for none.
 	turn := gateway.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(time.Now().UnixNano())}
 	group.TakeTurns(s.id, turn, func(active bool, epoch uint64) {
 		s.stream.progress.turn(active)

@@ -10,7 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// pump is the goroutine that reads a stream for one consumer.
+// pump is the goroutine that reads a stream for one consumer. For each batch, it takes these steps:
+//
+//  1. It waits until the consumer has credit, and the stream has more messages.
+//  2. It takes a place in Connection.streamReads, a semaphore that limits the connection's batches in memory.
+//  3. It reads a batch (a streams.Cursor), and puts the deliveries into the outbox.
+//  4. It waits until the batch is written, and gives its place back.
+//  5. If it reads old messages, it may pause, so that it doesn't slow down the broker's queues.
 type pump struct {
 	*consumer
 	scanner streams.Scanner
@@ -77,8 +83,9 @@ func (p *pump) fail(err error) {
 
 // endRead waits until the cursor's batch is written, and gives the pump's place in streamReads back. The cursor may be nil.
 //
-// A client may keep its window closed for any time, and a batch that waits for it must not stop the connection's other
-// consumers. So such a batch gives its place back at once, and counts as the connection's held memory instead.
+// A client that pulls may refuse further deliveries for any time, and a batch that waits for that client must not
+// stop the connection's other consumers. So such a batch gives its place back at once, and counts as the
+// connection's held memory instead.
 func (p *pump) endRead(at *streams.Cursor) {
 	c, r := p.channel.conn, p.stream
 	release := func() { <-c.streamReads }
@@ -93,7 +100,7 @@ func (p *pump) endRead(at *streams.Cursor) {
 			r.batch, r.values, at = nil, nil, nil
 		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
 			at = nil
-			if c.outbox.AwaitQueued() && p.channel.pull == nil { // Those of a link may still be held back.
+			if c.outbox.AwaitQueued() && p.channel.pull == nil { // The writer may still need the batch if the consumer pulls.
 				r.batch = nil
 			}
 		case <-heldBack:
@@ -111,7 +118,7 @@ func (p *pump) endRead(at *streams.Cursor) {
 func (p *pump) deliverBatch(ctx context.Context) (queued *streams.Cursor, err error) {
 	c := p.channel.conn
 	at, err := p.scanner.Next(ctx, p.stream.credit.Load(), c.service.held.batchLimit)
-	if p.channel.pull != nil { // The next goroutine continues after this batch.
+	if p.channel.pull != nil { // The scanner is reused after a stop, so a dropped batch would leave a gap.
 		ctx = p.stream.context
 	}
 	if at == nil || !c.consumers.deliverFromStream(ctx, p.consumer, at) {

@@ -44,7 +44,8 @@ func (ch *Channel) CatchUp(ctx context.Context) {
 	})
 }
 
-// StreamProducer is a publisher of the stream protocol.
+// StreamProducer is a publisher of the stream protocol. A named producer has a claim: a random number with which it
+// has taken over its name at the stream. The stream refuses publishes with an earlier claim to that name.
 type StreamProducer struct {
 	Name  string // "" for no deduplication; at most queue.MaxStreamName bytes
 	claim uint64 // 0 if the producer has none: see queue.AppendClaimProducer
@@ -89,6 +90,8 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 		quorum = quorums.OfNamedProducer(q)
 	}
 	b.prepare(true, quorum, false)
+	// Only the op with a claim stores the entries' filter values. So a producer without a name uses that op too, if
+	// it has such values.
 	keepsValues := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
 	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer.Name, entries) })
@@ -101,6 +104,7 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	if c.service.isTapped() {
 		p.tracer.traceAppend(q, tag, entries)
 	}
+	// The publish counts as mandatory, so that it is nacked if the stream is gone.
 	b.confirmTo(&p.confirms, tag, true, nil)
 	b.patient = b.patient || producer.Name != ""
 	if len(b.ops) >= flushBytes {
@@ -112,8 +116,9 @@ func hasValue(entries []chunks.Published) bool {
 	return slices.ContainsFunc(entries, func(p chunks.Published) bool { return len(p.Value) > 0 })
 }
 
-// StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer.
-// REQUIRES: the name has at most queue.MaxStreamName bytes.
+// StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer. The
+// argument "turn" is the latest turn that the sender knows, so that the stream can ignore the offset of a replaced
+// consumer. REQUIRES: the name has at most queue.MaxStreamName bytes.
 func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64, turn KnownTurn) {
 	b := ch.conn.submitter.buffer(q.Group)
 	b.addOp(func(ops []byte) []byte { return queue.AppendStoreInTurn(ops, q.ID, name, offset, turn) })
@@ -122,7 +127,8 @@ func (ch *Channel) StoreOffset(q *topology.Queue, name string, offset uint64, tu
 	}
 }
 
-// addOp appends an op that takes the place of a publish.
+// addOp appends an op that the buffer counts like a publish, so that each confirm keeps the right index among the
+// ops.
 func (b *groupBuffer) addOp(encode Encode) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
@@ -132,8 +138,8 @@ func (b *groupBuffer) addOp(encode Encode) {
 	b.markDirty()
 }
 
-// AskStream describes a stream that FindStream has returned, and what it knows about a name. The answer
-// reflects the connection's earlier requests.
+// AskStream describes a stream that FindStream has returned, with what the stream has stored under the name of a
+// producer or a consumer. The answer reflects the connection's earlier requests.
 func (ch *Channel) AskStream(ctx context.Context, q *topology.Queue, name string, answer func(queue.StreamInfo)) {
 	s, group := ch.conn.service, ch.conn.submitter.buffer(q.Group).group
 	ch.run(ctx, func(ctx context.Context) error {

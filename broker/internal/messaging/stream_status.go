@@ -15,10 +15,10 @@ const NoPosition = math.MaxUint64
 
 // readerProgress lets any goroutine see how far a stream's consumer has come. It changes once for each batch.
 type readerProgress struct {
-	id        uint8 // see StreamSpec
+	id        uint8 // the subscription's id in the stream protocol
 	waits     atomic.Bool
-	partition atomic.Int32 // see Channel.TakeTurns
-	hasRead   atomic.Bool  // see LiveReader
+	partition atomic.Int32 // the stream's index in its super stream, or -1
+	hasRead   atomic.Bool  // false until the first read after a start
 	position  atomic.Uint64
 }
 
@@ -28,6 +28,7 @@ func (p *readerProgress) begin(spec *StreamSpec) {
 	p.turn(spec.Start != nil)
 }
 
+// turn records whether the consumer may read, or waits for its turn. Its position is unknown until startAt.
 func (p *readerProgress) turn(active bool) {
 	p.position.Store(NoPosition)
 	p.waits.Store(!active)
@@ -54,7 +55,8 @@ func (s *consumer) activity() (active bool, status string) {
 	return true, "up"
 }
 
-// LiveReader is a consumer of a stream. It lacks the figures that depend on the stream.
+// LiveReader describes a connected consumer of a stream. The caller adds the figures that need the stream's state,
+// such as the lag.
 type LiveReader struct {
 	apitypes.StreamReader
 	Queue    *topology.Queue
@@ -105,7 +107,7 @@ func (s *consumer) describeReader() LiveReader {
 
 // PublisherSink is the Sink of a publisher of the stream protocol.
 type PublisherSink interface {
-	// DescribePublisher leaves the connection out. It is safe from any goroutine.
+	// DescribePublisher fills in all fields but Connection. It is safe from any goroutine.
 	DescribePublisher() apitypes.StreamPublisher
 }
 

@@ -15,12 +15,12 @@ const (
 	slowFactor = 3
 )
 
-// ackPace follows how a consumer settles its deliveries. The mutex of the channel's unacked deliveries
-// guards it. A delivery or a settlement only increments a counter; the periodic look does the rest.
+// ackPace follows how a consumer settles its deliveries. The mutex of the channel's unacked deliveries guards it. A
+// delivery or a settlement only increments a counter; a check every few seconds, called a look, does the rest.
 type ackPace struct {
 	delivered, settled uint64
 	seen               uint64 // the value of settled at the last look
-	// The looks from since to last found unacked deliveries, and no new settlement.
+	// All looks between these two times found unacked deliveries, and no new settlement.
 	since, last time.Time
 	longest     time.Duration // the longest such pause that a settlement has ended
 }
@@ -43,8 +43,9 @@ type stuckConsumer struct {
 	pause    time.Duration
 }
 
-// stuck returns the channel's stuck consumers. It reads the unacked deliveries only until it has met each
-// consumer that holds some, because deliveries and acks wait meanwhile. REQUIRES: each call has a new time.
+// stuck returns the channel's stuck consumers. It reads the unacked deliveries only until it has met each consumer
+// that holds some, because deliveries and acks wait meanwhile. REQUIRES: each call passes a new time, because that
+// time marks the consumers that the call has met.
 func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

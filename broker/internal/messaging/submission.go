@@ -17,13 +17,14 @@ type submission struct {
 	gateway.Submission
 	buffer    *groupBuffer
 	size      int
-	number    uint64 // see Mark
+	number    uint64 // counts the reader's submissions from 1: see Mark
 	confirms  []confirmRange
 	unproved  routing.UnprovedRoutes
 	relocated []relocatedAcks
-	ackers    []*Channel     // see unstoredAcks
+	ackers    []*Channel     // the channels whose close waits for these acks: see unstoredAcks
 	result    func(txResult) // receives a transaction's result, on the group's goroutine
-	// needsQueue is txPart.needsQueue.
+	// needsQueue is set for a transaction with a mandatory publish. The submission then fails if a publish finds its
+	// queues deleted.
 	needsQueue bool
 	// followsRedeclare is set if the buffer's redeclarePace counts the submission.
 	followsRedeclare bool
@@ -76,6 +77,8 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 // their queue, and routes may need a check. Those steps wait for other brokers, so they get a goroutine of their own.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
+	// o.Gone says that the group was lost with all its queues. If a publish has named a queue that is gone, a new
+	// queue may have that name by now, and CheckNames must rule that out before the confirm.
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	checksNames := lacksQueue && s.unproved.HasNames()
 	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.IsProved()) {
@@ -89,6 +92,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 			o.Err = s.unproved.CheckNames(from.verifier)
 		}
 		if o.Err == nil && !s.unproved.IsProved() {
+			// Wait for the routes' proof. A publish to a group on disk keeps waiting during a network partition.
 			o.Err = s.unproved.CheckAhead(from.verifier, s.buffer.id < entry.Volatile)
 		}
 		s.answer(o)
@@ -101,6 +105,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}
+	// A mandatory publish whose queues are all deleted counts as refused.
 	if len(o.Ops) > 0 {
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}

@@ -29,7 +29,7 @@ type submitter struct {
 	tally     *tally
 	verifier  *routing.Verifier // checks the routes of a submission before its answer
 	consumers *consumerSet
-	cancelled func(queue.ConsumerID, bool) // see gateway.Receiver
+	cancelled func(queue.ConsumerID, bool) // a group calls it when a consumer's queue is deleted
 
 	// The buffers have a lock because waiting requests look them up too.
 	buffers struct {
@@ -76,7 +76,8 @@ func (s *submitter) BufferFor(q *topology.Queue) (routing.Buffer, error) {
 	return b, nil
 }
 
-// noteRedeclaration informs a group's redeclarePace, if the connection has used that group. Safe from any goroutine.
+// noteRedeclaration records that the client has redeclared a queue of a group, so that its next publish may linger
+// (redeclare.go). It does so only if the connection has used that group. Safe from any goroutine.
 func (s *submitter) noteRedeclaration(id entry.GroupID) {
 	s.buffers.Lock()
 	defer s.buffers.Unlock()
@@ -190,14 +191,14 @@ func (s *submitter) AwaitRelocation(since uint64) bool {
 // beginCommit makes relocations wait until endCommit, because another goroutine submits a transaction.
 func (s *submitter) beginCommit() { s.committing.Add(1) }
 
-// endCommit is safe from any goroutine.
+// endCommit undoes beginCommit. It is safe from any goroutine.
 func (s *submitter) endCommit() {
 	s.committing.Add(-1)
 	s.cpu.settled.Notify()
 }
 
-// isSettled reports whether the connection has submitted all publishes that it routed while
-// Metadata.Relocations was below the given value. Safe from any goroutine.
+// isSettled reports whether the connection has submitted all publishes that it routed while Metadata.Relocations was
+// below the given value. Safe from any goroutine. A relocation waits for that before the queue switches groups.
 func (s *submitter) isSettled(count uint64) bool {
 	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
 }

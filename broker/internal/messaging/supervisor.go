@@ -63,8 +63,9 @@ func (v *supervisor) hasToFollow(s *consumer) bool {
 	return v.service.routing.CurrentRecord(q).Group != at
 }
 
-// consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it.
-// gateway.Receiver explains the argument "unseen".
+// consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it. The
+// flag "unseen" says that the queue ended while the consumer had no leader, so the queue may have been lost with a
+// broker.
 func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
 	s := v.consumers.consumerByID(id)
 	switch {
@@ -85,7 +86,7 @@ func (v *supervisor) checkSoon() { v.timeouts.CheckSoon() }
 // stop ends the checks. REQUIRES: the connection has ended.
 func (v *supervisor) stop() { v.timeouts.Stop() }
 
-// The remaining methods implement overdue.Connection.
+// The remaining methods implement overdue.Connection, through which the timer finds overdue deliveries.
 
 func (*supervisor) Now() time.Time { return time.Now() }
 
@@ -101,6 +102,8 @@ func (v *supervisor) Timeout(from *channelQueue) time.Duration {
 
 func (v *supervisor) OnOverdue() { v.attendSoon() }
 
+// Ages returns the age of the oldest unacked delivery of each consumer or Get. A consumer that has no such delivery
+// now, but may get one, has the age 0.
 func (v *supervisor) Ages() map[*channelQueue]time.Duration {
 	ages := make(map[*channelQueue]time.Duration)
 	for _, ch := range v.channels.all() {

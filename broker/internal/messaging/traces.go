@@ -14,9 +14,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// tracer owns a channel's traced messages, and tells the traces and the firehose what the channel's client does with them:
-// see traces_publish.go and traces_delivery.go. It examines a message when the bytes pass anyway. If the message matches a
-// trace, the tracer remembers it for its next step.
+// An operator can watch messages in two ways. A trace records the steps of each message that matches its filter. The
+// firehose publishes a copy of each message that is published or delivered in a vhost.
+
+// tracer owns a channel's traced messages, and tells the traces and the firehose what the channel's client does with
+// them: see traces_publish.go and traces_delivery.go. It examines a message at its publish and at its delivery, when
+// its bytes are in memory anyway. If the message matches a trace, the tracer remembers it for its next step.
 type tracer struct {
 	*tracedClient
 	number uint16                        // of the channel
@@ -89,11 +92,12 @@ func moreKeys(p amqp.RawProperties, bcc entry.Keys) (keys []string) {
 	return append(keys, bcc.Strings()...)
 }
 
-// entryMatcher examines the entries of the stream protocol.
+// entryMatcher finds the traced messages in entries of the stream protocol. Such an entry is one message, or a batch
+// of messages.
 type entryMatcher struct {
 	scope    *traces.Scope
 	stream   []byte // its name
-	arriving bool   // see traces.Message
+	arriving bool   // the entries are being published, not delivered
 	decoder  convert.Decoder
 	messages [][]byte
 }
@@ -107,8 +111,8 @@ func (tr *tracer) newEntryMatcher(q *topology.Queue, arriving bool) *entryMatche
 	return &entryMatcher{scope: scope, stream: []byte(q.Name), arriving: arriving}
 }
 
-// match calls found for each message that matches, with its index in the entry. A compressed batch counts as
-// missed, because unpacking it would hold up the client.
+// match calls the callback for each message that matches, with its index in the entry. A compressed batch is only
+// counted as missed by the traces, because unpacking it would hold up the client.
 func (x *entryMatcher) match(e chunks.Entry, found func(int, *traces.Traced)) {
 	if e.Compressed() {
 		x.scope.Missed(uint64(e.Records()))

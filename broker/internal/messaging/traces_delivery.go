@@ -10,6 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
+// This file reports a delivery to the traces that match its message, and later how the delivery has ended: by an
+// ack, a rejection or a requeue. The message's bytes are gone by then, so the channel remembers each traced delivery
+// in between. Traced.Remember may refuse that, and each call that succeeds needs a call of Traced.Forget.
+
 // tracedDelivery is a traced message that its consumer has not settled.
 type tracedDelivery struct {
 	message  *traces.Traced
@@ -67,7 +71,7 @@ func (tr *tracer) traceChunk(to *consumer, c chunks.Chunk) {
 func (t *channelTraces) remember(key unackedDelivery, d tracedDelivery) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if former, ok := t.mu.deliveries[key]; ok { // The writer has held it back after a pause.
+	if former, ok := t.mu.deliveries[key]; ok { // The writer encodes a delivery again after a pause of the process.
 		former.message.Forget()
 	}
 	t.mu.deliveries[key] = d
@@ -129,7 +133,7 @@ func (ch *Channel) TraceEnd(tag uint64, step *traces.Step) {
 	}
 }
 
-// traceOutcome ends a delivery that the client has settled.
+// traceOutcome reports the end of a delivery that the client has settled.
 func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
 	switch to {
 	case Acked:
@@ -149,10 +153,10 @@ func (s *channelQueue) traceRequeue(id entry.MessageID, reason traces.Reason) {
 	s.traceEnd(id, traces.Requeued, reason)
 }
 
-// traceWritten ends a delivery that needs no ack.
+// traceWritten reports the end of a delivery that needs no ack.
 func (s *channelQueue) traceWritten(id entry.MessageID) { s.traceEnd(id, traces.Acked, traces.NoAck) }
 
-// traceTimeout ends the deliveries that a consumer has held for too long.
+// traceTimeout reports the requeue of the deliveries that a consumer has held for too long.
 func (s *channelQueue) traceTimeout(ranges []entry.Range) {
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last && s.channel.tracer.hasTracedDeliveries(); id++ {
@@ -161,7 +165,7 @@ func (s *channelQueue) traceTimeout(ranges []entry.Range) {
 	}
 }
 
-// traceClose ends all deliveries. Safe from any goroutine.
+// traceClose reports the requeue of all traced deliveries of a closing channel. Safe from any goroutine.
 func (tr *tracer) traceClose() {
 	if !tr.hasTracedDeliveries() {
 		return

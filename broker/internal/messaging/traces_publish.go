@@ -11,8 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// tracePublish examines a complete publish, before it is submitted. tx is its transaction or nil, and tag is its confirm
-// tag or 0. The field is the stored form of its properties.
+// This file reports a publish to the traces that match its message, and copies it to the firehose (see traces.go).
+// The publish may still be nacked or rolled back, so the channel remembers a traced publish until its outcome is
+// known.
+
+// tracePublish examines a complete publish, before it is submitted. tx is its transaction or nil, and tag is its
+// confirm tag or 0. The argument "field" has its properties as the log stores them, with hidden parts such as the
+// BCC keys.
 func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, tag uint64, field, body []byte) {
 	scope := tr.scope()
 	if scope == nil || uint64(len(body)) != in.size { // The body began to arrive before the trace, and was dropped.
@@ -53,7 +58,7 @@ func (tr *tracer) stepOfPublish(in *incoming, tx *transaction, r *routing.Route,
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating): // No nack will tell.
+	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating): // It is dropped, and no nack will report that.
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
 	case in.Options.Delay.For > 0:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.Options.Delay.For.String()}
@@ -78,6 +83,7 @@ func (s *Service) queueNames(r *routing.Route) (names, exclusive []string) {
 	return names, exclusive
 }
 
+// reachesHistory reports whether a route leads to the hidden queue in which an exchange keeps its recent messages.
 func (s *Service) reachesHistory(r *routing.Route) (reaches bool) {
 	s.metadata.View(func(state *topology.State) {
 		isHistory := func(id entry.QueueID) bool {
@@ -138,8 +144,8 @@ func (tr *tracer) reportPublish(tx *transaction, m *traces.Traced, tag uint64, s
 	}
 }
 
-// traceRefusal reports a publish that fails before its body has arrived. Its properties are nil if those are
-// missing too.
+// traceRefusal reports a publish that fails before its body has arrived. The argument p is nil if the properties
+// have not arrived either.
 func (tr *tracer) traceRefusal(exchange, key []byte, p amqp.RawProperties, err error) {
 	if m := tr.scope().Match(&traces.Message{Exchange: exchange, RoutingKey: key, Properties: p, Client: tr.client.clientID, IsArriving: true}); m != nil {
 		tr.ensureTraces().report(m, traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: err.Error()})

@@ -35,8 +35,8 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	carriesAcks bool   // true if the only part has dependent acks: see tx_order.go
-	precedes    bool   // see Channel.PrecedeAcks
+	carriesAcks bool   // the only part also has acks that count only if its publishes are stored
+	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
 	unproved    routing.UnprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed: see package routing. The commit then rolls the transaction back.
@@ -172,6 +172,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.transactions.begin()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
+	// The settlements that must wait for the publishes move to a second transaction, which is nil if there are none.
 	later := tx.takeDependent(ch.conn.service)
 	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
 	ch.conn.submitter.beginCommit()
@@ -238,7 +239,7 @@ func (tx *transaction) entries() (n int) {
 // txResult is the result of some submissions of a transaction.
 type txResult struct {
 	err         error
-	skippedAcks bool // see queue.HasSkippedAcks
+	skippedAcks bool // the group has ignored the acks that depended on the publishes: see tx_order.go
 }
 
 // commit submits every part and waits for all results. REQUIRES: submitter.beginCommit was called.
@@ -276,7 +277,7 @@ func (ch *Channel) Rollback() error {
 	for _, s := range settled {
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
-		ch.conn.supervisor.watch(from.timeout(from.queue)) // The checks may have ended meanwhile.
+		ch.conn.supervisor.watch(from.timeout(from.queue)) // The consumer timeout's checks may have ended meanwhile.
 	}
 	return nil
 }

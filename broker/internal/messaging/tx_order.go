@@ -20,15 +20,15 @@ import (
 //  1. All publishes are submitted, and the commit waits until a majority has each of them.
 //  2. All settlements are submitted.
 //
-// If the first step fails, the second never begins. The error closes the channel or its connection, and that requeues
-// the messages, because their groups have not heard of the settlements. It doesn't count as a failed delivery: a full
-// target would otherwise use up the messages' delivery limit.
+// If the first step fails, the second never begins. The error closes the channel or its connection, and that
+// requeues the messages, because their groups have not heard of the settlements. That requeue doesn't count as a
+// failed delivery: a full target would otherwise use up the messages' delivery limit.
 //
 // One step is enough if the transaction only publishes, or removes no message.
 //
-// If one entry can hold the whole transaction, the first step also carries the acks, as dependent ones. The group applies
-// them only if it has stored all publishes, and the second step then has nothing to submit. If the group skips them, the
-// commit goes on as if they had never been sent.
+// If one entry can hold the whole transaction, the first step also carries the acks, as dependent acks: the group
+// applies them only if it has stored all publishes, and the second step then has nothing to submit. If the group
+// skips them, the commit goes on as if they had never been sent.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -58,9 +58,9 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 
 func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected }
 
-// fitsOneEntry reports whether the publishes form one submission, and its group can take each settlement as a dependent
-// ack. The others have no dependent form: a rejection, a requeue, the ack of a stream's message, and an ack that must
-// follow its queue to another group.
+// fitsOneEntry reports whether the publishes form one submission, and its group can take each settlement as a
+// dependent ack. These settlements have no dependent form: a rejection, a requeue, the ack of a stream's message,
+// and an ack that must follow its queue to another group.
 func (tx *transaction) fitsOneEntry() bool {
 	needsMore := func(settled txSettlement) bool {
 		from := settled.delivery.channelQueue
@@ -100,13 +100,13 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 		c.counters.count(&counted)
 		return nil
 	}
-	c.submitter.beginCommit() // A relocation either is known to the acks, or waits for them.
+	c.submitter.beginCommit() // A relocation that begins from now on waits until the acks are submitted.
 	later.appendSettled(ch, new(slots.Slot), &counted)
 	c.counters.count(&counted)
 	return later.commit(ctx, c).err
 }
 
-// noteAcked is like appendSettled, for acks that their group has applied already.
+// noteAcked traces and counts the dependent acks that their group has applied, and frees their prefetch.
 func (tx *transaction) noteAcked(ch *Channel, counted *tally) {
 	for _, s := range tx.settled {
 		s.delivery.channelQueue.noteOutcome(s.delivery.message, Acked)

@@ -10,12 +10,20 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// followRelocations redirects a transaction's publishes to the current groups of their queues.
+// A transaction encodes each publish for the group that has the queue at that time. The queue may be relocated
+// before the commit, and the publish would then go to the wrong group. So the commit first decodes the buffered
+// publishes, and sorts them into new parts, one part for each group.
+
+// followRelocations redirects a transaction's publishes to the current groups of their queues. It does nothing
+// unless some relocation has taken a step since the first publish. If a queue is held for a relocation, it waits and
+// then starts over.
 func (tx *transaction) followRelocations(c *Connection) {
 	for tx.relocations != c.service.metadata.Relocations() && len(tx.parts) > 0 {
 		tx.relocations = c.service.metadata.Relocations()
 		parts, held := tx.parts, false
 		tx.parts = nil
+		// A queue's publishes may be in two parts: older ones for its former group, and newer ones for its present
+		// group. Two passes keep their order.
 		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.
 			for i := range parts {
 				p := &parts[i]
@@ -39,8 +47,8 @@ func (tx *transaction) followRelocations(c *Connection) {
 // about to be relocated.
 func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	if relocated && tx.fansOut {
-		// The new group may also get this publish for another queue. If both copies named their
-		// producer, the group would drop one copy as a duplicate.
+		// The transaction has publishes to several queues, so the new group may also get this publish for another
+		// queue. If both copies named their producer, the group would drop one copy as a duplicate.
 		o.DropProducer()
 	}
 	to := make(map[*groupBuffer][]entry.QueueID)

@@ -11,8 +11,8 @@ import (
 
 // This file has the methods of the type unacked that only the consumer timeout needs.
 
-// each calls fn for each unacked delivery, in the order of the tags. fn may remove that delivery.
-// REQUIRES: mu held.
+// each calls fn for each unacked delivery, in the order of the tags. The delivery is c.entries[bit], and its tag is
+// word*unackedChunk+bit. fn may remove that delivery. REQUIRES: mu held.
 func (u *unacked) each(fn func(c *chunk, word, bit uint64)) {
 	base := u.mu.base
 	for i, c := range slices.Clone(u.mu.chunks) {
@@ -25,8 +25,9 @@ func (u *unacked) each(fn func(c *chunk, word, bit uint64)) {
 	}
 }
 
-// age stores the age of each channelQueue's oldest delivery in the given map. All calls must pass
-// the same origin, which is a time in the past.
+// age stores the age of each channelQueue's oldest delivery in the given map. All calls must pass the same origin,
+// which is a time in the past. A delivery's age counts from the first call that saw it, so that delivering reads no
+// clock.
 func (u *unacked) age(origin time.Time, ages map[*channelQueue]time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

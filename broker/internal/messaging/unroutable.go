@@ -7,8 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// unroutable handles a message that is routed to no queue. A mandatory message is returned to the
-// client. In confirm mode the message is confirmed, whether or not it is mandatory, unless it is unrefreshed.
+// unroutable handles a message that is routed to no queue. A mandatory message is returned to the client. In confirm
+// mode the message is confirmed, whether or not it is mandatory. But an unrefreshed publish may have missed a queue
+// that this broker doesn't know, so in confirm mode it is nacked and not returned.
 func (p *Publisher) unroutable(r *routing.Route, mandatory bool, tag uint64, properties, body []byte) {
 	c := p.parts
 	p.countUnroutable(r, mandatory)
@@ -31,8 +32,9 @@ func (p *Publisher) countUnroutable(r *routing.Route, mandatory bool) {
 	p.noteUnroutable(r)
 }
 
-// noteUnroutable counts a publish that reached no queue. Only the exchange's first such publish after
-// each look takes a lock.
+// noteUnroutable records a publish that reached no queue, so that Service.ClientCases can show it to the operator.
+// It ignores links, retained messages and direct replies. ClientCases periodically resets the exchange's count. Only
+// the first publish after each reset is recorded with its details, so the others take no lock.
 func (p *Publisher) noteUnroutable(r *routing.Route) {
 	c := p.parts
 	if r.Counts == nil || c.isLink || p.incoming.retained || declare.IsReplyQueue(string(r.Key)) || r.Counts.Unrouted.Add(1) > 1 {

@@ -14,22 +14,26 @@ import (
 // The answer to a close promises that the channel's acks are stored. A plain ack has no answer of its own, so a close is
 // the only way in which its client can learn that the message won't come again.
 //
-// The groups' answers to the channel's end don't prove that. A gateway without a leader gives that answer itself, a
-// standalone broker gives it before its fsync, and an ack may still have to follow its queue to another group.
-// Connection.AwaitStored would prove it, but would also wait for the groups of all other channels.
+// A closing channel calls Group.EndChannel, but the answer to that call doesn't prove that the acks are stored. A
+// gateway without a leader gives that answer itself, a standalone broker gives it before its fsync, and an ack may
+// still have to follow its queue to another group. Connection.AwaitStored would prove it, but would also wait for
+// the groups of all other channels.
 //
-// So each channel counts its submissions with acks, and its close waits for them. If one has failed or was provisional,
-// the close also sends a barrier to that group, and waits for it: see stored.go.
+// So each channel counts its submissions with acks, and its close waits for them. If one has failed or was
+// provisional, the close also sends a barrier, which is an empty submission, to that group. Once the barrier is
+// committed, the earlier acks are stored too: see stored.go.
 
 // unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's lock guards the
 // fields, except that inFlight may rise without it.
 type unstoredAcks struct {
 	inFlight atomic.Int32   // the submissions with such acks, and the barriers behind them
 	doubtful []*groupBuffer // these groups need a barrier: see stored.go
-	lost     bool           // no barrier can help
+	lost     bool           // some acks may be lost, and no barrier can prove otherwise
 }
 
-// appendAcker lists the channel, if the next submission has its acks for a stored queue. It must precede appendOps.
+// appendAcker adds the channel to a submission's list, and counts the submission as in flight, if the channel has
+// pending acks for this queue. Streams and in-memory queues don't count. It must precede appendOps, which takes
+// those acks.
 func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 	if len(s.acked) == 0 || s.stream != nil || s.buffer.id >= entry.Volatile {
 		return ackers

@@ -43,7 +43,8 @@ func (s *Service) use(of topology.LimitOf) topology.Use {
 // SetMemoryAlarm records whether any broker of the cluster is low on memory.
 func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
 
-// IsLowOnMemory reports whether any broker has a memory alarm, or this one is near it. Stalled subscribers then end.
+// IsLowOnMemory reports whether any broker has a memory alarm, or this one is close to one. The callers then
+// disconnect subscribers that have stopped reading.
 func (s *Service) IsLowOnMemory() bool {
 	return s.memoryAlarm.Load() || (s.config.IsNearWatermark != nil && s.config.IsNearWatermark())
 }

@@ -2,20 +2,24 @@ package messaging
 
 import "sync/atomic"
 
-// window counts a consumer's unacked deliveries, and enforces its prefetch when its group can't. The group doesn't count
-// two kinds of messages that the client still holds: those from the queue's former group, and those that it has taken back
-// during a network partition. So it delivers too many. The writer holds the excess back until the client has settled others.
+// window counts a consumer's unacked deliveries, and enforces its prefetch when its group can't. The group doesn't
+// count two kinds of messages that the client still holds: those from the queue's former group, and those that the
+// group has requeued during a network partition. So the group delivers too many. The writer holds the excess back
+// until the client has settled others.
 //
-// A consumer passes its window on to its replacement. The nil window has no limit.
+// When a queue is relocated, a new consumer replaces the old one, and inherits the window. The nil window has no
+// limit.
 type window struct {
 	limit   int32
 	unacked atomic.Int32
 	lifted  atomic.Bool
-	// holds is set while a delivery is held back. A replacement's deliveries must not pass it. The writer owns it.
+	// The flag "holds" is set while a delivery is held back. Later deliveries must then wait too, even those of a
+	// replacement, so that the order is kept. The writer owns the flag.
 	holds bool
 }
 
-// newWindow returns nil for a consumer without a prefetch, and for one that keeps its own account.
+// newWindow returns nil for a consumer without a prefetch, and for one whose deliveries no prefetch at a group
+// limits: it needs no acks, reads a stream, or pulls.
 func (s *consumer) newWindow() *window {
 	if s.prefetch == 0 || s.noAck || s.stream != nil || s.channel.pull != nil {
 		return nil
@@ -37,7 +41,7 @@ func (w *window) admits(ch *Channel) bool {
 		return true
 	}
 	ch.prefetch.awaitsRoom.Store(true)
-	w.holds = w.holds || !w.hasRoom() // A settlement may just have missed the flag.
+	w.holds = w.holds || !w.hasRoom() // Check again: a settlement just before awaitsRoom was set wakes nobody.
 	return !w.holds
 }
 

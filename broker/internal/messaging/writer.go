@@ -29,11 +29,12 @@ type writer struct {
 	counters *counters
 	context  context.Context // see newWriter
 
-	bodies  Bodies
-	slot    slots.Slot
-	width   *width    // of the current batch
+	bodies Bodies
+	slot   slots.Slot
+	// width gives the sizes of the current batch's writes. They are small while the broker has much unread output.
+	width   *width
 	buffer  []byte    // output that is not written yet
-	counted int       // see countBuffer
+	counted int       // the buffer's bytes that are counted in the budget Output
 	encoded []encoded // the deliveries that are in the buffer
 	large   loadedBody
 	// unfinished lists the large deliveries whose rest waits for its client's window (see writer_large.go).
@@ -41,9 +42,9 @@ type writer struct {
 
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
-	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch
-	// may be stale: the leader may have reassigned its message while this process was paused. The slice
-	// "stale" lists the deliveries that are held back for that reason (see stale.go).
+	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch may be stale:
+	// the leader may have reassigned its message while this process was paused. The slice "stale" lists the
+	// deliveries that are held back for that reason (see stale.go), or because their client has no room for them.
 	epoch uint32
 	stale []delivery
 
@@ -72,7 +73,8 @@ func newWriter(ctx context.Context, c *Connection) *writer {
 	return w
 }
 
-// run writes until the outbox ends, the socket fails, or the writer rests.
+// run writes until the outbox ends, the socket fails, or the writer is idle and gives up its goroutine. In the last
+// case, the outbox calls run again when there is new output.
 func (w *writer) run() {
 	var out outgoing
 	for {
@@ -276,6 +278,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
 		return entry.Content{}, log.ErrNotFound
 	}
+	// An inherited message comes from a lost site, which may have delivered it.
 	d.redelivered = d.redelivered || content.IsInherited
 	if err == nil && d.annotations != "" {
 		content = queue.Annotated(content, d.annotations)
@@ -399,7 +402,7 @@ func (w *writer) addCredit(to *consumer) {
 	w.list(to)
 }
 
-// list makes the end of the batch call credit for a consumer.
+// list adds a consumer to those that writer.credit handles at the end of the batch.
 func (w *writer) list(to *consumer) {
 	if !to.listed {
 		to.listed = true

@@ -21,7 +21,8 @@ import (
 // A client that pulls may also close its window within a body. The writer then frees the body, goes on with
 // other output, and loads the body again when the window opens.
 //
-// A narrow writer sends smaller bodies in pieces too (output_memory.go). Those need no reservation.
+// While the broker has much unread output, writers send smaller bodies in pieces too (output_memory.go). Those
+// bodies need no reservation.
 
 const (
 	// A writer must reserve memory before it loads a body of largeBody bytes or more.
@@ -72,8 +73,8 @@ func (d *delivery) isEncoded(content *entry.Content) bool {
 	return len(content.Sections) >= largeBody && d.to.channel.pull != nil
 }
 
-// load is like content. If the message is large outside its body, it lets the protocol encode all of it.
-// It also returns the body as it is stored.
+// load reads a delivery's content. If the message has large sections, the protocol encodes the whole message, and
+// the result takes the body's place, so that it is sent in pieces. load also returns the body as it is stored.
 func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err error) {
 	content, err = w.content(d)
 	stored = content.Body
@@ -118,7 +119,7 @@ func (w *writer) appendLargeBody(u unfinished) error {
 	return nil
 }
 
-// appendPiece appends the beginning of a body's rest, and returns how many bytes it took.
+// appendPiece appends the next piece of a body, and returns how many bytes it took.
 func (w *writer) appendPiece(u *unfinished, rest []byte) (n int) {
 	if u.isBare {
 		n = min(len(rest), w.width.write)
@@ -169,9 +170,9 @@ func (w *writer) growBody(size int) {
 	}
 }
 
-// reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No
-// other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits: one
-// for each beat, unless that is 0. It may free the previous body.
+// reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No other goroutine
+// writes to the socket, so reserveBody must send the heartbeats while it waits: the argument "beat" is their
+// interval, or 0 for none. It may free the previous body.
 //
 // It returns errNoRoom if the connection ends first. Hundreds of clients can leave at once, so their writers
 // must not load their bodies without room.
@@ -192,7 +193,7 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 	return w.awaitRoom(memory.Budget, beat, func() { w.growBody(size) })
 }
 
-// awaitRoom waits as reserveBody describes. It calls take once the window has room.
+// awaitRoom waits as reserveBody describes. It calls the function "take" once the given budget has room.
 func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func()) (err error) {
 	end := func(hasRoom bool) {
 		if hasRoom {

@@ -69,6 +69,8 @@ func (a *Checker) SetIdentity(id *login.Identity) {
 	}
 	a.identity = id
 	if id.HasOwnRights() {
+		// The right to the vhost starts as granted but old (false), so that it holds even if the backend fails
+		// later.
 		a.grants = &grants{given: map[login.Question]bool{{Vhost: a.Vhost}: false}} // Connect checks the vhost.
 	}
 }
@@ -198,7 +200,7 @@ func (a *Checker) IsImpersonator() (yes bool) {
 	return yes
 }
 
-// askBackend waits for the answer that a check has lacked, and caches it.
+// askBackend asks the remote backend the question that the last check has recorded, and caches a permission.
 func (a *Checker) askBackend() (refusal *amqp.Error) {
 	a.Reader.WaitFor(func() { refusal = a.grants.ask(a.identity) })
 	if refusal != nil {

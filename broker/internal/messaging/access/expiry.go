@@ -24,7 +24,8 @@ func (a *Checker) StopExpiry() {
 	}
 }
 
-// Renew replaces the login's token, and reports whether the user has a new identity that may use the vhost.
+// Renew replaces the login's token, and reports whether the user has a new identity that may use the vhost. It
+// returns false without a refusal if the login has no token to replace.
 func (a *Checker) Renew(token string) (renewed bool, refusal *amqp.Error) {
 	if a.identity == nil {
 		return false, nil
@@ -47,6 +48,7 @@ func (a *Checker) Renew(token string) (renewed bool, refusal *amqp.Error) {
 	if refusal != nil {
 		return false, refusal
 	}
+	// The new token may give other rights, so cached routes and cached answers no longer hold.
 	a.changes++
 	if a.grants != nil {
 		a.grants.forget()

@@ -12,12 +12,14 @@ import (
 
 // grants holds what a remote backend has allowed a connection. Owned by the reader.
 type grants struct {
-	// given says for each granted right whether the answer is fresh. All answers age together, when
-	// grants.until has passed. An old answer still holds while the backend is unavailable.
+	// The map "given" has a key for each granted right. The value is true while the answer is fresh, and false once
+	// the backend must be asked again. All answers age together, when grants.until has passed. An old answer still
+	// holds while the backend is unavailable.
 	given  map[login.Question]bool
 	until  time.Time // zero while nothing is fresh
 	wanted login.Question
-	// These fields are shared with the goroutines of recheck.
+	// These fields are shared with the goroutines of recheck. The first counts those goroutines. The second is set
+	// if one of them got a refusal after the client had stopped waiting.
 	asking  atomic.Int64
 	revoked atomic.Bool
 }
@@ -26,8 +28,9 @@ type grants struct {
 // under the topology's lock, so it can't wait.
 var errMustAsk = new(amqp.Error)
 
-// check decides a question for a user with own rights, or returns errMustAsk. A backend may revoke the vhost and leave the
-// rights on its resources. So check demands the right to the vhost first, and then the right in the question.
+// check decides a question for a user with own rights, or returns errMustAsk. A backend may revoke the vhost and
+// leave the rights on its resources. So check demands the right to the vhost first, and then the right in the
+// question. Identity.Waits tells whether a question needs the remote backend; other questions are decided at once.
 func (g *grants) check(id *login.Identity, vhost string, q login.Question) *amqp.Error {
 	if enter := (login.Question{Vhost: vhost}); id.Waits(enter) && !g.given[enter] {
 		g.wanted = enter
@@ -82,7 +85,7 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	waiting, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	answer := make(chan *amqp.Error)
-	go func() { // It ends with the backend's request, and so with the broker.
+	go func() { // Nobody joins it: it ends with the backend's request, at the latest when the broker stops.
 		refusal, answered := id.May(context.Background(), q)
 		g.asking.Add(-1)
 		if !answered {
@@ -102,11 +105,13 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	}
 }
 
-// age drops answers if they are too many or revoked. It reports whether it has also marked all answers as old.
+// age drops the cached answers if there are too many, or if a late refusal has set g.revoked. Once g.until has
+// passed, it marks all answers as old. It returns true after a late refusal or such an expiry.
 func (g *grants) age() (aged bool) {
 	revoked := g.revoked.Load() && g.revoked.Swap(false)
 	if revoked || len(g.given) >= maxPermits {
-		// A full cache keeps the vhost, because an outage would otherwise stop every operation.
+		// A full cache keeps the right to the vhost, whose question has no Kind, because an outage of the backend
+		// would otherwise stop every operation.
 		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return revoked || q.Kind != "" })
 	}
 	aged = revoked || (!g.until.IsZero() && time.Now().After(g.until))

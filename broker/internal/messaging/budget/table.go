@@ -26,7 +26,7 @@ type Table struct {
 type row struct {
 	name    string // in the metrics
 	budget  *Budget
-	divisor int64 // of the argument of SetLimits
+	divisor int64 // the limit is the argument of SetLimits, divided by this number
 	least   int64
 }
 
@@ -43,7 +43,8 @@ func (t *Table) rows() []row {
 	}
 }
 
-// SetLimits derives all limits from that of Unfinished, which is usually a quarter of the watermark.
+// SetLimits derives all limits from that of Unfinished, which is usually a quarter of the memory at which the broker
+// raises its alarm.
 func (t *Table) SetLimits(unfinished int64) {
 	for _, r := range t.rows() {
 		r.budget.Limit = max(unfinished/r.divisor, r.least)

@@ -21,8 +21,9 @@ func (d *Declarer) Unbind(ctx context.Context, b topology.Binding, answer func()
 	return d.bind(ctx, false, topology.AppendUnbind, b, answer)
 }
 
-// ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition precedes the op: see
-// topology.AppendIfHolder. It may be empty.
+// ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition is an encoded prefix for the op, from
+// topology.AppendIfHolder: the change then applies only while the client still holds its MQTT session. An empty
+// condition always holds.
 func (d *Declarer) ChangeBindingIf(ctx context.Context, condition []byte, b topology.Binding, add bool, answer func()) error {
 	appendOp := func(dst []byte, b *topology.Binding) ([]byte, error) {
 		dst = append(dst, condition...)
@@ -34,7 +35,8 @@ func (d *Declarer) ChangeBindingIf(ctx context.Context, condition []byte, b topo
 	return d.bind(ctx, add, appendOp, b, answer)
 }
 
-// BindAll adds bindings in one step, so no client sees only some of them. They get no history.
+// BindAll adds bindings in one step, so no client sees only some of them. No exchange's history is replayed to these
+// bindings.
 func (d *Declarer) BindAll(ctx context.Context, bindings []topology.Binding, answer func()) error {
 	var ops []byte
 	for _, b := range bindings {
@@ -103,7 +105,8 @@ func (d *Declarer) resolve(b *topology.Binding) error {
 }
 
 // checkBinding resolves a binding, and makes the same checks in the same order as RabbitMQ (rabbit_channel,
-// binding_action). It reports whether the request creates the binding, and whether that gets a history.
+// binding_action). It reports whether the request creates the binding, and whether the source exchange's history
+// must be replayed to it.
 func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays bool, err error) {
 	if err := d.resolve(b); err != nil {
 		return false, false, err
@@ -152,8 +155,9 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 	return isNew, replays, err
 }
 
-// addUnlessAlarm is the proposer of a binding that gets a history. A binding gets its history only
-// once, so it is better refused than made without the history.
+// addUnlessAlarm is like Metadata.Add, for a binding that needs a replay. It refuses the binding during an alarm,
+// which blocks the replay. Only a new binding gets the history, so a binding that was made without the history would
+// never get it.
 func (b *Broker) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if alarm := b.AwaitAlarm(ctx); alarm != "" {
 		raftgroup.GiveOps(ops)

@@ -17,7 +17,8 @@ type ExchangeSpec struct {
 	Name, Type                    string
 	Durable, AutoDelete, Internal bool
 	Arguments                     amqp.Table
-	// OnlyNew refuses an existing exchange with ErrExchangeExists. Of several clients, one creates it.
+	// OnlyNew refuses an existing exchange with ErrExchangeExists. If several clients declare the exchange at once,
+	// only one succeeds.
 	OnlyNew bool
 }
 
@@ -64,7 +65,7 @@ func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		}
 		if x.HistoryQueue() == nil {
 			answer()
-		} else { // An earlier declaration may have ended between the exchange and its history queue.
+		} else { // An earlier declaration may have created the exchange, but not its history queue.
 			d.Channel.Run(ctx, func(ctx context.Context) error { return d.declareHistory(ctx, x.Name, answer) })
 		}
 		return nil
@@ -77,7 +78,7 @@ func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		return amqp.PreconditionFailed("%v", err)
 	}
 	return d.change(ctx, c.Broker.Metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
-		if r.Code == topology.Exists { // Another client was faster. A result from another broker lacks its exchange.
+		if r.Code == topology.Exists { // Another client was faster. The result may lack the existing exchange, so look it up.
 			c.Broker.Metadata.View(func(s *topology.State) { x = s.Exchange(c.Vhost, m.Name) })
 			if err := d.checkExisting(cmp.Or(x, wanted), wanted, m.OnlyNew); err != nil {
 				return err
@@ -120,7 +121,7 @@ func (d *Declarer) declareHistory(ctx context.Context, exchange string, done fun
 func (d *Declarer) checkNewExchange(wanted *topology.Exchange) error {
 	c := d.Client
 	invalid := topology.CheckNewExchange(wanted)
-	if invalid != nil && invalid.Kind == "" { // Only the type, which has its own kind, or an argument can be wrong.
+	if invalid != nil && invalid.Kind == "" { // An error about the type has a Kind already, so this one is about an argument.
 		invalid = invalid.OfKind(amqp.KindInvalidArgument)
 	}
 	checks := []func(*topology.State) *amqp.Error{

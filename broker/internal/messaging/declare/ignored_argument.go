@@ -35,9 +35,9 @@ func (s *ignoredArguments) add(a ignoredArgument) bool {
 	return true
 }
 
-// checkIgnored logs the arguments that have no effect in the declaration of an existing queue or
-// exchange. The client believes that it has turned a feature on. A client that has asked for strict
-// declarations gets an error instead.
+// checkIgnored logs the arguments that have no effect in the declaration of an existing queue or exchange. Without
+// the warning, nobody would notice that the feature which the client asked for is off. A client that has asked for
+// strict declarations gets an error instead.
 func (d *Declarer) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
 	c := d.Client
 	for _, argument := range topology.IgnoredArguments(existing, wanted) {

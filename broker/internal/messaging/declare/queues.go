@@ -24,10 +24,11 @@ type QueueSpec struct {
 	Passive bool
 	// SkipCounts says that the client needs no counts, which cost a request to the queue's leader.
 	SkipCounts bool
-	// ForSubscriber says that the protocol makes the queue for a subscription. No policy mirrors it.
-	// If it is exclusive, it gets a bound.
+	// ForSubscriber says that the protocol makes the queue for a subscription. No policy mirrors it. If it is
+	// exclusive, its size is limited, and a subscriber that exceeds the limit is disconnected.
 	ForSubscriber bool
-	// OtherPrefix begins a generated name in place of "amq.gen-", if the user's rights allow only that.
+	// OtherPrefix begins a generated name in place of "amq.gen-", if the user lacks the rights for a name with
+	// "amq.gen-".
 	OtherPrefix string
 }
 
@@ -54,7 +55,10 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		m.Name = c.generateQueueName(&m)
 	}
 	wanted := d.wantedQueue(&m)
-	// A conflicting queue may belong to a broker or a connection that is gone.
+	// A conflicting queue may belong to a broker or a connection that is gone, and must then not block the
+	// declaration. So two conflicts are decided later: "remote" is a queue in another broker's memory, which is
+	// unregistered if its group no longer has it. "orphan" is an exclusive queue, which is deleted if its owner has
+	// left.
 	var remote, orphan *topology.Queue
 	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(users.Configure, topology.QueueKind, m.Name),
 		func(s *topology.State) *amqp.Error {
@@ -232,10 +236,11 @@ func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created
 
 // readingFor returns how exact the counts in the answer to a declaration must be:
 //
-//   - Links and migrations delete the queues that they find empty, so they get the strict reading.
-//   - A passive declaration waits for the client's earlier publishes. So does a channel that consumes from the queue, because
+//   - Links and migrations delete the queues that they find empty, so they get exact counts (Strict).
+//   - A passive declaration waits for the client's earlier publishes (Leased). So does a channel that consumes from the queue, because
 //     its own messages must reach it before the answer.
-//   - Other clients get a forecast. Many redeclare a queue before each publish, and would otherwise wait for each commit.
+//   - Other clients get a Forecast, which counts uncommitted publishes as ready.
+//     Many redeclare a queue before each publish, and would otherwise wait for each commit.
 func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
 	switch {
 	case d.Client.IsLink:

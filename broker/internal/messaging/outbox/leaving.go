@@ -2,6 +2,11 @@ package outbox
 
 import "sync/atomic"
 
+// A client may close its socket while the connection's reader is paused, and so doesn't see that. Another goroutine
+// then notices the hangup, and calls ClientHasLeft. That wakes the reader, which releases the client's resources,
+// such as its unacked messages, and calls Released. The reader may then pause again, if publishes remain in the
+// socket.
+
 // clientState is the known state of a client whose socket isn't being read.
 type clientState uint8
 
@@ -62,8 +67,8 @@ func (m *Monitor) countEnd(n int64) {
 	}
 }
 
-// CountEndIn makes the connection count as 1 in a counter, once its client has left or BeginEnd is called. A call with
-// nil undoes that.
+// CountEndIn lets a server count its connections that are ending. The connection adds 1 to the counter once its
+// client has left or BeginEnd is called. A call with nil subtracts that 1 again.
 func (m *Monitor) CountEndIn(ends *atomic.Int64) {
 	m.Lock()
 	defer m.Unlock()

@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// Monitor owns a connection's lock, and the state that ends all waits under that lock. A goroutine that waits for room
-// must not wait for a connection that closes, so each wait is a loop that also asks MustNotWait.
+// Monitor owns a connection's lock, and the state that ends all waits under that lock. Goroutines wait here for room
+// in a budget or a window. They must stop waiting when the connection closes, so each wait is a loop that also asks
+// MustNotWait.
 type Monitor struct {
 	sync.Mutex
 	room sync.Cond // see Wait
@@ -21,7 +22,7 @@ type Monitor struct {
 	closing bool // the connection has failed, or the client has left and none of its publishes remain
 	client  clientState
 	isOver  bool          // the client has left, or the connection has begun to end
-	ends    *atomic.Int64 // see CountEndIn
+	ends    *atomic.Int64 // a server's count of ending connections, or nil: see CountEndIn
 
 	closingSignal base.Signal // see NextClosing
 	checkRead     atomic.Bool // see MustPause
@@ -57,9 +58,10 @@ func (m *Monitor) IsClosing() bool {
 // NextClosing returns a channel that is closed when IsClosing may have become true.
 func (m *Monitor) NextClosing() <-chan struct{} { return m.closingSignal.Next() }
 
-// AwaitRoom blocks until a shared window has room, MustNotWait is true, or the connection is
-// ending. It then calls the function take, which claims the room before the next waiter is woken. A
-// timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in line.
+// AwaitRoom blocks until a shared window has room, MustNotWait is true, or the connection is ending. In each of
+// these cases it calls the function "take", which learns whether there is room, and claims the room before the next
+// waiter is woken. A timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in
+// line.
 func (m *Monitor) AwaitRoom(w *budget.Waiter, shared *budget.Budget, timeout time.Duration, take func(hasRoom bool)) bool {
 	m.Lock()
 	until := time.Now().Add(timeout)
@@ -72,6 +74,8 @@ func (m *Monitor) AwaitRoom(w *budget.Waiter, shared *budget.Budget, timeout tim
 			m.Unlock()
 			return false
 		}
+		// A waiter that has just joined the line checks again before it sleeps, because it may have missed its
+		// wakeup.
 		if !shared.Enlist(w) {
 			m.room.Wait()
 		}

@@ -37,8 +37,8 @@ func (o *Outbox[D, B]) Send(encode func([]byte) []byte) {
 	o.Put(encode)
 }
 
-// SendIf calls the condition, and queues control bytes if it holds. No other output can come between the two steps. The
-// condition must not call the outbox. SendIf returns its result.
+// SendIf calls the condition, and queues control bytes if it holds. No other output can come between the two steps.
+// The condition must not call the outbox. SendIf returns the condition's result.
 func (o *Outbox[D, B]) SendIf(condition func() bool, encode func([]byte) []byte) (holds bool) {
 	o.Lock()
 	defer o.Unlock()
@@ -66,7 +66,8 @@ func (o *Outbox[D, B]) SendIfIdle(encode func([]byte) []byte) {
 	}
 }
 
-// SendClose is like SendIf, for the connection's close. Even if isFirst returns false, the reader waits for nothing from now on.
+// SendClose is like SendIf, for the connection's close. The condition isFirst reports whether no close was sent
+// before. Even if isFirst returns false, the reader waits for nothing from now on.
 func (o *Outbox[D, B]) SendClose(isFirst func() bool, encode func([]byte) []byte) (sent bool) {
 	o.Lock()
 	defer o.Unlock()
@@ -105,12 +106,13 @@ func (o *Outbox[D, B]) putSegment(s Segment[B], size int) {
 		return
 	}
 	o.next.Segments = append(o.next.Segments, s)
+	// The segment counts as unread output, in units of endBytes.
 	o.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()
 }
 
-// Put queues control bytes, unless o.dead or o.ending is set. REQUIRES: the lock is held.
+// Put queues control bytes, unless Kill or End was called. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) Put(encode func([]byte) []byte) {
 	if o.dead || o.ending {
 		return

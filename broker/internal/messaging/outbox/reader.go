@@ -42,8 +42,9 @@ func (o *Outbox[D, B]) SetBlocked(blocked, readsOn bool) {
 	}
 }
 
-// checkUncredited asks the reader to check for back-pressure once half of MaxControlBytes is
-// pending. REQUIRES: the lock is held.
+// checkUncredited asks the reader to check for back-pressure once half of MaxControlBytes is pending. Only
+// uncredited output counts: all output but the deliveries, which their consumers' credit bounds. REQUIRES: the lock
+// is held.
 func (o *Outbox[D, B]) checkUncredited() {
 	if o.next.uncredited() > MaxControlBytes/2 {
 		o.checkRead.Store(true)
@@ -58,8 +59,9 @@ func (o *Outbox[D, B]) Unread() int {
 	return o.next.uncredited() + o.writer.unwritten
 }
 
-// CountUnreadConsumer counts a new consumer, if the client has yet to read the writer's current batch. After a few
-// of those, the reader pauses until that batch is written.
+// CountUnreadConsumer keeps a client that doesn't read from adding ever more consumers, whose deliveries would take
+// memory. It counts a new consumer if the writer is still writing a batch. At maxUnreadConsumers, the reader pauses
+// until that batch is written.
 func (o *Outbox[D, B]) CountUnreadConsumer() {
 	o.Lock()
 	defer o.Unlock()
@@ -69,7 +71,8 @@ func (o *Outbox[D, B]) CountUnreadConsumer() {
 	}
 }
 
-// CallReader ends the reader's wait in AwaitReadable, now or the next time, until the reader calls TakeCall.
+// CallReader says that the reader has other work to do. AwaitReadable then returns at once, until the reader calls
+// TakeCall.
 func (o *Outbox[D, B]) CallReader() {
 	o.reader.called.Store(true)
 	o.Wake()

@@ -5,8 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 )
 
-// Windows counts what one connection has in flight, and makes its goroutines wait while that is too much. The monitor's
-// lock guards the fields.
+// Windows counts what one connection has in flight, and makes its goroutines wait while that is too much. The
+// monitor's lock guards the fields. A window limits the number and the bytes of what is in flight. A submission must
+// fit into two windows: the connection's own, and the one that all connections share for its group.
 type Windows struct {
 	Monitor     *Monitor
 	Submissions gateway.Window // to all groups
@@ -32,6 +33,8 @@ func (w *Windows) ReserveFor(to *GroupWindow, size int) {
 	place := &budget.Waiter{Wake: w.Monitor.Wake}
 	w.Monitor.Lock()
 	for !to.fits(size) && !w.Monitor.MustNotWait() {
+		// A waiter that has just joined the line checks again before it sleeps, because it may have missed its
+		// wakeup.
 		if !to.Shared.Enlist(place) {
 			w.Monitor.room.Wait()
 		}

@@ -14,7 +14,7 @@ type writerState struct {
 	// The lock guards these fields.
 	takes        uint64 // the number of batches that Take has returned
 	writing      bool   // the latest of those batches is being written
-	unwritten    int    // the bytes of that batch: see Batch.uncredited
+	unwritten    int    // the bytes of that batch, without its deliveries
 	recheckStale bool   // see PutRecheck
 	rests        bool   // the writer has no goroutine. Invariant: no output waits, and neither End nor Kill was called
 }
@@ -41,11 +41,11 @@ func (o *Outbox[D, B]) mayRest() bool {
 	return o.writer.restart != nil && o.writer.takes <= firstBatches+uint64(time.Since(o.started)/time.Second)
 }
 
-// Take waits for something to write and returns it. It returns false when the writer's goroutine must end.
-// last is the previous batch: it has been written, and its memory is reused.
+// Take waits for something to write and returns it. It returns false when the writer's goroutine must end. The
+// argument "last" is the previous batch: it has been written, and its memory is reused.
 //
-// Take first calls written under the lock, so that the writer can report its counts without locking again. The argument
-// isIdle says that there is nothing to write now.
+// Take first calls the callback "written" under the lock, so that the writer can report its counts without locking
+// again. The argument isIdle says that there is nothing to write now.
 func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[D, B], bool) {
 	last.reset()
 	o.Lock()

@@ -19,7 +19,8 @@ type Broker struct {
 	Quorums        *atomic.Pointer[queueargs.AckQuorums]
 	Memory         *budget.Budget // of all cached routes
 	PublishTimeout time.Duration  // how long a publish waits for the topology; 0 or less for no limit
-	// Leads is used as topology.Message.IsLocal. It runs while the topology is locked, and may be nil.
+	// Leads reports whether this broker leads a queue, for exchanges that prefer local queues. It runs while the
+	// topology is locked, and may be nil.
 	Leads func(*topology.Queue) bool
 
 	Types     TypeCounts
@@ -30,8 +31,9 @@ type Broker struct {
 type Metadata interface {
 	// View runs f under the topology's read lock.
 	View(f func(*topology.State))
-	// Version returns a number that changes with every change of the topology. A computed route
-	// stays valid as long as that number is the same, and beyond that while its topology.Basis holds.
+	// Version returns a number that changes with every change of the topology. A computed route stays valid as long
+	// as that number is the same, and after that until a change touches the parts of the topology from which it was
+	// computed (topology.Basis).
 	Version() uint64
 	// Relocations returns a number that changes with every step of a queue's relocation. That number
 	// changes before Version does.

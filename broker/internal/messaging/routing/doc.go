@@ -24,7 +24,8 @@
 //
 //  1. The publish names an existing queue, through the default exchange. No binding can add a queue, so it is submitted at
 //     once. Only if the group no longer has the queue does UnprovedRoutes.CheckNames look for a new one of that name.
-//     A group may miss the end of some queues (topology.Queue.MayOutliveName), so their publishes take the third way.
+//     The topology may delete some queues without asking their groups (topology.Queue.MayOutliveName). A group
+//     would still accept publishes to such a queue, so those take the third way.
 //  2. The publish goes ahead of its proof: it is submitted at once, and only its answer waits, in
 //     UnprovedRoutes.CheckAhead. This is the usual way through an exchange.
 //  3. The reader waits for a proof or a refresh, and routes the publish afterwards. If the wait fails, the publish is

@@ -14,7 +14,7 @@ import (
 type ExchangeCounts struct {
 	In       atomic.Uint64 // published messages
 	Out      atomic.Uint64 // messages that were routed to queues
-	Unrouted atomic.Uint64 // unroutable publishes since the last look: see package incidents
+	Unrouted atomic.Uint64 // unroutable publishes since package incidents last collected this count
 }
 
 type exchangeKey struct{ vhost, name string }

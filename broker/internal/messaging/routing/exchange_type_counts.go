@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// countedTypes lists the exchange types whose publishes are counted by type. It omits AMQP's own
-// types, so that their publishers share no further counter.
+// countedTypes lists the exchange types whose publishes are counted by type. It omits AMQP's own types, so that
+// ordinary publishers don't contend for one more atomic counter.
 var countedTypes = [...]string{
 	topology.ConsistentHashKind, topology.ModulusHashKind, topology.RandomKind, topology.LocalRandomKind,
 	topology.RecentHistoryKind, topology.DelayedKind, topology.DeduplicationKind,

@@ -16,8 +16,11 @@ type Input interface {
 	Arrivals() (arrived, read uint64)
 }
 
-// refresh holds a connection's latest refresh of the topology, or its latest proof, and the input that it covers. It covers
-// all input that had reached this host before it began, so many publishes can share it. The reader owns it.
+// refresh holds a connection's latest refresh of the topology, or its latest proof.
+//
+// A refresh for each publish would be slow. But one refresh is valid for all publishes that had reached this host
+// before the refresh began: it covers them. So the struct records how much of the client's input is covered, and
+// only later input needs a new refresh. The connection's reader owns the struct.
 type refresh struct {
 	done    <-chan struct{} // closed when it has succeeded
 	input   uint64          // the received bytes that it is known to cover, as Input.Traffic counts them
@@ -36,12 +39,12 @@ type refresh struct {
 // client may have heard of a newer binding before it sent the input. The caller must then begin another refresh, and call renew.
 func (r *refresh) missesInput(peer Input) bool {
 	input, _ := peer.Traffic()
-	if input == r.input && input != 0 { // A client within the process counts no input.
+	if input == r.input && input != 0 { // Nothing new was read. An in-process client always reports 0.
 		return false
 	}
 	r.input = input
 	if r.wentAhead {
-		return true // The reader doesn't wait for its proofs, so a new one costs less than the system call below.
+		return true // The reader doesn't wait for these proofs, so a new proof is cheaper than calling Arrivals.
 	}
 	arrived, read := peer.Arrivals()
 	if read > 0 && read <= r.arrived { // The new input was already waiting in the socket.

@@ -25,20 +25,23 @@ type Route struct {
 	ExchangeType CountedType
 	Counts       *ExchangeCounts // nil if the exchange isn't counted
 
-	basis       topology.Basis // the route is valid while this holds
+	basis       topology.Basis // the parts of the topology that the route depends on
 	isOfMessage bool           // the route was computed for one message, and is not cached
-	// mayOutliveName is set if topology.Queue.MayOutliveName holds for one of the queues. The connection's own exclusive
-	// queues don't count, because their client never means a later queue of the same name.
+	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
+	// group still accepts publishes for it. The connection's own exclusive queues don't count, because their client
+	// never means a later queue of the same name.
 	mayOutliveName bool
 }
 
 // Target holds a route's queues in one group.
 type Target struct {
-	Buffer  Buffer
-	Queues  []entry.QueueID
-	Quorum  replicate.Quorum // the strongest ack quorum among the queues
-	Early   bool             // PromisesNothing is true for all the queues
-	Arrival uint64           // the highest arrival among the queues: see topology.Queue.PlaceBeforeEpochs
+	Buffer Buffer
+	Queues []entry.QueueID
+	Quorum replicate.Quorum // the strongest ack quorum among the queues
+	Early  bool             // all the queues let a publish take effect before its fsync
+	// Arrival identifies a queue's last relocation at an old format level, or is 0. It becomes a part of some
+	// producers' names: see topology.Queue.PlaceBeforeEpochs.
+	Arrival uint64 // the highest value among the queues
 }
 
 // Buffer collects a connection's publishes to one group. A route keeps it, so that a publish needs no lookup.

@@ -38,7 +38,7 @@ type Router struct {
 	counted int64             // bytes that this cache has added to Broker.Memory
 	scratch []byte
 	queues  []*topology.Queue
-	passed  []topology.Deduplicated // of the route that is being made
+	passed  []topology.Deduplicated // the deduplicating exchanges on the route that is being made
 }
 
 // Submitter holds the publishes that a connection has routed, until it submits them to their groups.
@@ -152,8 +152,8 @@ func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperti
 	}
 }
 
-// chanceOf returns topology.Message.Chance for a publish. An idempotent producer's retry gets the same
-// number as the first attempt.
+// chanceOf returns the number that decides the random choices of a publish's exchanges. An idempotent producer's
+// retry gets the same number as the first attempt, and so reaches the queue that can recognize the duplicate.
 func chanceOf(o *queueargs.PublishOptions) uint64 {
 	if o.Sequence > 0 {
 		return topology.StableHash(o.Producer) + o.Sequence
@@ -225,8 +225,9 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	return nil
 }
 
-// Follow returns the current route of a fully received message. The destination queues may
-// have changed group while the message was arriving.
+// Follow returns the current route of a fully received message. The destination queues may have changed group while
+// the message was arriving. If a queue is about to change its group (Queue.Next is set), Follow waits for that,
+// unless the connection is closing.
 func (rt *Router) Follow(r *Route) *Route {
 	for r.Relocations != rt.Broker.Metadata.Relocations() {
 		next := *r

@@ -31,7 +31,8 @@ type UnprovedRoutes struct {
 	named routeList // of the publishes that name their queues
 	ahead routeList // of the publishes that went ahead of their proofs
 
-	// The routes in ahead were all current if this broker has kept one admission from their first proof to their last.
+	// The routes in the list "ahead" were all current if this broker has kept one admission from their first proof
+	// to their last.
 	admission uint64           // of the first proof
 	proof     *freshness.Proof // the last one
 }
@@ -60,8 +61,9 @@ func (u *UnprovedRoutes) IsProved() bool { return u.proof == nil || u.proof.Kept
 
 // CheckAhead waits for the proof, and returns ErrOutdated if a publish that went ahead may have missed a queue.
 //
-// The proof may show that this broker has lost its admission, and so may have missed a change. Most changes concern other
-// queues, and must not fail a publish. So CheckAhead then computes each route again, and fails only if one differs.
+// The proof may show that this broker has lost its admission, and so may have missed a change. Most changes concern
+// other queues, and must not fail a publish. So CheckAhead then computes each route again, and fails only if one
+// differs. Unless evenIfPartitioned is set, a network partition shortens the wait.
 func (u *UnprovedRoutes) CheckAhead(v *Verifier, evenIfPartitioned bool) error {
 	Wait{v, u.proof.Done(), time.Now(), evenIfPartitioned}.Run()
 	if u.IsProved() {
@@ -96,7 +98,7 @@ func isReplaced(state *topology.State, vhost string, r *Route) bool {
 }
 
 // leadsElsewhere reports whether a route has other queues now. A message's headers are gone by then, so a route that
-// depends on them counts as changed if any of its exchanges has.
+// depends on them counts as changed if any part of the topology from which it was computed has changed.
 func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	if r.isOfMessage {
 		return !r.basis.IsCurrent()

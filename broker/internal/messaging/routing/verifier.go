@@ -57,8 +57,9 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 	return r, err
 }
 
-// Complete gives a publish its final route, in one of the three ways that the package's comment lists. The argument more
-// has the routing keys of the publish's headers. isAnswered says that its channel has confirms or transactions.
+// Complete gives a publish its final route, in one of the three ways that the package's comment lists. The argument
+// "more" has the routing keys of the publish's headers. isAnswered says that its channel has confirms or
+// transactions.
 func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
 	r := in.Route
 	hasMoreKeys := len(more) > 0
@@ -75,6 +76,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 		cover = v.coverByRefresh()
 	default:
 		cover = v.coverByProof()
+		// A publish may go ahead only if this broker has an admission, and needs to only while the proof is
+		// unfinished. Its route must then be computed after the proof began.
 		if cover.proof.Admission() != 0 && !base.IsClosed(cover.done) {
 			if err := v.routeAgain(in, more, properties); err != nil {
 				return err
@@ -86,8 +89,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 			}
 		}
 	}
-	// During a network partition, most publishes stop waiting soon. But a publish to a durable queue needs a majority
-	// anyway. If its client would have to repeat it, it keeps waiting.
+	// During a network partition, most publishes stop waiting soon. But a publish to a durable queue needs a
+	// majority anyway. Such a publish keeps waiting if a failure would make its client repeat it.
 	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys
 	mayBeRepeated := isAnswered || in.Options.Sequence > 0
 	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)

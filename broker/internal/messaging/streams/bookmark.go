@@ -12,11 +12,11 @@ import (
 )
 
 // A consumer with marks may name itself in the argument x-stream-reader. It then begins after the offset that is
-// stored under that name, and each ack stores an offset. A nack only gives credit. A publish could carry the offset
-// too, but an alarm would block it, and the user would need the right to write.
+// stored under that name, and each ack stores an offset. A nack only gives credit. The client could instead send its
+// offset in a publish, but an alarm would block that publish, and the user would need the right to write.
 //
-// As the stream protocol's clients do, it stores the offset of the last handled message. Before the offset 0,
-// that number wraps around.
+// The stored offset names the last handled message, as with the stream protocol's clients. A reader that begins
+// at offset 0 has handled none, so it stores 0 minus 1, which wraps around to the largest uint64.
 
 // Bookmark is the state of a named reader. A nil value stands for a reader without a name.
 type Bookmark struct {
@@ -46,8 +46,9 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 	return &Bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil
 }
 
-// Begin replaces a resolved start with the stored place. For a new name it stores the start instead. Otherwise a
-// reader that begins at "next", and fails at its first message, would skip that message after its restart.
+// Begin changes the start, which is a result of Source.Resolve, to the message after the stored offset. A reader
+// that reconnects usually keeps its own start. For a new name, Begin stores the start instead. Otherwise a reader
+// that begins at "next", and fails at its first message, would skip that message after its restart.
 func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil
@@ -55,7 +56,8 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, b.name)
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
 	marks.turn = new(int64(info.Turn))
-	// An operator may have set the offset while the reader was disconnected. That offset then wins over the reader's own.
+	// An operator may have set the offset while the reader was disconnected, which begins a new turn. That offset
+	// then wins over the reader's own.
 	wasSet := info.HasOffset && int64(info.Turn) > b.formerTurn
 	if err != nil || (b.reconnects && !wasSet) {
 		return err
@@ -82,7 +84,8 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	return err
 }
 
-// IDOfMark returns the message id of a mark at a position. Its ack must not cover the message at that position.
+// IDOfMark returns the message id of a mark at a position. A named reader's ack stores the id as handled, but the
+// message at that position is still to come. So its mark gets the offset before the position.
 func (b *Bookmark) IDOfMark(position uint64) uint64 {
 	if b == nil {
 		return position

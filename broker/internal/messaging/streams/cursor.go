@@ -7,13 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// LargeMessage is the size in bytes from which a batch that waits for its client doesn't keep a message.
+// LargeMessage is the size in bytes from which a message is not copied when a batch gives up its run: see detach.
 const LargeMessage = 64 << 10
 
 // Limit says how much memory a batch may keep, in bytes.
 type Limit struct {
 	Run    int // a batch keeps its run of chunks only up to this size
-	Copies int // otherwise it keeps this many copies, give or take one message
+	Copies int // otherwise it keeps copies of its messages up to this size, give or take one message
 }
 
 // Item is a message, a whole chunk or a mark in a batch.
@@ -24,7 +24,7 @@ type Item struct {
 	IsMark  bool
 }
 
-// FilterValues holds the values that the stream keeps beside a batch's messages, by the message's index.
+// FilterValues holds the filter values that the stream keeps beside a batch's messages, by the message's index.
 type FilterValues map[uint64]string
 
 // Cursor holds a run of chunks, and how far a Scanner has come in it.
@@ -32,7 +32,8 @@ type Cursor struct {
 	buffer  []byte
 	chunks  []byte // those after the current chunk
 	entries []byte // those of the current chunk after the current entry
-	// The current entry has the offsets before "end". Of its messages, those in "messages" are left, from the offset "next" on.
+	// "unpacked" has all messages of the current entry, and "messages" those that are not scanned yet. "next" is the
+	// offset of messages[0], and "end" is the offset after the entry.
 	messages, unpacked [][]byte
 	next, end          uint64
 	isUnpacked         bool // the entry was compressed
@@ -40,11 +41,12 @@ type Cursor struct {
 	values             chunks.Values // of the entries after the current one
 	value              chunks.Value  // of the current entry
 
-	// These fields are the batch. Stored and Values have the indexes of Items.
+	// These fields are the batch. Stored[i] has the bytes of Items[i], and Values[i] its filter value.
 	Items  []Item
 	Stored [][]byte
 	Values FilterValues
-	// Whole is set if Stored lacks the large messages. It has them, until the garbage collector takes it.
+	// Whole is set by detach. It points to the original cursor, which has the large messages that Stored lacks,
+	// until the garbage collector frees that cursor.
 	Whole weak.Pointer[Cursor]
 
 	valueBytes int // of Values
@@ -70,7 +72,9 @@ func (at *Cursor) Size() int {
 	return cap(at.buffer) + at.unpackedBytes
 }
 
-// detach returns a cursor with the same batch, which does not keep this cursor's memory.
+// detach returns a cursor with the same batch, which does not keep this cursor's memory. A batch may wait for its
+// client for any time, and must not keep a large run in memory meanwhile. So the new cursor has copies of the small
+// messages, and only a weak pointer to the large ones.
 func (at *Cursor) detach() *Cursor {
 	detached := &Cursor{
 		buffer: make([]byte, 0, at.smallBytes),

@@ -24,7 +24,7 @@ type Marks struct {
 	removed   uint64 // the missed messages since the last mark
 	due       bool   // a mark is due, whatever the offset is
 	ended     bool   // a mark has reported the end
-	turn      *int64 // of a named reader, which gives it back when it reconnects
+	turn      *int64 // a named reader's turn, or nil; the client sends it back when it reconnects
 }
 
 // MarksFor reads a consumer's arguments.
@@ -35,7 +35,8 @@ func MarksFor(arguments amqp.Table) *Marks {
 	return &Marks{fromFirst: arguments["x-stream-offset"] == "first"}
 }
 
-// Begin prepares the first mark. It moves a resolved start past the removed messages.
+// Begin prepares the first mark. The start must be a result of Source.Resolve. If retention has removed the message
+// at that offset, Begin moves the start to the oldest message.
 func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStart) error {
 	if m == nil {
 		return nil
@@ -50,7 +51,8 @@ func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStar
 	return err
 }
 
-// Reach notes that a consumer that wants the given offset gets a chunk that begins at first.
+// Reach takes the offset that the consumer wants next, and the first offset that it really gets. A mark becomes due
+// if the consumer's position was unknown so far, or if messages between the two offsets are gone.
 func (m *Marks) Reach(offset, first uint64) {
 	switch {
 	case m == nil:

@@ -35,7 +35,7 @@ const (
 	ReplayLead = 4
 )
 
-// Replay is a pump's part of the limit.
+// Replay holds what one pump has used of the shared rate.
 type Replay struct {
 	from, end uint64    // the pump's offset and the stream's end after the first batch; 0 before that
 	Work      int       // of the current batch, in bytes
@@ -51,7 +51,9 @@ func (r *Replay) MaxBatch() int64 {
 	return MaxBatch
 }
 
-// GiveWay ends a batch that has brought the pump to the offset. It pauses if the limit applies.
+// GiveWay is called after each batch, with the pump's offset and the stream's end. It pauses for as long as the
+// batch's work takes at this replay's share of the rate. It does so only if the pump still reads old messages, has
+// been at least ReplayLead times as fast as the publishers, and the broker's queues are busy.
 func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) {
 	work := r.Work
 	r.Work = 0
@@ -101,7 +103,7 @@ func (r *Replays) queuesBusy() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, count := time.Now(), r.Enqueues()
-	if count != r.mu.enqueues && now.Sub(r.mu.checked) < queueRest { // Otherwise the messages may be of any age.
+	if count != r.mu.enqueues && now.Sub(r.mu.checked) < queueRest { // After a longer gap, the messages may be old.
 		r.mu.busyTill = now.Add(queueRest)
 	}
 	r.mu.enqueues, r.mu.checked = count, now

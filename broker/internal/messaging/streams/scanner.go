@@ -17,7 +17,7 @@ type Selection struct {
 	Filter      chunks.Filter
 	Selects     func(stored []byte) bool // a further filter, or nil
 	WholeChunks bool                     // each item is a chunk, not a message
-	KeepsValues bool                     // see Scanner.noteValue
+	KeepsValues bool                     // the batch includes the filter values, which a link needs
 	Marks       *Marks
 	Bookmark    *Bookmark
 	// End gets an offset that the stream has reached, before each batch. It may be nil.
@@ -33,7 +33,8 @@ type Scanner struct {
 	Replay  Replay
 
 	// A consumer may wait for credit in the middle of a run, and for any time. The pointer is weak, so that the
-	// garbage collector may take the run meanwhile. If partial is set, the Scanner then reads it again.
+	// garbage collector may take the run meanwhile. The flag "partial" says that the run was not scanned to its end;
+	// the Scanner then reads a lost run again.
 	kept    weak.Pointer[Cursor]
 	partial bool
 }
@@ -97,7 +98,9 @@ func (s *Scanner) skipTo(end uint64) {
 	}
 }
 
-// collect fills the batch with up to n deliveries.
+// collect fills the batch with up to n deliveries. Each pass of its loop takes the first step that applies: it stops
+// at the memory limit, adds a mark that is due, takes the entry's next message, unpacks the chunk's next entry, or
+// opens the run's next chunk.
 func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 	add := func(stored []byte, offset uint64, records uint32) {
 		at.Items = append(at.Items, Item{Offset: offset, Size: uint32(len(stored)), Records: records})
@@ -119,7 +122,7 @@ func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 				add(at.messages[0], at.next, 0)
 			}
 			if at.messages, at.next = at.messages[1:], at.next+1; len(at.messages) == 0 {
-				at.next = at.end // A batch that can't be unpacked has only one message.
+				at.next = at.end // An entry that can't be unpacked yields one message for all its offsets.
 			}
 			s.Offset = max(s.Offset, at.next)
 		case unpacked && len(at.Stored) > 0: // This bounds the memory of unpacked entries.
@@ -179,6 +182,8 @@ func (s *Scanner) selects(at *Cursor, stored []byte) bool {
 	if value, ok := convert.FilterValue(stored); ok {
 		return slices.Contains(f.Values, string(value))
 	}
-	// The stream protocol gives a filter value beside the message, so only the client can judge such a message.
+	// The message contains no filter value. It is selected if the consumer wants such messages (Unfiltered), or if
+	// it came by the stream protocol, and so has no routing key. That protocol sends the value beside the message,
+	// and leaves the exact filtering to the client.
 	return f.Unfiltered || at.decoder.Decode(stored, -1).RoutingKey == nil
 }

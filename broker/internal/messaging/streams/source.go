@@ -22,7 +22,7 @@ type Source struct {
 
 // Leader is the part of a gateway.Client that streams need. Its methods wait for the group's leader.
 type Leader interface {
-	// Stream describes a stream, and what it knows about a name.
+	// Stream describes a stream, with what the stream has stored under a consumer's name.
 	Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error)
 	SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error)
 	SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
@@ -40,8 +40,9 @@ type Reader interface {
 	Rewind(offset uint64)
 }
 
-// Resolve turns a start into an offset, and for a time also into the time of a chunk. It asks the leader,
-// because this broker's replica may lag.
+// Resolve turns a start such as "next" or "last" into an offset. For a start at a time, the leader may know only an
+// earlier offset. The result then keeps the kind StartTime, and has a chunk's time, before which a Reader skips all
+// chunks. It asks the leader, because this broker's replica may lag.
 func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
 	switch start.Kind {
 	case queueargs.StartOffset:
@@ -83,8 +84,8 @@ func (s Source) locate(ctx context.Context, start queueargs.StreamStart, info qu
 // rereads bounds the attempts to get a chunk again. Each may ask another broker.
 const rereads = 20
 
-// Reread returns the message or the whole chunk at an offset, and the bytes that it keeps in memory. It returns nil
-// if the stream no longer has it.
+// Reread returns the message or the whole chunk at an offset, and the size of the buffer that the result keeps in
+// memory. The result is nil if the stream no longer has that offset.
 func (s Source) Reread(ctx context.Context, offset uint64, wholeChunk bool) (stored []byte, kept int, err error) {
 	reader := s.Open(s.Queue.Group, s.Queue.ID, offset, 0)
 	var run []byte
