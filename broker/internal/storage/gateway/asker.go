@@ -22,7 +22,8 @@ var (
 	errSilent     = errors.New("broker: the other broker did not answer in time")
 )
 
-// Asker matches other brokers' answers with the requests of this process. It is safe for concurrent use.
+// Asker matches other brokers' answers with the requests of this process. An answer may arrive in several messages,
+// called pieces, which the Asker joins. It is safe for concurrent use.
 type Asker struct {
 	remote   Remote
 	lastCall atomic.Uint64
@@ -43,7 +44,7 @@ type Question struct {
 	Patience time.Duration
 }
 
-// Answer holds the bytes of all pieces, and the last piece.
+// Answer is a complete answer. Bytes joins the data of all its pieces, and Last is the final piece.
 type Answer struct {
 	Bytes []byte
 	Last  *Message
@@ -61,7 +62,8 @@ type pendingAnswer struct {
 // NewAsker returns an Asker that sends through the given lanes.
 func NewAsker(remote Remote) *Asker {
 	a := &Asker{remote: remote}
-	// Another broker may still answer a call of the process before, and that answer must match no new call.
+	// The numbers start at the current time. Another broker may still answer a call from before this broker's
+	// restart, and that answer must match no new call.
 	a.lastCall.Store(uint64(time.Now().UnixNano()))
 	a.mu.pending = make(map[uint64]*pendingAnswer)
 	return a

@@ -7,7 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// NewBrowse asks where the contents of a queue's last messages are, for at most limit messages.
+// This file has the call that lists a queue's newest messages without consuming them. A recent-history exchange uses
+// the call to read the messages that it has stored.
+
+// NewBrowse asks where a queue's last messages are in the group's log. The argument limit bounds their number.
 func NewBrowse(q entry.QueueID, limit int) *Message {
 	return &Message{Kind: MsgBrowse, Queue: q, n: uint64(limit)}
 }
@@ -15,7 +18,8 @@ func NewBrowse(q entry.QueueID, limit int) *Message {
 // BrowseLimit reads a MsgBrowse.
 func (m *Message) BrowseLimit() int { return int(m.n) }
 
-// NewBrowseReply answers a MsgBrowse.
+// NewBrowseReply answers a MsgBrowse. Each message's place in the log takes three numbers: the index of its entry,
+// its offset in that entry, and its size.
 func NewBrowseReply(refs []entry.Ref) *Message {
 	m := &Message{Kind: MsgReply}
 	for _, ref := range refs {

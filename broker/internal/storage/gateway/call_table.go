@@ -32,6 +32,7 @@ func (t *callTable) add(m *Message, answer func(*Message)) {
 	m.Call = t.last
 	t.put(m.Call, &call{*m, answer})
 	t.order = append(t.order, m.Call)
+	// Compact only when most of the listed calls are answered, so that the average cost of a call stays constant.
 	if len(t.order) > 2*len(t.all)+64 {
 		t.compact()
 	}

@@ -6,25 +6,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// Cursor identifies a leader's answer to a MsgChanges. The zero value stands for no earlier answer.
+// Monitoring samples the counts of all queues regularly. To skip the idle queues, it first asks the leader which
+// queues have changed since its previous sample. This file has that call, MsgChanges.
+
+// Cursor identifies a leader's answer to a MsgChanges. Term is the leader's term, and Question is the call's number
+// among the MsgChanges of that term. The zero value stands for no earlier answer.
 type Cursor struct{ Term, Question uint64 }
 
 // Changes lists the queues whose counts may have changed since an earlier answer.
 type Changes struct {
 	Cursor Cursor
-	All    bool // the leader can't tell
+	All    bool // any queue may have changed, so Queues is empty
 	Queues []entry.QueueID
 }
 
-// NewChanges asks for Changes.
+// NewChanges asks which queues have changed after the answer that the cursor identifies.
 func NewChanges(since Cursor) *Message {
 	return &Message{Kind: MsgChanges, seq: since.Term, m: since.Question}
 }
 
-// Cursor reads a MsgChanges.
+// Cursor reads the cursor of a MsgChanges or of its reply.
 func (m *Message) Cursor() Cursor { return Cursor{Term: m.seq, Question: m.m} }
 
-// NewChangesReply answers a MsgChanges.
+// NewChangesReply answers a MsgChanges. Flag 0 carries Changes.All.
 func NewChangesReply(c Changes) *Message {
 	return &Message{Kind: MsgReply, seq: c.Cursor.Term, m: c.Cursor.Question, n: flagBits(c.All), numbers: convert[uint64](c.Queues)}
 }

@@ -62,7 +62,7 @@ type Remote interface {
 // may be called from any goroutine.
 type Client struct {
 	Config
-	// Requests asks the leader within this session.
+	// Requests has the calls that change nothing in the Client, such as Count and Purge.
 	Requests Requests
 
 	gone atomic.Bool // set by MarkGone; can be true only in the state "disconnected"
@@ -111,6 +111,7 @@ func (s clientState) String() string {
 	return [...]string{"disconnected", "greeting", "accepted"}[s]
 }
 
+// NewClient returns a Client that is disconnected until SetLeader names a leader.
 func NewClient(config Config) *Client {
 	c := &Client{Config: config}
 	c.Requests = Requests{leader: c}

@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A message to another broker wakes seven goroutines, which costs far more than the ack in it. So
-// the Client holds back acks that closely follow an earlier one, and sends them together. Any other
-// message takes them along, so the leader gets everything in the original order.
+// A message to another broker wakes seven goroutines, which costs far more than the ack in it. So the Client holds
+// back acks that closely follow an earlier one, and sends them together. Before the Client sends any other message,
+// it sends the held acks, so the leader gets everything in the original order.
 //
 // Until the leader has an ack, the acked message counts against its consumer's prefetch. So acks are
 // held only while at least half of that prefetch is free.
@@ -29,7 +29,9 @@ type heldAcks struct {
 	timerSet bool
 }
 
-// hold reports whether a new submission is held. If so, a timer will send it. REQUIRES: mu held.
+// hold reports whether a new submission is held back. If so, a timer will send it. Only a submission that consists
+// of acks (MayLinger) is held, and only if the leader is another broker. The field s.since, the time of the
+// submission, serves as the current time. REQUIRES: mu held.
 func (c *Client) hold(s *Submission) bool {
 	h := &c.mu.held
 	if !s.MayLinger || c.mu.leader == c.Self {
@@ -55,17 +57,20 @@ func (c *Client) hold(s *Submission) bool {
 	return true
 }
 
-// needsAck reports whether deliveries may soon wait for a settlement. REQUIRES: the
-// settlement's messages still count as unacked.
+// needsAck reports whether the leader needs a settlement at once, because the consumer's prefetch may soon be used
+// up. In doubt, it returns true. REQUIRES: the settlement's messages still count as unacked.
 func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *consumerTable) bool {
 	ch := channels[n.Channel]
 	if ch == nil || ch.prefetch > 0 { // A channel's shared prefetch also covers other queues.
 		return true
 	}
-	f := consumers.all[ch.by[n.Queue]] // This is nil for basic.get.
+	// f is the consumer that received the channel's unacked messages from this queue, or nil for basic.get. If
+	// ch.others has the queue, several consumers received them, so the ack may belong to any of those.
+	f := consumers.all[ch.by[n.Queue]]
 	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}
+	// The held acks and the unacked messages together may fill half of the prefetch. A prefetch of 0 means no limit.
 	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), h.messages
 	return held >= most || ch.unacked[n.Queue].Exceeds(most-held)
 }

@@ -85,7 +85,7 @@ func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outco
 	return c.Await(ctx, &Submission{Ops: ops})
 }
 
-// Await is like SubmitAndWait, for a submission without the callback Done.
+// Await is like SubmitAndWait, but takes a whole Submission. It overwrites the callback s.Done.
 func (c *Client) Await(ctx context.Context, s *Submission) (raftgroup.Outcome, error) {
 	answered := make(chan raftgroup.Outcome, 1)
 	s.Done = func(o raftgroup.Outcome) { answered <- o.Clone() }
@@ -99,7 +99,8 @@ func (c *Client) Await(ctx context.Context, s *Submission) (raftgroup.Outcome, e
 	}
 }
 
-// AwaitAll waits until all earlier submissions are applied and stored on every replica of the group.
+// AwaitAll waits until all earlier submissions are applied and stored on every replica of the group. For that, it
+// submits an empty list of ops whose ack quorum is all replicas.
 func (c *Client) AwaitAll(ctx context.Context) error {
 	_, err := c.Await(ctx, &Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true})
 	return err

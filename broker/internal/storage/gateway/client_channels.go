@@ -13,7 +13,7 @@ type channelTable map[queue.ChannelID]*channel
 // channel is an AMQP channel's state in this group.
 type channel struct {
 	prefetch uint32
-	ofLink   bool // see queue.Consumer.OfLink
+	ofLink   bool // the channel belongs to a link, such as a shovel, and not to a client
 	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
@@ -55,8 +55,9 @@ func (t channelTable) delivered(d *queue.Delivery, got bool) {
 	s.Add(d.Message)
 }
 
-// settled removes settled messages from their channel's unacked set. It runs before the
-// Client sends the submission that settles them, unless the settlement is dependent.
+// settled removes settled messages from their channel's unacked set. It usually runs before the Client sends the
+// submission that settles them. The group may skip a settlement with the flag Dependent, so for such a settlement
+// this method runs only after the group has removed the messages.
 func (t channelTable) settled(n Settlement) {
 	if ch := t[n.Channel]; ch != nil {
 		for _, r := range n.Ranges {

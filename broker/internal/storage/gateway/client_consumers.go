@@ -16,7 +16,8 @@ type Receiver struct {
 	// starts a new epoch (see Config.Pause).
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
 	// Cancelled is called when the consumer's queue is deleted (basic.cancel). The argument "unseen" is true if the
-	// queue ended while the consumer had no leader: its group was given up, or it could not attach again.
+	// queue ended while the consumer was attached to no leader. Either the group was lost with its broker
+	// (Client.MarkGone), or the leader refused the consumer when the session resumed.
 	Cancelled func(id queue.ConsumerID, unseen bool)
 }
 
@@ -41,6 +42,7 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		return
 	}
 	uncredited := 0
+	// A consumer that pulls begins without credit: it counts as having the maximum of unwritten deliveries.
 	if consumed.Pulls {
 		uncredited = int(consumed.MaxUnwritten)
 	}
@@ -64,6 +66,7 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 // keeps the consumer's unacked messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
 
+// detach implements Detach and Leave. The flag is true if the consumer follows its queue to another group.
 func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 	c.Call(NewDetach(id, follows), func(*Message) {
 		c.mu.Lock()
@@ -165,11 +168,13 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 	})
 }
 
-// CloseChannel is like EndChannel, for a channel that may have sent all its messages.
+// CloseChannel is like EndChannel, but counts all unacked messages as failed deliveries, because the client may have
+// seen them all.
 func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, false, done) }
 
-// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the given ones
-// count as failed deliveries. For sentAway, see NewSentAway.
+// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the messages in the
+// argument "failed" count against their delivery limit; nil stands for all messages. The flag sentAway is true if
+// this broker has disconnected the client, because the broker stops, drains or fails.
 func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, done func()) {
 	c.mu.Lock()
 	if c.mu.err != nil {

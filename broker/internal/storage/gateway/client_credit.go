@@ -2,20 +2,25 @@ package gateway
 
 import "github.com/mirrormq/mirrormq/queue"
 
-// NewReclaim takes back all credit of a consumer that pulls: see queue.Consumer.Pulls. With drain, the
-// consumer first gets the messages that it can have now. The reply follows the last delivery.
+// A consumer that pulls (queue.Consumer.Pulls) gets messages only while it has credit, which its connection grants
+// with Client.Credit. This file has the call that takes unused credit back.
+
+// NewReclaim asks the leader to take back all credit of a consumer. If the flag "drain" is set, the leader first
+// delivers as many ready messages as the credit allows. The reply follows the last delivery.
 func NewReclaim(id queue.ConsumerID, drain bool) *Message {
 	return &Message{Kind: MsgReclaim, Consumer: queue.Consumer{ID: id}, n: flagBits(drain)}
 }
 
-// Drains reads a MsgReclaim.
+// Drains returns the flag "drain" of a MsgReclaim.
 func (m *Message) Drains() bool { return m.flag(0) }
 
-// Reclaim sends NewReclaim. The caller must give the consumer no credit until the callback has run.
+// Reclaim takes back a consumer's credit, and calls the callback when the leader has answered. The caller must give
+// the consumer no credit until the callback has run.
 func (c *Client) Reclaim(id queue.ConsumerID, drain bool, done func()) {
 	c.Call(NewReclaim(id, drain), func(*Message) {
 		c.mu.Lock()
 		if f := c.mu.consumers.all[id]; f != nil {
+			// The remaining credit is MaxUnwritten minus uncredited, so this leaves none.
 			f.uncredited = int(f.MaxUnwritten)
 		}
 		c.mu.Unlock()

@@ -10,11 +10,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// MarkGone is called after the group's only replica was lost with its broker, and the group's queues were
-// removed from the registry. From the next Tick on, requests complete as if the queues were deleted. That ends with
-// Revive undoes MarkGone, and reports whether the group was gone. Call it before a new queue of the group
-// becomes visible. The lost broker may be back and declare a queue, while this broker still can't reach it.
-// Without Revive, the Client would confirm that queue's publishes and drop them.
+// An in-memory group has only one replica, so the group is lost with its broker. No leader will answer the pending
+// requests then. The Client therefore treats the group as "gone", and completes those requests itself.
+
+// MarkGone is called after the group's only replica was lost with its broker, and the group's queues were removed
+// from the registry. From the next Tick on, requests complete as if the queues were deleted. The group stays gone
+// until Revive is called, or until the Client reaches a leader again.
 func (c *Client) MarkGone() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -22,14 +23,15 @@ func (c *Client) MarkGone() {
 }
 
 // Revive undoes MarkGone, and reports whether the group was gone. Call it before a new queue of the group becomes
-// visible: its broker may be back, and reach only the others. The queue's messages must not count as done then.
+// visible. The lost broker may be back and declare a queue, while this broker still can't reach it. Without Revive,
+// the Client would confirm that queue's publishes and drop them.
 func (c *Client) Revive() (wasGone bool) { return c.gone.Swap(false) }
 
-// IsGone reports whether the group is currently given up: see Client.MarkGone.
+// IsGone reports whether the group currently counts as gone: see Client.MarkGone.
 func (c *Client) IsGone() bool { return c.gone.Load() }
 
-// EndGone completes the pending requests to a group that was given up. Submissions succeed, just
-// like publishes and acks for a deleted queue.
+// EndGone completes the pending requests to a group that is gone, and cancels the group's consumers. Submissions
+// succeed, just like publishes and acks for a deleted queue.
 func (c *Client) EndGone() {
 	c.mu.Lock()
 	if !c.IsGone() {

@@ -10,6 +10,7 @@ import "time"
 // that is starved of CPU pauses several times a second, so it would never confirm a publish.
 // REQUIRES: mu held.
 func (c *Client) checkSession(now time.Time) {
+	// If a check is already under way, wait for its answer. If that takes too long, resume the session instead.
 	if !c.mu.checkedAt.IsZero() {
 		if now.Sub(c.mu.checkedAt) >= maxHelloTimeout {
 			c.resume()

@@ -44,6 +44,8 @@ func (c *Client) Receive(from string, m *Message) {
 		c.reassigned(m)
 		c.mu.Unlock()
 	case MsgResumed:
+		// The leader has now said which unacked messages the channels still own. If that was unknown since a pause
+		// of this process, tell the connections, which hold deliveries back meanwhile.
 		news := !c.mu.ownerships.known(c.mu.epoch)
 		c.mu.ownerships.finish(c.mu.epoch)
 		c.mu.Unlock()
@@ -51,6 +53,7 @@ func (c *Client) Receive(from string, m *Message) {
 			c.OnOwnership()
 		}
 	case MsgReply:
+		// A reply that names a consumer carries the consumer's rank, which the Client keeps for the next leader.
 		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
 			f.Precedence = m.Consumer.Precedence
 			f.resuming = false

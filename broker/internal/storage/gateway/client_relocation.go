@@ -7,8 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// TakeOver returns the ops that make another group take over queues that are sealed with the given epoch: see
-// queue.Machine.AppendTakeOver. It also returns the queues that this group lacks, or that would make the ops too large.
+// This file has the calls that relocate a queue to another group. They all go to the queue's old group.
+
+// TakeOver returns the ops that create the given queues in their new group: see queue.Machine.AppendTakeOver. The
+// epoch is the number of the relocation, and the queues must be sealed with that number. TakeOver also returns the
+// queues that the ops leave out, because this group lacks them, they can't move now, or the ops would get too large.
 func (r Requests) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := r.leader.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()

@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Failed holds the messages of a closing channel whose return counts against their delivery limit. The
-// channel's other messages return as queue.Released.
-// A nil Failed stands for all messages.
+// Failed names those unacked messages of a closing channel whose deliveries count as failed, and so count against
+// the delivery limit. The channel's other messages are requeued with the reason queue.Released, which doesn't count.
+// A nil Failed stands for all messages, and an empty one for none.
 type Failed map[entry.QueueID]*idset.Set
 
 // Add adds a message. REQUIRES: f is not nil.
@@ -44,6 +44,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 		return
 	}
 	ch.closed = true
+	// The end of a link's channel, such as a shovel's, counts as a failure for none of its messages.
 	if ch.ofLink {
 		failed = Failed{}
 	}

@@ -132,6 +132,7 @@ func (c *Client) resume() {
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
 	c.toLeader(NewHello(c.Session, c.mu.greetings))
 	if c.mu.state != disconnected {
+		// The leader is reachable, so undo any MarkGone.
 		c.Revive()
 	}
 	c.sendConsumers()
@@ -145,6 +146,8 @@ func (c *Client) resume() {
 	// another broker's request may be waiting, or an auto-delete queue may have lost its last consumer.
 	c.mu.calls.compact()
 	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
+	// The flag reports a pause of this process, after which no leader has said yet which deliveries the channels
+	// own.
 	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
 	c.sendCalls(func(m *Message) bool { return m.Kind != MsgDeadLetter && m.Kind != MsgAttach }) // sendConsumers has sent MsgAttach.
 }
@@ -198,7 +201,7 @@ func (c *Client) sendConsumers() {
 		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
 			for _, held := range base.InKeyOrder(unreported[OwnershipKey{id, q}]) {
 				m := NewUnacked(id, q, held)
-				m.Consumer.OfLink = ch.ofLink // The channel may have no consumer that says so.
+				m.Consumer.OfLink = ch.ofLink // If a link's channel has no consumer, no MsgAttach has carried this flag.
 				c.toLeader(m)
 			}
 		}

@@ -33,8 +33,8 @@ type Submission struct {
 	MayLinger, MayWait bool
 	// Delays is set if Ops has delayed publishes.
 	Delays bool
-	// Early is set if the submission promises nothing: see raftgroup.Submission. Only a leader on this
-	// broker learns of it.
+	// Early is set if no client is promised that the ops are on disk, so that they may be applied before their
+	// fsync: see raftgroup.Submission. The flag is not sent to a leader on another broker.
 	Early bool
 
 	// weak is set if Quorum is a weak quorum: one that needs fewer replicas than a commit does.
@@ -57,10 +57,12 @@ type Settlement struct {
 	Requeued bool // the messages will be delivered again
 	// NotByAck is set if no client acked the messages: they were delivered with no-ack, or rejected.
 	NotByAck bool
-	// Rejected tells these two cases apart. Release 0.3.0 neither sends nor reads the flag.
+	// Rejected is set, together with NotByAck, if the messages were rejected. Release 0.3.0 neither sends nor reads
+	// the flag.
 	Rejected bool
-	// Dependent is set for the acks of an op queue.SettleIfStored, which the group may skip. So the channel
-	// keeps these messages, at the Client and at the leader, until the op has removed them.
+	// Dependent is set for the acks of an op queue.SettleIfStored, which the group skips if an earlier op of the
+	// submission has failed. So the channel keeps these messages, at the Client and at the leader, until the op has
+	// removed them.
 	Dependent bool
 }
 
@@ -104,8 +106,8 @@ func (c *Client) submitLocked(s *Submission) {
 	}
 }
 
-// message returns the message that sends a submission now. A transaction, a slow upload or an
-// election may have held the submission up, so its delays are computed again. REQUIRES: Client.mu held.
+// message returns the message that sends a submission now. A transaction, a slow upload or an election may have held
+// the submission up, so the remaining delay of each delayed publish is computed again. REQUIRES: Client.mu held.
 func (s *Submission) message(now func() time.Time) *Message {
 	if s.Delays {
 		if s.resubmitted {
@@ -242,22 +244,24 @@ func (s *Submission) end(o raftgroup.Outcome) {
 	s.Ops = nil
 }
 
-// mayCompleteAtMirror reports whether the commit is all that a submission waits for. Settlements also change the
-// leader's memory, so only the leader completes them.
+// mayCompleteAtMirror reports whether a mirror can tell that a submission is complete. That is so if the submission
+// waits only for its commit. Settlements also change the leader's memory, so only the leader completes them.
 func mayCompleteAtMirror(quorum replicate.Quorum, settlements []Settlement) bool {
 	return quorum == replicate.QuorumMajority && len(settlements) == 0
 }
 
-// AppliedAtMirror confirms publishes once this broker's own replica has applied them, unless the leader's result came
-// first. Both have the same outcome. The leader may apply the entry later, but it answers no question about a queue
-// before it has applied all that it has proposed. The argument voters is the group's present number.
+// AppliedAtMirror confirms publishes once this broker's own replica has applied them, unless the leader's result
+// came first. The replica and the leader compute the same result. The leader may apply the entry after this confirm,
+// but no client can notice that: the leader answers no question about a queue before it has applied all that it has
+// proposed. The argument voters is the number of voters that the group has now.
 func (c *Client) AppliedAtMirror(term uint64, voters int, r *queue.Result, index uint64) {
 	if r.Session != c.Session {
 		return
 	}
 	c.mu.Lock()
 	s := c.submission(term, r.Seq)
-	// While a replica is being replaced, a commit may need fewer disks than the ack quorum does.
+	// This shortcut is only for a group that should have three voters and has three. While a replica is being
+	// replaced, a commit may need fewer disks than the ack quorum does.
 	completes := s != nil && s.WantsConfirm && mayCompleteAtMirror(s.Quorum, s.Settlements) && voters == 3 && c.Voters == 3
 	c.mu.Unlock()
 	if completes {

@@ -13,11 +13,11 @@ type consumer struct {
 	uncredited int
 	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
 	unwritten idset.Set
-	// detached is set if the consumer was detached before all those messages were written.
+	// detached is set if the consumer was detached while the set "unwritten" still had messages.
 	detached bool
-	// resuming is set from the Client's report of the consumer until the leader's answer.
+	// resuming is set when a resuming session sends the consumer's MsgAttach again, and until the leader answers.
 	resuming bool
-	turn     *turn // nil unless the consumer takes turns
+	turn     *turn // nil unless it competes to be a stream's single active consumer: see turn.go
 }
 
 func (f *consumer) channelID() queue.ChannelID { return f.Channel }

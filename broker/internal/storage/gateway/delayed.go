@@ -19,8 +19,9 @@ const MaxDelayed = 1024
 // delayedFields is the number of values that describe one message in that reply.
 const delayedFields = 8
 
-// NewDelayed asks for the group's time, and for the delayed messages of a departed queue, starting
-// at an id. The number identifies the queue: see QueueCounts.Number.
+// NewDelayed asks for the group's time, and for the delayed messages that a relocated queue has left in this group.
+// The list starts at the given message id. The argument "number" distinguishes the queue from earlier queues with
+// the same id in this group: see QueueCounts.Number.
 func NewDelayed(q entry.QueueID, number uint64, from entry.MessageID) *Message {
 	return &Message{Kind: MsgDelayed, Queue: q, m: number, n: uint64(from)}
 }
@@ -63,19 +64,20 @@ func (r Requests) Delayed(ctx context.Context, q entry.QueueID, number uint64, f
 	return m.delayedMessages()
 }
 
-// Time returns the time on the group's clock.
+// Time returns the time on the group's clock. It sends a MsgDelayed that names no queue, so the reply holds only the
+// time.
 func (r Requests) Time(ctx context.Context) (time.Time, error) {
 	m, err := r.leader.callAndWait(ctx, NewDelayed(0, 0, 0))
 	return time.Unix(0, int64(m.n)), err
 }
 
-// maxReadings is the highest number of readings that Ahead takes. It stops at the first reading
-// that took at most goodReading.
+// Ahead reads both clocks up to maxReadings times. It stops at the first reading that took at most goodReading.
 const maxReadings, goodReading = 3, 10 * time.Millisecond
 
-// Ahead returns how many milliseconds the group's clock is ahead of another clock. The result is
-// never too small, so a due time that is converted with it is never early. It is too large by the
-// duration of the best reading. A reading is slow if a group elects a leader meanwhile.
+// Ahead returns how many milliseconds the group's clock is ahead of another clock, which the callback reads. The
+// group's clock is read second, so the result is never too small, and a due time that is converted with it is never
+// early. The result is too large by up to the duration of the quickest reading. A reading is slow if a group elects
+// a leader meanwhile.
 func (r Requests) Ahead(ctx context.Context, of func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
 	milliseconds = math.MaxInt64
 	for range maxReadings {

@@ -96,7 +96,7 @@
 //  4. A session that does not resume within SuspendTimeout is dismissed: its messages are
 //     requeued. A session is also dismissed if its broker opens a different session, or if
 //     its broker is lost and the leader has committed an entry since the loss. Server.SetGrace
-//     replaces that time, and applies it to a lost broker too.
+//     replaces SuspendTimeout by another time, and grants that time to a lost broker too.
 //
 // # The process was paused
 //

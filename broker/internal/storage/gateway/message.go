@@ -216,6 +216,9 @@ func appendRanges(dst []byte, ranges []entry.Range) []byte {
 }
 
 // ParseMessage decodes a message. The result aliases b.
+//
+// It reads the fields in the order in which Append writes them. Each call r.Count(n) reads the length of a list
+// whose items take at least n bytes each.
 func ParseMessage(b []byte) (*Message, error) {
 	if len(b) < 2 {
 		return nil, fmt.Errorf("%w: %d bytes", ErrMalformed, len(b))
@@ -278,7 +281,8 @@ func readRanges(r *varint.Reader) (ranges []entry.Range) {
 	return ranges
 }
 
-// annotatedBit in a delivery's flags says that its annotations follow. No message has any below format level 5.
+// A delivery's flags hold Redelivered in bit 0, NoAck in bit 1, and the count Acquired in bits 2 to 17. annotatedBit
+// says that the delivery's annotations follow the flags. No message has annotations below format level 5.
 const annotatedBit = 1 << 18
 
 func appendDelivery(dst []byte, d *queue.Delivery) []byte {

@@ -9,7 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// This file has the constructors and readers of the messages that the package "bodies" uses.
+// This file has the constructors and readers of the messages that read from another broker's replica. MsgFetch reads
+// single bodies. MsgCopy reads a backlog, that is, all messages of the selected queues, for a backup. Package bodies
+// uses both.
 
 // ErrBodyUnavailable is wrapped by the errors of a read that has waited in vain: this broker's replica of the group
 // lags, or no other replica answers. Nothing is damaged, and another broker may have the body.
@@ -42,9 +44,9 @@ type CopyRequest struct {
 	Seq, Index uint64
 	Selected   topology.Selection
 	Part       BacklogPart
-	// With Follow in request 1, the backlog also takes in new messages, until a request with Complete
-	// names the index that it must reach. The answer to that request has the final size. Brokers
-	// understand both flags from format level 5 on.
+	// If request 1 sets Follow, the backlog also includes the messages that arrive after it was opened. A later
+	// request ends that by setting Complete; its Index is the log index that the backlog must reach first. The
+	// answer to that request has the backlog's final size. Brokers understand both flags from format level 5 on.
 	Follow, Complete bool
 	// A request with Close or KeepAlive gets no answer.
 	Close, KeepAlive bool
@@ -63,7 +65,8 @@ func (p BacklogPart) Has(q entry.QueueID) bool {
 	return leaving == p.OnlyLeaving
 }
 
-// NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied.
+// NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied. The flags 0 to 4 are Close,
+// KeepAlive, OnlyLeaving, Follow and Complete.
 func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
 	return &Message{
 		Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue),

@@ -10,10 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file has the functions that build and read the messages of a Client's calls. The functions
-// for each request are followed by the functions for its reply. If a call has no reply constructor
-// of its own, NewReply builds the reply. Client.Call adds the call's number to the request, and
-// Session.Reply copies that number to the reply.
+// This file has the functions that build and read the messages of a Client's calls. The functions for each request
+// are followed by the functions for its reply. If a call has no reply constructor of its own, NewReply builds the
+// reply. Client.Call adds the call's number to the request, and Session.Reply copies that number to the reply.
+//
+// A constructor packs its booleans with flagBits, and m.flag(i) reads the one at position i, counted from 0.
 
 var (
 	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
@@ -30,7 +31,8 @@ type RemoteError string
 
 func (e RemoteError) Error() string { return string(e) }
 
-// errorsByCode lists the errors that have a code. Any other error is sent as codeFailed with its text.
+// errorsByCode lists the errors that have a code. Any other error is sent as codeFailed with its text. Code 0 is
+// nil, for success. Without a text, codeFailed stands for queue.ErrConsumer.
 var errorsByCode = [...]error{
 	1: queue.ErrNoQueue, 2: queue.ErrExclusiveUse, codeNoMessage: ErrNoMessage, codeFailed: queue.ErrConsumer,
 	5: ErrNotEmpty, 6: ErrInUse, 7: ErrDeadLettering,
@@ -68,15 +70,17 @@ func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 // Uncredited returns the number of unwritten deliveries that a MsgAttach reports.
 func (m *Message) Uncredited() int { return int(m.n) }
 
-// NewAttachReply carries a consumer's precedence. The leader also sends this reply, with the call
-// number 0, when the precedence changes.
+// NewAttachReply carries a consumer's precedence, which is its rank in the choice of a single active consumer. The
+// leader also sends this reply, with the call number 0, when the precedence changes.
 func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
 	m := NewReply(err)
 	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
 	return m
 }
 
-// NewDetach detaches a consumer. follows is true if the consumer follows its queue to another group.
+// NewDetach detaches a consumer. The argument "follows" is true if the consumer follows its queue to another group.
+//
+// A MsgDetach has three flags: flag 0 is "follows", flag 1 marks NewDetachClients, and flag 2 marks NewTimeOut.
 func NewDetach(id queue.ConsumerID, follows bool) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
 }
@@ -119,7 +123,8 @@ func (m *Message) remaining() uint64 { return m.n }
 func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Channel: id} }
 
 // NewSentAway closes a channel whose broker has disconnected the client, because that broker stops, drains or fails.
-// A stored auto-delete queue then waits for a new consumer. Releases up to 0.5.0 ignore the flag.
+// An auto-delete queue on disk then waits for a new consumer, instead of being deleted. Flag 0 marks such a
+// MsgClose; releases up to 0.5.0 ignore the flag.
 func NewSentAway(id queue.ChannelID) *Message {
 	return &Message{Kind: MsgClose, Channel: id, n: flagBits(true)}
 }
@@ -175,20 +180,21 @@ func NewReadIndex() *Message { return &Message{Kind: MsgReadIndex} }
 func NewReadIndexReply(index uint64) *Message { return &Message{Kind: MsgReply, n: index} }
 func (m *Message) readIndex() uint64          { return m.n }
 
-// NewNeeded asks for the members that the group can't do without.
+// NewNeeded asks for the members that the group needs in order to stay available.
 func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 
 // NewNeededReply answers a MsgNeeded with the members' raft ids.
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
-// NewAdopt asks for the ops that another group needs to take over the given queues. The queues get a
-// new number in that group: see QueueCounts.Number.
+// NewAdopt asks for the ops that another group needs to take over the given queues. In that group, the given number
+// distinguishes each queue from earlier queues with the same id: see QueueCounts.Number.
 func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
 
-// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch.
+// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch. The epoch is the number of the
+// relocation. Flag 0 marks such a MsgAdopt.
 func NewTakeOver(queues []entry.QueueID, epoch uint64) *Message {
 	m := NewAdopt(queues, epoch)
 	m.n = flagBits(true)
@@ -202,7 +208,7 @@ func (m *Message) IsTakeOver() bool { return m.Kind == MsgAdopt && m.flag(0) }
 func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
 func (m *Message) AdoptNumber() uint64     { return m.m }
 
-// NewAdoptReply carries the ops that a MsgAdopt asked for, and lists the queues that are gone.
+// NewAdoptReply carries the ops that a MsgAdopt asked for, and lists the queues that the ops leave out.
 func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
 	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
 }

@@ -105,20 +105,22 @@ func NewCount(q entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, Queue: q, numbers: []uint64{uint64(q)}, m: countFields}
 }
 
-// Reading says how a client's request wants a queue's counts to be read. The leader may always read
-// them strictly, and release 0.3.0 does. The values are flags of a MsgCount.
+// Reading says what the leader must wait for before it reads a queue's counts. The leader may treat any Reading as
+// Strict, and release 0.3.0 does. The values are the flags 1 to 3 of a MsgCount; flag 0 marks NewCountNow.
 type Reading uint64
 
 const (
-	// Strict is the reading of NewCount. Use it for every answer that may lead to a deletion.
+	// Strict makes the leader confirm its leadership and apply all earlier submissions. NewCount asks for that. Use
+	// it for every answer that may lead to a deletion.
 	Strict Reading = 0
 	// Leased lets the leader rely on its read lease. The counts still reflect all earlier submissions.
 	Leased Reading = 1 << 1
 	// Forecast is like Leased, but the leader need not wait for the commit of earlier publishes. It
 	// counts them as ready instead.
 	Forecast Reading = Leased | 1<<2
-	// OfClients is like Strict, but counts the consumers that forbid a deletion with if-unused. It leaves out
-	// a relocation's carrier, and adds one if an absent broker may have any. Releases up to 0.6.0 read it as Strict.
+	// OfClients is like Strict, but counts the consumers that forbid a deletion with if-unused. It leaves out the
+	// consumer that carries a relocated queue's messages to their new group. It adds one consumer if an unreachable
+	// broker may still have consumers of the queue. Releases up to 0.6.0 read it as Strict.
 	OfClients Reading = 1 << 3
 )
 
@@ -168,7 +170,8 @@ func (m *Message) Counts(counts []QueueCounts) error {
 		for at, field := range all[:min(fields, countFields)] {
 			decodeCount(field, m.numbers[i*fields+at])
 		}
-		if fields == fieldsWithoutReasons { // The older counts tell four of the reasons.
+		// Release 0.3.0 doesn't count removed messages by reason. Four of the reasons follow from its other counts.
+		if fields == fieldsWithoutReasons {
 			c.Removed = figures.Removed{
 				figures.Acked: c.Acked, figures.TakenWithoutAck: c.DeliveredNoAck + c.GotNoAck,
 				figures.OverDeliveryLimit: c.OverDeliveryLimit, figures.Duplicate: c.Deduplicated,

@@ -5,8 +5,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the messages with which a replica repairs a damaged stream. It probes the other replicas for the
-// chunks that it lacks. Each answers with a run of chunks, or with a gap: a range that it lacks too.
+// This file has the messages with which a replica repairs a damaged stream. A stream's files (segments) hold its
+// messages in chunks. The replica sends the other replicas a probe, which asks what their files hold at the place of
+// the damage. Each answers with a run, which is a series of intact chunks, or with a gap, which is a series of
+// chunks that it lacks too.
+//
+// A chunks.Edge names such a place: the boundary before a chunk. It consists of the segment, the numbers of chunks
+// (Slot) and of bytes (Position) before the boundary, and the offset of the next message.
 
 // ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {
@@ -15,7 +20,10 @@ type ProbeRequest struct {
 	Members uint64
 }
 
-// NewProbe returns a MsgFetch with a probe. The answer is a run, or a NewGapPiece.
+// NewProbe returns a MsgFetch with a probe. The answer comes from NewRunPiece or from NewGapPiece.
+//
+// The message has the layout of an ordinary request for chunks (NewFetchChunks), followed by r.Members. Flag 1 marks
+// it as a probe. A probe doesn't use flag 0 (Wait) and the sixth number (MaxBytes), so they are false and 0.
 func NewProbe(g entry.GroupID, call uint64, r ProbeRequest) *Message {
 	return &Message{
 		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(false, true),
@@ -23,7 +31,8 @@ func NewProbe(g entry.GroupID, call uint64, r ProbeRequest) *Message {
 	}
 }
 
-// ProbeRequest reads a MsgFetch. It returns false if the message is no probe.
+// ProbeRequest reads the numbers that NewProbe has written. It returns false if the MsgFetch is no probe, that is,
+// if it names no queue or lacks flag 1.
 func (m *Message) ProbeRequest() (ProbeRequest, bool) {
 	var n [7]uint64
 	copy(n[:], m.numbers)
@@ -31,14 +40,16 @@ func (m *Message) ProbeRequest() (ProbeRequest, bool) {
 	return ProbeRequest{chunks.Probe{Queue: m.Queue, Oldest: int64(n[1]), At: at}, n[6]}, m.Queue != 0 && m.flag(1)
 }
 
-// NewGapPiece answers a request for chunks with a gap. Its first four numbers describe an empty run.
+// NewGapPiece answers a request for chunks with a gap. The first four numbers are where NewRunPiece describes a run,
+// so they are 0. The next three are the edge at which the gap ends, and the last is the gap's time.
 func NewGapPiece(request *Message, gap chunks.Gap) *Message {
 	m := NewPiece(request, 0, 0, nil)
 	m.numbers = []uint64{0, 0, 0, 0, gap.To.Slot, gap.To.Position, gap.To.Offset, uint64(gap.Time)}
 	return m
 }
 
-// Gap reads a MsgFetched. It returns false unless the message has a gap that ends after the given edge.
+// Gap reads the numbers that NewGapPiece has written. The message doesn't say where the gap begins, so the caller
+// passes the edge that it has asked about. Gap returns false unless the message has a gap that ends after that edge.
 func (m *Message) Gap(from chunks.Edge) (chunks.Gap, bool) {
 	var n [8]uint64
 	copy(n[:], m.numbers)

@@ -44,7 +44,8 @@ func NewSubmit(s *Submission) *Message {
 	}
 }
 
-// submission reads a MsgSubmit.
+// submission reads a MsgSubmit. The flags 0 to 2 are weak, MayLinger and MayWait. The result "weak" is true if the
+// submission's ack quorum is smaller than a majority.
 func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
 	return &raftgroup.Submission{
 		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),
@@ -81,7 +82,8 @@ func NewLimit(id queue.ChannelID, prefetch uint32) *Message {
 // Prefetch returns the prefetch limit in a MsgLimit.
 func (m *Message) Prefetch() uint32 { return uint32(m.n) }
 
-// NewUnacked claims a channel's unacked messages that came from basic.get or from several consumers.
+// NewUnacked claims a channel's unacked messages that no MsgAttach reports, such as those from basic.get or from a
+// detached consumer.
 func NewUnacked(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
 	return &Message{Kind: MsgUnacked, Channel: id, Queue: q, Ranges: ranges}
 }

@@ -22,9 +22,9 @@ type OwnershipKey struct {
 	Queue   entry.QueueID
 }
 
-// OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket.
-// Each pause starts a new epoch of Config.Pause. The argument arrived is the epoch in which the
-// delivery arrived. The argument now is the current epoch, which is later.
+// OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket. Each pause
+// starts a new epoch of Config.Pause. The argument "arrived" is the epoch in which the delivery arrived. The
+// argument "now" is the current epoch, which is later.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,6 +54,7 @@ type refusals struct {
 	messages map[OwnershipKey]*idset.Set
 }
 
+// known reports whether a leader has answered all claims of the given epoch, or of a later one.
 func (o *ownerships) known(epoch uint32) bool { return o.epoch >= epoch }
 
 // refuse records that a leader refused a channel's claim to messages in an epoch.

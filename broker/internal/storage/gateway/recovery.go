@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// A new leader doesn't know which messages the clients hold unacked. If it delivered at once, a second consumer
+// could get such a message. So the leader first waits until each broker's session has resumed, that is, has reported
+// its consumers and unacked messages. That wait is the recovery. This file decides when it ends.
+
 const (
 	// RecoveryTimeout is how long a new leader waits for a silent broker's session to resume. After
 	// that time, the leader delivers messages even though that session might still hold them unacked.
@@ -108,8 +112,8 @@ func (srv *Server) giveUpNeverReached() {
 	r.neverReached = nil
 }
 
-// alive reports whether a broker was heard from so recently that the leader still waits for that
-// broker's session.
+// alive reports whether a broker was heard from so recently that the leader still waits for that broker's session.
+// The wait ends MaxRecoveryTimeout after the recovery began, however alive the broker is.
 func (srv *Server) alive(broker string, now time.Time) bool {
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }

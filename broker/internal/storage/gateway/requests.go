@@ -25,7 +25,7 @@ func (r Requests) Count(ctx context.Context, q entry.QueueID) (QueueCounts, erro
 	return r.CountAs(ctx, q, Strict)
 }
 
-// CountAs is like Count, with the given reading.
+// CountAs is like Count, but the Reading may let the leader skip some waits, or count only the consumers of clients.
 func (r Requests) CountAs(ctx context.Context, q entry.QueueID, reading Reading) (QueueCounts, error) {
 	var counts [1]QueueCounts
 	m, err := r.leader.callAndWait(ctx, NewCountAs(q, reading))

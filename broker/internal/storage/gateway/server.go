@@ -91,8 +91,9 @@ func (srv *Server) Handle(h Handler) { srv.handler = h }
 // JoinCluster sets the Peers. Call it before the loop runs.
 func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 
-// SetGrace lets every suspended session last for the given time, even if its broker is lost. With 0, a session
-// lasts for SuspendTimeout, and ends with the loss of its broker. Call it before the loop runs.
+// SetGrace makes the Server keep every suspended session, with its unacked messages, for the given time, even if its
+// broker is lost. With 0, a session lasts for SuspendTimeout, and ends with the loss of its broker. Call it before
+// the loop runs.
 func (srv *Server) SetGrace(grace time.Duration) { srv.grace = grace }
 
 func (srv *Server) suspendTimeout() time.Duration { return cmp.Or(srv.grace, SuspendTimeout) }
@@ -114,6 +115,7 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 // the reply is lost. The callback must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
+	// This broker is elected, but still applies the entries of earlier terms. Keep the message until Lead is called.
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
 		srv.early = append(srv.early, earlyMessage{from, send, m})
 		return
@@ -224,12 +226,13 @@ func (srv *Server) suspend(s *Session) {
 	}
 }
 
-// BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry. A
-// leader that is itself partitioned can't commit, so it dismisses no session. If the lost broker is
-// reachable again after the commit, that broker keeps its messages. If the commit took longer than
-// SuspectTimeout, several lanes were broken and the lost broker may be about to reconnect. In that
-// case, the broker may still resume its session within AliveTime. After SetGrace, BrokerLost only suspends
-// the session.
+// BrokerLost suspends the session of an unreachable broker, and then dismisses the session, which requeues its
+// messages. If SetGrace has set a time, BrokerLost only suspends the session.
+//
+// Between the two steps, it commits an empty entry. A leader that is itself partitioned can't commit, so it
+// dismisses no session. If the lost broker is reachable again after the commit, that broker keeps its messages. If
+// the commit took longer than SuspectTimeout, several lanes were broken and the lost broker may be about to
+// reconnect. In that case, the broker may still resume its session within AliveTime.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)
@@ -279,6 +282,7 @@ func (srv *Server) AfterRound() {
 		}
 		s.remind()
 		expired = expired || s.expired()
+		// A contesting session claims messages that others may have received, so it waits for the other sessions.
 		undecided = undecided || s.state == contesting
 	}
 	if undecided && srv.othersResumed() {

@@ -85,8 +85,8 @@ func (s *Session) expired() bool {
 	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
 }
 
-// remind asks the Client of a suspended session to resume. A Client usually resumes unasked, when
-// it learns of the broken lane. But its MsgHello may reach the loop before the Server's own report of
+// remind asks the Client to resume, once its session has been suspended for remindAfter. A Client usually resumes
+// unasked, when it learns of the broken lane. But its MsgHello may reach the loop before the Server's own report of
 // that break. The report then suspends the new session, and the Client would wait for its results forever.
 func (s *Session) remind() {
 	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
@@ -166,6 +166,7 @@ func (s *Session) finishResume() {
 // other consumers. The acks of those consumers may still be in flight. The session's old consumers
 // wait too, because another consumer may have had exclusive use of their queue since.
 func (s *Session) isClaim(m *Message) bool {
+	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)
 	return s.state != ready && (len(s.claims) > 0 || (claims && s.server.handler.MayBeReassigned(s.id)))
 }
@@ -205,14 +206,19 @@ func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
 	s.results = s.results[:0]
 }
 
-// submit hands a submission to the loop. The report of a weak quorum has no results. So a submission for a
-// deleted queue gets none, and its Client learns of the deletion at the commit.
+// submit hands a submission to the loop.
+//
+// If the submission's ack quorum is weak (smaller than a majority), the Client gets a first report before the
+// commit. That report lacks the ops' results, so it can't say that a queue is deleted. A submission for a deleted
+// queue therefore gets no such report, and its Client learns of the deletion at the commit.
 func (s *Session) submit(m *Message) {
 	sub, weak := m.submission(s.id)
 	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
 	if weak && s.server.handler.HasQueuesOf(m) {
 		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
+	// If round trips are slow, let the replica on the Client's broker commit the entry before this leader does. The
+	// Client then confirms without waiting for the leader's result: see Client.AppliedAtMirror.
 	if s.local == nil && mayCompleteAtMirror(sub.Quorum, m.Settlements) && s.server.loop.HasDistantMirrors() {
 		s.server.peers.ShareSyncs(s.broker)
 	}

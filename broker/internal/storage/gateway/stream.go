@@ -9,9 +9,17 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file has the messages about streams.
+// This file has the messages about streams. A stream stores its messages in batches, called chunks.
+//
+// A MsgStream asks the leader to describe a stream. With flag 0, it asks for a search by time instead. In the reply,
+// the flags 0 and 1 are HasOffset and HasSequence, and flag 2 marks the result of a search.
+//
+// A MsgFetch that names a queue asks any replica for chunks. Its flag 0 is Wait, flag 1 marks a repair's probe
+// (message_gaps.go), and flag 2 is Retained. The answer is a run: consecutive chunks of one file. A run may be sent
+// in several messages, called pieces.
 
-// NewStream asks the leader for a stream's queue.StreamInfo.
+// NewStream asks the leader for a stream's queue.StreamInfo. The name selects a consumer's stored offset, or a
+// producer's sequence number.
 func NewStream(q entry.QueueID, name string) *Message {
 	return &Message{Kind: MsgStream, Queue: q, text: name}
 }
@@ -49,7 +57,7 @@ func (m *Message) streamInfo() queue.StreamInfo {
 	}
 }
 
-// NewStreamSearch returns a MsgStream that asks where the chunks begin that are not older than a time, in Unix
+// NewStreamSearch returns a MsgStream that asks for the first chunk that is not older than the given time, in Unix
 // milliseconds. Release 0.4.0 ignores the time, and answers with NewStreamReply.
 func NewStreamSearch(q entry.QueueID, since int64) *Message {
 	return &Message{Kind: MsgStream, Queue: q, n: flagBits(true), m: uint64(since)}
@@ -63,7 +71,8 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 	return &Message{Kind: MsgReply, n: flagBits(false, false, true), m: offset, seq: uint64(chunkTime)}
 }
 
-// SearchStream asks the leader for the results of queue.Machine.Search.
+// SearchStream looks for a stream's first chunk that is not older than the given time. It returns the fields Offset
+// and Time of the chunks.Query that finds this chunk: see queue.Machine.Search.
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
@@ -71,7 +80,8 @@ func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64)
 	if m.flag(2) {
 		return m.m, int64(m.seq), nil
 	}
-	// A leader of release 0.4.0 has only described the stream.
+	// A leader of release 0.4.0 has only described the stream. If all chunks are too old, start at the stream's end.
+	// Otherwise let the query search by time alone.
 	if info := m.streamInfo(); since > info.Newest {
 		return info.Next, 0, err
 	}
@@ -118,18 +128,19 @@ func (m *Message) ChunkRequest() (ChunkRequest, bool) {
 	copy(n[:], m.numbers)
 	return ChunkRequest{Index: m.m, Wait: m.flag(0), Query: chunks.Query{
 		Queue: m.Queue, Offset: n[0], Time: int64(n[1]), Hint: chunks.Place{Segment: n[2], Slot: n[3], Position: n[4]}, MaxBytes: int(min(n[5], math.MaxInt32)),
-		Retained: m.flag(2), // The flag 1 marks a probe.
+		Retained: m.flag(2),
 	}}, m.Queue != 0
 }
 
-// NewRunPiece returns the piece of an answer that carries the bytes from…to of a run.
+// NewRunPiece returns the piece of an answer that carries run.Data[from:to]. Every piece also says where the run
+// lies.
 func NewRunPiece(request *Message, run chunks.Run, from, to int) *Message {
 	m := NewPiece(request, from, len(run.Data), run.Data[from:to])
 	m.numbers = []uint64{run.Segment, run.Slot, run.Position, run.End}
 	return m
 }
 
-// Run reads any piece of a run, given the bytes of all its pieces.
+// Run rebuilds a run. m may be any of the run's pieces, and the argument holds the joined bytes of all pieces.
 func (m *Message) Run(data []byte) chunks.Run {
 	var n [4]uint64
 	copy(n[:], m.numbers)

@@ -8,8 +8,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// retentionFlag marks a MsgStream that asks for queue.Machine.RetentionUsed, and also its answer. Release
-// 0.4.0 ignores the flag, and answers with NewStreamReply.
+// A stream's retention removes its oldest messages, even if a slow reader still needs them. This file has the call
+// that tells how near that is for given offsets. The answer has a fraction for each offset: from 0 for a message
+// that is safe, to 1 for a message that is removed.
+
+// retentionFlag is the position of the bit in Message.n that marks this call, a MsgStream, and also its answer.
+// Release 0.4.0 ignores the flag, and answers with NewStreamReply.
 const retentionFlag = 6
 
 // RetentionQuestion reads a MsgStream. It returns false if the message asks something else.
@@ -17,7 +21,7 @@ func (m *Message) RetentionQuestion() (offsets []uint64, asks bool) {
 	return m.numbers, m.flag(retentionFlag)
 }
 
-// NewRetentionReply answers that question.
+// NewRetentionReply answers the call with a fraction for each offset.
 func NewRetentionReply(used []float64) *Message {
 	m := &Message{Kind: MsgReply, n: 1 << retentionFlag}
 	for _, fraction := range used {
@@ -26,7 +30,7 @@ func NewRetentionReply(used []float64) *Message {
 	return m
 }
 
-// RetentionUsed asks the leader for the result of queue.Machine.RetentionUsed.
+// RetentionUsed asks the leader for the fraction of each offset: see queue.Machine.RetentionUsed.
 //
 // Errors: queue.ErrNoQueue; errors.ErrUnsupported, if the leader's release is too old; ctx.Err().
 func (r Requests) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {

@@ -8,10 +8,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// AsksForNames reads a MsgStream.
+// A stream stores numbers under names: an offset for each named consumer, and the highest sequence number for each
+// named producer. This file has the call that lists them. It is a MsgStream with flag 1 set. Flag 0 stays false,
+// because it would ask for a search (stream.go).
+
+// AsksForNames reports whether a MsgStream asks for the list of names.
 func (m *Message) AsksForNames() bool { return m.flag(1) }
 
-// NewNamesReply is like NewStreamReply, and adds the result of queue.Machine.StreamNames.
+// NewNamesReply describes a stream as NewStreamReply does, and adds the list of names. It encodes the list as a
+// chunks.Part that holds nothing else.
 func NewNamesReply(info queue.StreamInfo, names []chunks.Named) *Message {
 	m := NewStreamReply(info)
 	m.text = string((&chunks.Part{Names: names}).Append(nil))

@@ -51,9 +51,12 @@ func (l *submissionList) trim() {
 	}
 }
 
-// takeTimedOut returns the submissions that have waited for at least the timeout. Nothing times out
-// while results keep arriving, since the leader is only slow in that case. Acks never time out: a
-// submission with acks stays pending until it is applied, even if its publishes are nacked.
+// takeTimedOut returns the submissions that have waited for at least the timeout. Nothing times out while results
+// keep arriving, since the leader is only slow in that case.
+//
+// A submission with NoTimeout, such as one with acks, stays in the list until it is applied. If it also has
+// publishes that await a confirm (WantsConfirm), it is returned all the same, so that the caller nacks them. It is
+// then marked as finished, so that its callback runs only once.
 func (l *submissionList) takeTimedOut(now time.Time, timeout time.Duration) (timedOut []*Submission) {
 	if timeout <= 0 {
 		return nil

@@ -6,18 +6,22 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// The consumers of a stream that share a name can take turns, so that only one of them reads: the single active
+// consumer. The leader chooses that consumer (queuegroup/turns.go). This file has the Client's side, which starts
+// and stops the consumer as the leader says.
+
 const (
 	// ReaderGrace is how long a broker keeps a stream's readers after it has lost the group's majority.
 	ReaderGrace = 2 * time.Second
-	// TurnLease keeps two consumers from reading at once. A broker that the leader has lost may still deliver to an
-	// active consumer, so the leader starts no other for this time. The lost broker notices within a second, or
-	// three if it is busy. It then stops the deliveries, and tells its client after ReaderGrace. Stored offsets
-	// don't depend on the lease: Turn.Epoch fences them.
+	// TurnLease keeps two consumers from reading at once. A partitioned broker may still deliver to an active
+	// consumer. So after the leader has lost that broker, it starts no other consumer for this time. The broker
+	// notices the partition within a second, or three if it is busy. It then stops the deliveries, and tells its
+	// client after ReaderGrace. Stored offsets don't depend on the lease: the stream ignores an offset with an
+	// outdated Turn.Epoch.
 	TurnLease = ReaderGrace + 2*time.Second
 )
 
-// Turn describes a stream's consumer that takes turns with all others of its name, so that only one of them
-// reads. The leader chooses that one, and the log numbers its turn: see queuegroup/turns.go.
+// Turn is the state of a consumer that takes turns with all other consumers of its stream and name.
 type Turn struct {
 	Name string
 	// Partition is the stream's place in its super stream, from 1; 0 for none.
@@ -29,8 +33,8 @@ type Turn struct {
 	Epoch uint64
 }
 
-// NewTurn tells the leader the state of an attached consumer. From the leader, it says with Turn.Active
-// that the consumer must start or stop. It has no answer.
+// NewTurn returns a MsgTurn, which travels in both directions and has no answer. A Client sends it to report the
+// state of an attached consumer. The leader sends it to start the consumer (Turn.Active is true) or to stop it.
 func NewTurn(id queue.ConsumerID, t Turn) *Message {
 	m := &Message{Kind: MsgTurn, Consumer: queue.Consumer{ID: id}, text: t.Name, m: t.Partition, seq: t.Joined, n: flagBits(t.Active)}
 	if t.Epoch > 0 {
@@ -53,8 +57,8 @@ type turn struct {
 	changed func(active bool, epoch uint64)
 }
 
-// TakeTurns lets an attached consumer take turns. The callback says alternately that it must start and
-// stop. It runs under the Client's lock. No other consumer starts until the stopped one calls EndTurn.
+// TakeTurns lets an attached consumer take turns. The callback says alternately that the consumer must start and
+// stop. The callback runs under the Client's lock. No other consumer starts until the stopped one calls EndTurn.
 func (c *Client) TakeTurns(id queue.ConsumerID, t Turn, changed func(active bool, epoch uint64)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,6 +86,7 @@ func (c *Client) turnChanged(m *Message) {
 	if f == nil || f.turn == nil || f.turn.ending || f.turn.Active == start {
 		return
 	}
+	// A consumer that must stop stays active until it calls EndTurn.
 	f.turn.Active, f.turn.ending = true, !start
 	if start {
 		f.turn.Epoch = m.Turn().Epoch
