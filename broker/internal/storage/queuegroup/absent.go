@@ -12,9 +12,12 @@ import (
 )
 
 // A leader gives up an unreachable broker within seconds, so that other consumers get its unacked messages. But a
-// paused or partitioned broker may still have consumers, and they return with it. The log doesn't say which queues
-// they consume from. So the leader assumes for a while that they use all its queues, which also holds
-// after a change of leader, and for a queue that arrives from another group.
+// paused or partitioned broker may still have consumers, and they return with it. Their queues must not be deleted
+// as unused meanwhile. So for a while, called the grace, the leader assumes that those consumers still exist.
+//
+// The log doesn't say which queues they consume from. So during the grace, x-expires treats every queue as used.
+// Auto-delete and deletions with if-unused spare only the queues in absence.missed. A new leader that lacks a
+// broker's report puts all its queues there.
 
 // absenceGrace is how long the leader counts on the consumers of an absent broker. RabbitMQ
 // keeps the consumers of a silent node for up to 75 s.
@@ -31,7 +34,8 @@ type absence struct {
 	returnedAt time.Time // when the last broker returned, but at most the end of its grace
 	// missed holds the queues that may have a consumer at an absent broker.
 	missed map[entry.QueueID]bool
-	// orphans are the queues in memory that would have no consumer left, if no broker were absent.
+	// orphans are the in-memory queues that have lost their last known consumer, but may have one at an absent
+	// broker.
 	orphans []entry.QueueID
 }
 
@@ -54,7 +58,8 @@ func (a *absence) miss(q entry.QueueID) {
 // beginGrace is called when the leader takes over, and when it gives a broker up.
 func (a *absence) beginGrace() { a.graceEnd = a.replica.Loop.Now().Add(absenceGrace) }
 
-// noteReturn gives the clients of a returning broker the whole x-expires of their queues to reconnect.
+// noteReturn is called when a broker has resumed its session. Within the grace, that counts as a use of all queues,
+// so the broker's clients have the whole x-expires of their queues to reconnect.
 func (a *absence) noteReturn() { a.returnedAt = a.limit(a.replica.Loop.Now()) }
 
 // missesBroker reports whether a broker may have consumers that this leader doesn't know. It takes O(brokers) time.
@@ -67,7 +72,7 @@ func (a *absence) awaitsBroker() bool {
 	return a.replica.Loop.Now().Before(a.graceEnd) && a.missesBroker()
 }
 
-// assumedUse returns the last time at which the leader has counted on the consumers of an absent broker.
+// assumedUse returns the last time at which an absent broker's consumers are assumed to have used every queue.
 func (a *absence) assumedUse(now time.Time) time.Time {
 	if a.missesBroker() {
 		return a.limit(now)
@@ -75,8 +80,9 @@ func (a *absence) assumedUse(now time.Time) time.Time {
 	return a.returnedAt
 }
 
-// missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker.
-// Meanwhile no other consumer is the queue's last one, not even one that has come after the failure.
+// missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker. While it
+// does, the end of another consumer doesn't trigger auto-delete, even if that consumer attached after the broker was
+// lost.
 func (a *absence) missesConsumer(q entry.QueueID) bool { return a.missed[q] && a.awaitsBroker() }
 
 // leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one has ended.
@@ -84,13 +90,14 @@ func (a *absence) leavesOrphan(q entry.QueueID) bool {
 	return a.replica.InMemory && a.missesConsumer(q)
 }
 
-// addOrphan postpones the end of such a queue until endOrphans.
+// addOrphan records a queue for which leavesOrphan is true. endOrphans decides later whether the queue is deleted.
 func (a *absence) addOrphan(q entry.QueueID) { a.orphans = append(a.orphans, q) }
 
 // nextCheck returns when endOrphans must run, if there are orphans.
 func (a *absence) nextCheck() (at time.Time, any bool) { return a.graceEnd, len(a.orphans) > 0 }
 
-// endOrphans reports the queues whose consumers have not returned. Those that are auto-delete then end.
+// endOrphans acts once all brokers are back or the grace is over. It passes each orphan that still has no consumer
+// to Metadata.LastConsumerGone, which deletes the queue if it is auto-delete.
 func (a *absence) endOrphans() {
 	if len(a.missed) == 0 || a.awaitsBroker() {
 		return

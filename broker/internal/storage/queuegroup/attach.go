@@ -47,9 +47,11 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	a.consumers.add(c)
 	a.autoDelete.noteConsumer(c)
 	a.replica.Dispatcher.Reattach(c.ID, uint32(inFlight))
+	// A session that is still resuming gets no deliveries until FinishResume.
 	if !s.gateway.Ready() {
 		a.replica.Dispatcher.Suspend(c.Channel)
 	}
+	// Messages that are being requeued must reach the consumer before later messages do.
 	if a.requeues.isPending(c.Queue) {
 		a.requeues.pauseUntilApplied(c.ID)
 	}
@@ -66,6 +68,8 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 // attachOrResume attaches a consumer that a gateway reports. If the leader still has that consumer
 // from before the gateway resumed, attachOrResume reuses the existing record.
 func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) error {
+	// r is the gateway's report about the channel. It is nil unless the leader knew the channel before the session
+	// began to resume.
 	c, r := a.consumers.byID[m.Consumer.ID], s.resuming[m.Consumer.Channel]
 	if r == nil {
 		return a.attach(s, m.Consumer, m.Uncredited(), m.Ranges, idset.Set{})
@@ -99,9 +103,9 @@ func (a *attachments) restoreUnacked(
 	if len(held) == 0 {
 		return nil
 	}
-	// A session that may have been dropped gets no message back from two kinds of queues. A relocating
-	// queue may already have copied the messages to its new group. And if another consumer has become
-	// the single active one, only that consumer may get messages.
+	// If a leader may have dismissed the session, the session gets no message back from two kinds of queues. A
+	// relocating queue may already have copied the messages to its new group. And if another consumer has become the
+	// single active one, only that consumer may get messages.
 	taken := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
 	refused = held
 	if !taken || !a.sessions.MayBeReassigned(s.gateway.ID()) {
@@ -133,6 +137,7 @@ func (a *attachments) restoreUnacked(
 func (a *attachments) credit(m *gateway.Message) {
 	a.replica.Dispatcher.Credit(m.Consumer.ID, uint32(m.Credit()))
 	c := a.consumers.byID[m.Consumer.ID]
+	// A stream's consumer reads from its own broker, so the leader learns of its deliveries and acks only here.
 	if c != nil && c.ofStream {
 		c.traffic.Delivered += uint64(m.Credit())
 		c.traffic.Acked += m.StreamAcks()
@@ -150,6 +155,7 @@ func (a *attachments) detach(id queue.ConsumerID, how parting, done func()) {
 	c := a.consumers.byID[id]
 	if c == nil || c.detached {
 		if c != nil {
+			// A relocation may have detached ("expelled") the consumer, and kept its record for this request.
 			c.expelled = false
 			a.consumers.forget(c)
 		}

@@ -7,6 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// This file serves MsgAttach and MsgDetach. A MsgAttach with a call number (m.Call != 0) brings a new consumer,
+// whose client waits for the reply. One without a call number comes from a resuming session, and reattaches an
+// existing consumer.
+
 // serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
 // until the leader knows the earlier ones, because one of them may have exclusive use of the queue. It also
 // waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
@@ -15,8 +19,9 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	a.sessions.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && a.relocations.isArriving(m.Consumer.Queue) {
-		// The queue is being relocated to this group. Another consumer may have had exclusive use of the
-		// queue before the relocation, and that consumer may be about to attach here.
+		// A new exclusive consumer has no rank from the queue's former group (Precedence is 0), and the queue is
+		// still being relocated to this group. So it waits. Another consumer may have had exclusive use of the queue
+		// before the relocation, and that consumer may be about to attach here.
 		a.relocations.afterArrival(m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
 				a.tryAttach(s, m, reply)
@@ -60,7 +65,8 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 		// consumer now. If the deletion is only proposed, confirm leadership first: another leader
 		// may keep the queue.
 		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && a.sessions.trustsReportOf(from) {
-			// The earlier leader has cancelled it at its client's request, and has admitted a successor.
+			// The earlier leader has cancelled this consumer at its client's request, and has then admitted a
+			// consumer that excludes it. The channel still keeps the cancelled consumer's unacked messages.
 			a.restoreUnacked(s, 0, m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 		}
 		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
@@ -74,6 +80,7 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 
 // serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.
 func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
+	// Propose any lingering acks now.
 	a.replica.Loop.Flush()
 	switch follows, allClients := m.Detach(); {
 	case allClients:
@@ -83,12 +90,15 @@ func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, don
 		a.replica.Dispatcher.Pause(m.Consumer.ID)
 		a.recorder.CountConsumerTimeout(m.Consumer.Queue)
 		done()
-	case a.consumers.byID[m.Consumer.ID] == nil && a.sessions.hasNewcomers(): // It must not overtake its own attach.
+	case a.consumers.byID[m.Consumer.ID] == nil && a.sessions.hasNewcomers():
+		// The consumer's MsgAttach may still wait for the gateways' reports, and the detach must not overtake it.
 		a.sessions.afterReports(from.IfServed(func() { a.serveDetach(from, m, done) }))
 	default:
 		if c := a.consumers.byID[m.Consumer.ID]; c != nil && follows {
 			a.relocations.noteDeparture(c.Queue)
 		}
+		// A consumer that follows its queue to another group was not ended by its client, which matters for
+		// auto-delete.
 		a.detach(m.Consumer.ID, parting(follows), done)
 	}
 }

@@ -13,14 +13,16 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A stored auto-delete queue ends at once if the leader sees its last consumer leave. If the queue loses that consumer
-// in any other way, it waits for a new one. That covers all that a leader can't know: a consumer that ended during an
-// election, a broken link, a restart of all brokers or a relocation. The log only says that the queue has had a consumer,
-// so each new leader starts the wait again.
+// This file deletes the stored auto-delete queues, which are those on disk. If the leader sees a client end such a
+// queue's last consumer, it deletes the queue at once. If the queue loses that consumer in any other way, the client
+// may come back, so the queue waits for a new consumer. That covers each case in which the leader can't know why the
+// consumer ended: an election, a broken lane, a restart of all brokers or a relocation. The log only says that the
+// queue has had a consumer, so each new leader starts the wait again.
 //
-// The leader proposes the deletion itself. So a leader that was paused can't delete a queue that waits at its successor.
+// The leader proposes the deletion itself, instead of sending a request that could reach a later leader. So a leader
+// that was paused and replaced can't delete a queue for which the new leader still awaits a consumer.
 //
-// Metadata.LastConsumerGone deletes the auto-delete queues in memory.
+// Metadata.LastConsumerGone deletes the in-memory auto-delete queues. For them, queue.Settings.AutoDelete is false.
 
 const (
 	// consumerWait is how long a queue waits for a new consumer.
@@ -29,7 +31,8 @@ const (
 	// pause or a network partition. A paused broker reports its consumers before it notices that their clients have given up.
 	// A new leader can't tell which broker has just returned, so it grants that time to all reported consumers.
 	returnGrace = 10 * time.Second
-	// leaveTimeout is how long the last consumer waits for its queue's end. Dead letters and relocations delay that end.
+	// leaveTimeout is how long the reply to the last consumer's cancel or close waits for the queue's deletion. Dead
+	// letters and relocations can delay that deletion.
 	leaveTimeout = time.Second
 )
 
@@ -58,8 +61,9 @@ type autoDelete struct {
 	unconsumed queueTimers // the timers of stored auto-delete queues without consumers
 }
 
-// noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a
-// resuming gateway reports, whether the leader has kept that consumer or not.
+// noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a resuming
+// gateway reports, whether the leader has kept that consumer or not. It ignores a carrier, the consumer that takes a
+// relocated queue's messages to their new group.
 func (a *autoDelete) noteConsumer(c *consumer) {
 	info, _ := a.replica.State.Queue(c.Queue)
 	if !info.Settings.AutoDelete || c.isCarrier() {
@@ -84,8 +88,9 @@ func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
 	return how == byClient && !c.OfLink && !c.isCarrier() && a.replica.Time() >= c.graceEnd
 }
 
-// expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be connected
-// to a paused or partitioned broker. None of the present consumers then counts as the last. It takes O(consumers) time.
+// expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be
+// connected to a paused or partitioned broker. For the time consumerWait, hasLeft is then false for the remaining
+// consumers of those queues, so their end deletes no queue at once. It takes O(consumers) time.
 func (a *autoDelete) expectReturn(chosen func(entry.QueueID) bool) {
 	end := a.replica.Time() + int64(consumerWait)
 	for _, c := range a.consumers.byID {
@@ -99,7 +104,7 @@ func (a *autoDelete) expectReturn(chosen func(entry.QueueID) bool) {
 func (a *autoDelete) awaitConsumer(info *queue.Info) {
 	if info.Settings.HadConsumer && a.replica.Dispatcher.Consumers(info.ID) == 0 && a.unconsumed.queues[info.ID] == nil {
 		a.unconsumed.watch(info.ID, consumerWait)
-		a.absence.miss(info.ID) // Neither a new leader nor a new group knows where that consumer was.
+		a.absence.miss(info.ID) // Neither a new leader nor a new group knows which broker had the former consumer.
 	}
 }
 
@@ -177,6 +182,7 @@ func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
 	switch {
 	case !there || a.replica.Dispatcher.Consumers(c.Queue) > 0 || a.replica.Loop.Err() != nil:
 		done()
+	// This case and the next include the in-memory auto-delete queues, which only the topology can recognize.
 	case !info.Settings.AutoDelete && a.absence.leavesOrphan(c.Queue):
 		a.absence.addOrphan(c.Queue)
 		done()

@@ -17,7 +17,7 @@ type closingChannel struct {
 	id   queue.ChannelID
 	how  parting
 	done func()
-	gone []*consumer // set by removeChannels
+	gone []*consumer // the consumers that end with the channel; set by removeChannels
 }
 
 // closings owns the channels that are about to close.
@@ -58,6 +58,7 @@ func (cl *closings) removeChannels() (closed []closingChannel, requeued []abando
 	requeued = cl.requeues.takeBack(ids, cl.replica.Dispatcher.CloseChannels)
 	for i, id := range ids {
 		for _, c := range cl.consumers.removeChannel(id) {
+			// No-ack deliveries that were never written to the client's socket are requeued too.
 			if unwritten := c.unwritten.Ranges(); len(unwritten) > 0 {
 				cl.replica.Dispatcher.RequeueUndelivered(c.Queue, unwritten)
 				requeued = append(requeued, abandoned{Change: queue.Change{Queue: c.Queue, Ranges: unwritten}})
@@ -71,8 +72,9 @@ func (cl *closings) removeChannels() (closed []closingChannel, requeued []abando
 	return closed, requeued
 }
 
-// channelsGone calls consumerGone once for each queue that lost consumers, and calls each channel's
-// callback. If a channel had a queue's last consumer, its callback waits for consumerGone.
+// channelsGone calls autoDelete.consumerGone once for each queue that lost consumers, and calls each channel's
+// callback. consumerGone may delete an auto-delete queue, so the callback of the channel that had the queue's last
+// consumer waits for it.
 func (cl *closings) channelsGone(closed []closingChannel) {
 	last := make(map[entry.QueueID]*consumer)
 	for _, ch := range closed {

@@ -11,6 +11,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// The bodies of messages stay in the log entries that brought them. An entry is "released" when its last message has
+// left its queue, and its space can then be freed. But three readers may still need such an entry: a backup (a
+// capture), the tracer while it examines discarded messages, and a standby that may fall back to an earlier state.
+// This file frees an entry only when none of them does.
+
 // compaction owns the log entries that no message needs any more, and decides when their space is freed.
 type compaction struct {
 	replica       *replica.Replica
@@ -37,7 +42,8 @@ func (c *compaction) installed() {
 	c.dropUnusedEntries()
 }
 
-// freeSpace ends each round. It gives back what the applied entries have left unused.
+// freeSpace runs at the end of each round. It frees the memory and the entries of removed messages, and lets the
+// checkpointer write a checkpoint if one is due.
 func (c *compaction) freeSpace() {
 	isFreeing := c.replica.State.IsFreeing()
 	if isFreeing {
@@ -56,7 +62,7 @@ func (c *compaction) freeSpace() {
 }
 
 const (
-	// heapPerWeight converts queue.Machine.Weight to bytes in memory.
+	// heapPerWeight converts queue.Machine.Weight, the estimated size of a checkpoint, to bytes in memory.
 	heapPerWeight    = 3
 	minReportedBytes = 4 << 20
 )
@@ -85,6 +91,7 @@ func (c *compaction) reportFreed() {
 // thinEntries begins a pass of package thinning if one is due. A pass drops the bodies of messages that have left
 // their queues. Backups, traces and a standby may still read those bodies, so the pass waits for them.
 func (c *compaction) thinEntries() {
+	// On disk, only the entries up to the newest checkpoint are thinned, because no restart applies those again.
 	floor := uint64(math.MaxUint64)
 	if c.checkpoints != nil {
 		floor = c.checkpoints.Floor()
@@ -106,6 +113,7 @@ func (c *compaction) dropUnusedEntries() {
 	}
 }
 
+// keepsFormerState reports whether this broker is a standby that still needs the bodies of an earlier state.
 func (c *compaction) keepsFormerState() bool {
 	return c.hasSavedState != nil && c.hasSavedState()
 }
@@ -119,8 +127,9 @@ func (c *compaction) releaseBodies() {
 	}
 }
 
-// examineWaiting starts the tracer if it has work. The entries that are released so far are dropped as soon as that
-// run ends, because no later step can refer to them. Otherwise a steady flow of steps would keep them forever.
+// examineWaiting starts a run of the tracer if messages wait for it. The entries that are released so far are
+// dropped as soon as that run ends, because no later run can need them. If they waited until the tracer is idle, a
+// steady flow of traced messages would keep them forever.
 func (c *compaction) examineWaiting() {
 	if !c.tracer.mayStart() {
 		return

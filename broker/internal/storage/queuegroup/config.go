@@ -27,9 +27,10 @@ type Config struct {
 	Server *gateway.Server
 	State  *queue.Machine
 	Bodies replica.Bodies
-	// OnFreed may be nil: see broker.Config.
+	// OnFreed gets an estimate of the memory that the group has just stopped using. It may be nil.
 	OnFreed func(bytes uint64)
-	// Thinner may be nil. Entries then stay whole.
+	// Thinner frees the bodies of consumed messages that share an entry with waiting messages. If it is nil, entries
+	// stay whole.
 	Thinner *thinning.Thinner
 	// Node is the group's raft member, and Checkpoints writes its checkpoints. Both are nil
 	// for an in-memory group.
@@ -41,27 +42,31 @@ type Config struct {
 	Cluster     Cluster
 	Metadata    Metadata
 	DeadLetters deaths.Worker
-	Room        *room.Gate // may be nil
+	Room        *room.Gate // tells whether dead letters wait for memory or disk space; may be nil
 	Counters    *counting.Counters
 	// MayHaveClients returns the brokers that may have clients, whether they are reachable or not.
 	MayHaveClients func() []string
 	// Clock is the wall clock. The group uses it to work out how much older its messages became while
 	// no broker was running, and to date the chunks of streams. Default: the loop's clock.
 	Clock func() time.Time
-	// MaxPending returns the argument for queue.Dispatcher.LimitPending. If it is nil, there is no limit.
+	// MaxPending returns how many bytes the group may use for messages that wait for a retry, and for the keys of
+	// queues that are ordered by key. If it is nil, there is no limit.
 	MaxPending func() int64
 	// IsEnding reports whether the broker has failed, or has ended its work. The loop may run a little longer. It may be nil.
 	IsEnding func() bool
-	// Tap may be nil. Otherwise the group needs IsEnding, and Spawn, which is base.Runtime.Spawn.
+	// Tap holds the broker's active message traces, and may be nil. If it is set, IsEnding and Spawn must be set
+	// too. Spawn starts a goroutine: see base.Runtime.Spawn.
 	Tap   *traces.Tap
 	Spawn func(func()) bool
 	// Gateway is this broker's gateway to the group. It is nil for an in-memory group.
 	Gateway *gateway.Client
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
-	// OnLost runs on the loop, and must not block: see Deletions.ReportLost. It may be nil.
+	// OnLost gets the queues that end while a client still uses them. It runs on the loop, and must not block: see
+	// Deletions.ReportLost. It may be nil.
 	OnLost func([]*topology.Queue)
-	// Inherited is the last index that a lost site has written, or 0: see queue.Dispatcher.Inherit.
+	// Inherited is 0 unless this site has taken over from a lost one. It is then the last index that the lost site
+	// wrote. The messages up to that index are marked as redelivered: see queue.Dispatcher.Inherit.
 	Inherited uint64
 	// KeepsFormerState reports whether a standby may fall back to an earlier state, and so needs its bodies. It may be nil.
 	KeepsFormerState func() bool
@@ -73,7 +78,7 @@ type Cluster interface {
 	Alone() bool
 	// Votes reports whether a broker has a complete replica of the group.
 	Votes(g entry.GroupID, broker string) bool
-	// Room reports whether the link to a broker has room for the given number of additional bytes.
+	// Room reports whether the lane to a broker has room for the given number of additional bytes.
 	Room(broker string, size int) bool
 	// LeaderPosition returns the last entry that the leader is known to have, or zero.
 	LeaderPosition(entry.GroupID) entry.Position

@@ -49,11 +49,13 @@ type consumer struct {
 	// is kept while some of its messages are not yet written to the socket. The record of an expelled
 	// consumer is also kept until the client's connection detaches the consumer.
 	detached, expelled bool
-	ofStream           bool          // its own broker delivers: see streams.go
-	turn               *gateway.Turn // nil unless the consumer takes turns
-	// granted is the epoch of its applied op BeginTurn, until the consumer is told.
+	ofStream           bool          // it reads a stream, so its own broker delivers: see streams.go
+	turn               *gateway.Turn // nil unless it competes to be a stream's single active consumer
+	// granted is the number of a turn that the log has begun for this consumer. It is 0 again once the consumer is
+	// told to start: see turns.go.
 	granted uint64
-	// graceEnd is the end of the consumer's returnGrace on the group's clock, or 0.
+	// graceEnd is a time on the group's clock, or 0. If the consumer ends before that time, its auto-delete queue
+	// waits for a new consumer instead of being deleted: see auto_delete.go.
 	graceEnd int64
 }
 
@@ -65,7 +67,7 @@ type consumers struct {
 	ofLinks   map[queue.ChannelID]bool // the open channels that belong to links
 	// needDurable holds the open channels that must get only durable messages: see early.go.
 	needDurable map[queue.ChannelID]struct{}
-	teams       teams
+	teams       teams // the consumers of streams that take turns
 }
 
 func newConsumers() *consumers {
@@ -125,7 +127,8 @@ func (s *consumers) forget(c *consumer) {
 	}
 }
 
-// isActiveClient reports whether a client still counts on the consumer. An expelled one has yet to follow its queue.
+// isActiveClient reports whether a client still counts on the consumer. That includes an expelled consumer, which
+// will attach to its queue's new group. It excludes a carrier, the consumer with which a relocation reads the queue.
 func (c *consumer) isActiveClient() bool {
 	return !c.isCarrier() && (!c.detached || c.expelled)
 }

@@ -29,8 +29,10 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Delayed, c.GetsDeadLetters = info.Delayed, info.GetsDeadLetters
 	c.Bytes += info.DelayedBytes
 	use := cs.replica.State.MemoryUse(cs.replica.Dispatcher, q)
+	// This is the memory for deduplication (Keys), for delayed retry (Pauses) and for order by key (Lines).
 	c.ExtraMemory = uint64(use.Keys + use.Pauses + use.Lines)
 	c.DeduplicationKeys = cs.replica.State.KnownKeys(q)
+	// A stream's retained messages count as ready. For any other queue, these figures are 0.
 	stream, _ := cs.replica.State.Stream(q, "")
 	c.Ready += stream.Next - stream.First
 	c.Bytes += stream.Bytes
@@ -46,6 +48,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	}
 	c.Ready = cs.replica.Dispatcher.Ready(q) + stream.Next - stream.First
 	c.Unacked = cs.replica.Dispatcher.Unacked(q)
+	// An "expelled" consumer was detached by a relocation, and has yet to follow the queue. It still counts.
 	c.Consumers = cs.replica.Dispatcher.Consumers(q) + cs.relocations.expelled(q)
 	c.HeldKeys, c.WaitsFor = cs.replica.Dispatcher.HeldKeys(q), cs.deaths.Lacks(q)
 	c.QueueTraffic = cs.recorder.Traffic(q)
@@ -59,8 +62,8 @@ func (cs *Counts) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
 	return c
 }
 
-// ReadyByPriority returns the result of queue.Dispatcher.ReadyByPriority, or nil on a mirror. Call it
-// on the loop's goroutine.
+// ReadyByPriority returns the number of ready messages for each priority. It returns nil on a mirror, and for a
+// queue with only one priority. Call it on the loop's goroutine.
 func (cs *Counts) ReadyByPriority(q entry.QueueID) map[uint8]uint64 {
 	if cs.replica.Dispatcher == nil {
 		return nil

@@ -12,7 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// dueBehind is the lateness from which a group makes messages ready as fast as it can commit entries.
+// A delayed message becomes ready through an op in the log, which the leader proposes when the message is due.
+
+// dueBehind is how overdue a message must be for the group to count as behind. The op that makes the message ready
+// is then proposed without waiting as acks do: see proposeDue.
 const dueBehind = 15 * time.Millisecond
 
 // prepareAfter postpones the work of prepareEntries, so that a broker that starts serves its clients first.
@@ -28,8 +31,8 @@ type Delays struct {
 	waiting   []func()    // see afterDue
 }
 
-// InUse reports whether the group has had a delayed message. Its messages may then be read in
-// any order. Safe from any goroutine.
+// InUse reports whether the group has had a delayed message. If so, consumers may read the group's bodies in another
+// order than that of the log. Safe from any goroutine.
 func (d *Delays) InUse() bool { return d.inUse.Load() }
 
 // afterRound runs at the leader and at the mirrors.
@@ -91,6 +94,7 @@ func (d *Delays) proposeDue() {
 	})
 }
 
+// dueApplied runs when the ops of proposeDue or End are applied. It continues the functions that wait in afterDue.
 func (d *Delays) dueApplied() {
 	waiting := d.waiting
 	d.proposed, d.waiting = false, nil
@@ -109,8 +113,9 @@ func (d *Delays) afterDue(f func()) {
 	f()
 }
 
-// End proposes the op of queue.AppendEndDelays, and returns its result. After an error, the op may
-// still be applied. Safe from any goroutine.
+// End ends the delay of the given messages ahead of time. It removes them if the flag "cancel" is set, and otherwise
+// makes them ready. It returns the result of that op: see queue.AppendEndDelays. After an error, the op may still be
+// applied. Safe from any goroutine.
 func (d *Delays) End(ctx context.Context, q entry.QueueID, cancel bool, ids []entry.Range) (queue.OpResult, error) {
 	done := make(chan raftgroup.Outcome, 1)
 	propose := func() {

@@ -18,7 +18,7 @@ import (
 //   - Consumers exist only in the leader's memory, so the log can't order them. Instead, new
 //     consumers wait for the deletion's result.
 //
-// A leader that can't know refuses:
+// In two cases the leader can't know whether the condition holds, so it refuses the deletion:
 //
 //   - A paused or partitioned broker may still have a consumer: see absent.go.
 //   - A sealed queue may have consumers and messages in another group. The client's broker then asks
@@ -57,6 +57,7 @@ func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply
 				reply(gateway.NewReply(gateway.ErrInUse))
 			case !deadLettered && d.deaths.HasJobs(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
+			// Dead letters that their target refuses may stay in this queue, so the queue doesn't count as empty.
 			case ifEmpty && d.deaths.MayKeep(m.Queue):
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
 			default:
@@ -66,6 +67,8 @@ func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply
 	})
 }
 
+// proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
+// removed. The op's own result, N, counts the unacked messages too.
 func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
 	ready, unacked := d.replica.Dispatcher.Ready(q), d.replica.Dispatcher.Unacked(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
@@ -87,6 +90,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
 	}
+	// The key alone marks the deletion as pending. No callback waits yet.
 	d.pending[q] = nil
 	s.OnApplied = append(s.OnApplied, func() {
 		waiting := d.pending[q]

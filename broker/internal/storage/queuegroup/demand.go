@@ -9,6 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A queue has demand if it has no ready message, although one of its consumers could take one. A federation link
+// fetches messages for the queue only then. The link sends a gateway.MsgDemand with the demand that it last saw, and
+// the leader answers when the demand differs.
+
 // demandPatience is how long a gateway.MsgDemand waits before it is answered even without a change.
 // The leader doesn't learn when a caller gives up, so such calls would pile up otherwise. No timer
 // wakes an idle group when this time has passed.

@@ -40,6 +40,7 @@ func (ds *deliveries) dispatch() {
 // notice precedes any delivery. To keep the queue's order, the consumer waits until its
 // predecessor's messages are requeued.
 func (ds *deliveries) activate(id queue.ConsumerID) {
+	// The group's own ops may hold that requeue. Submit them first, so that the pause covers them.
 	if len(ds.replica.OwnOps) > 0 {
 		ds.replica.ProposeOwn()
 	}
@@ -92,9 +93,11 @@ func (ds *deliveries) send(to *gateway.Session, deliveries []queue.Delivery) {
 	to.Deliver(deliveries, ds.inlineBodies(to, deliveries))
 }
 
-// removeDeadNow does the work of RemoveDead before the round ends, so that every message that has died
-// has a job. Waiting consumers go first, as at the end of a round. Their deliveries are sent at once. If
-// the deliveries stayed buffered and a gateway resumed later in this round, that gateway would miss
+// removeDeadNow removes the expired and surplus messages now, instead of at the end of the round. Afterwards, the
+// deaths.Tracker knows every message that must be dead-lettered.
+//
+// As at the end of a round, waiting consumers first get the messages that they can take. Their deliveries are sent
+// at once. If the deliveries stayed buffered and a gateway resumed later in this round, that gateway would miss
 // them, and no other consumer would get them.
 func (ds *deliveries) removeDeadNow() {
 	if ds.replica.Dispatcher == nil || ds.replica.Loop.Err() != nil || ds.server.Recovering() {
@@ -114,7 +117,7 @@ const maxInlineToCopy = 16 << 10
 
 // inlineBodies returns the bodies to send along with deliveries. It returns them only if the
 // receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
-// are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
+// are in memory, up to gateway.MaxInlineBytes, and only if the lane has room. The receiver fetches
 // the rest, or reads them from its replica.
 func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
 	if ds.cluster == nil || (ds.cluster.Votes(ds.replica.ID, to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {

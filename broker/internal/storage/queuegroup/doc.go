@@ -19,9 +19,12 @@
 //
 // # Parts
 //
-// Each job has a type of its own. The Group calls these parts for each entry and each round (state_machine.go),
-// and for each request (requests.go). No part knows the Group. Each holds the replica.Replica and the parts that
-// it calls: new.go shows which.
+// Each job has a type of its own, called a part. A round is one pass of the loop, and ends with Group.AfterRound.
+// The Group calls the parts for each entry and each round (state_machine.go), and for each request (requests.go). No
+// part knows the Group. Each holds the replica.Replica and the parts that it calls: new.go shows which. A part's
+// method "lead" runs when this broker becomes the leader, "follow" when it stops leading, and "applied" after an
+// entry. A part proposes an op by submitting it to the loop, or by appending it to Replica.OwnOps, the "group's own
+// ops", which go into the next entry.
 //
 //	a consumer is attached or detached                       attachments   attach.go, attach_requests.go
 //	a consumer is given the next message                     deliveries    dispatch.go, reclaim.go
@@ -29,7 +32,7 @@
 //	a delivery is acked or nacked                            settlements   settle.go
 //	a message returns to its queue                           requeues      requeue.go
 //	a channel is closed                                      closings      close_channel.go
-//	a gateway resumes its session after a broken link        resumptions   resume.go
+//	a gateway resumes its session after a broken lane        resumptions   resume.go
 //	a new leader finds out which sessions existed before     sessionLog    session_log.go
 //	an unreachable broker may still have consumers           absence       absent.go
 //	a client asks for a queue's length                       questions     questions.go

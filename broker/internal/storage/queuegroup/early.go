@@ -6,13 +6,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A power failure may lose an early entry (see raftgroup.Loop.AllowEarly) after its messages were
-// delivered. Other messages then get the same ids. Four rules make that harmless:
+// An early entry is an entry that is applied before its fsync (see raftgroup.Loop.AllowEarly). A power failure may
+// lose such an entry after its messages were delivered. Other messages then get the same ids. Four rules make that
+// harmless:
 //
-//   - Only a standalone broker has early entries, so every gateway ends with the power. Another broker
-//     gets a delivery or a copy only after an entry that has waited for the disk: the op AddRecipient, or
-//     a change of the group's members.
-//   - The group's own ops wait for the disk. They include the high-water marks and the recipients, so a
+//   - Only a standalone broker has early entries, so the power failure also ends every gateway that
+//     knows the lost ids. A broker that joins later gets a delivery or a replica only after an entry that has
+//     waited for the disk. That entry changes the group's members, or has the op AddRecipient, which records
+//     that a session gets deliveries.
+//   - The group's own ops wait for the disk. They include the high-water marks and AddRecipient, so a
 //     message that survives is marked as redelivered if a client may have seen it.
 //   - A link gets only durable messages. Its destination remembers their ids, and would drop a later
 //     message with the same id as a duplicate.
@@ -41,6 +43,7 @@ func (e *earlyEntries) deliverOnlyDurable(channel queue.ChannelID) {
 	e.consumers.needDurable[channel] = struct{}{}
 	if e.hadEarly {
 		e.hadEarly = false
+		// Deliveries wait for this empty entry. It is not early, so its fsync makes the earlier entries durable.
 		e.sessions.proposeBeforeDispatch(raftgroup.TakeOps())
 	}
 }

@@ -7,13 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A redeclaration is a queue.declare for a queue that exists. Its answer has the queue's length, which must include
+// all earlier publishes: programs publish without confirms, and then read the length from a declaration. Waiting for
+// the commit of those publishes would be slow. So after a redeclaration, the leader keeps a forecast of them.
+
 // forecastBudget is how many submissions and publishes the leader examines after a redeclaration.
 // Then it drops the forecast, so a group whose clients declare only once pays nothing for it.
 const forecastBudget = 1024
 
-// forecast counts the publishes that are submitted but not applied yet. With it, the leader answers a
-// redeclaration without waiting for their commit, and the answer still includes them. Programs rely on
-// that: they publish without confirms, and then read the queue's length from a declaration.
+// forecast counts the publishes that are submitted but not applied yet. With it, the leader answers a redeclaration
+// without waiting for their commit, and the answer still includes them.
 type forecast struct {
 	// complete is set once all submissions from before the forecast's start are applied.
 	complete  bool
@@ -22,7 +25,8 @@ type forecast struct {
 	queues    map[entry.QueueID]comingCounts
 }
 
-// comingPublish is one publish to one queue. See queue.Machine.Forecast for the field certain.
+// comingPublish is one pending publish to one queue. The field "certain" is true if the publish will add exactly one
+// ready message. It is false if the message may be delayed, refused or dropped, or may push another message out.
 type comingPublish struct {
 	session entry.SessionID
 	seq     uint64
@@ -30,6 +34,7 @@ type comingPublish struct {
 	certain bool
 }
 
+// comingCounts counts a queue's pending publishes, and the certain ones among them.
 type comingCounts struct{ all, certain int }
 
 // forecaster owns the current forecast.

@@ -27,6 +27,8 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 	isWaiting := func() bool {
 		return channelsOf(from).isOpen(channel) && from.Served() && gs.replica.Dispatcher != nil
 	}
+	// take tries to answer, and runs again after each wait. It answers that the queue is empty only after a wait
+	// that has confirmed this broker's leadership.
 	var take func(leadershipConfirmed bool)
 	take = func(leadershipConfirmed bool) {
 		if !isWaiting() {
@@ -42,6 +44,7 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			return
 		}
 		gs.deliveries.removeDeadNow() // A queue above its length limit must drop its oldest messages rather than deliver them.
+		// Even with no-ack, the message counts as unacked at first. The gateway settles it after writing it.
 		d, remaining, found := gs.replica.Dispatcher.Get(q, channel, false)
 		switch {
 		case found:
@@ -61,6 +64,7 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 				gs.replica.ProposeOwn()
 			}
 			gs.replica.Loop.After(func() { take(leadershipConfirmed) })
+		// The queue is being relocated to this group, and its former group may still have messages.
 		case gs.relocations.getAwaitsArrival(q):
 			gs.relocations.afterArrival(q, func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:

@@ -6,11 +6,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ReportLost reports queues that end while a client still uses them. It gets the queues that the topology has
-// unregistered. It passes one to Config.OnLost if the group still holds it, and if it is exclusive or has a consumer.
-// A client's deletion and an expiry remove the queue from the group first, so they are never reported.
+// ReportLost reports queues that end while a client still uses them. The argument lists the queues that the topology
+// has unregistered. ReportLost passes such a queue to Config.OnLost if the group still holds the queue, and if the
+// queue is exclusive or has a consumer. A client's deletion and an expiry remove the queue from the group first, so
+// those queues are never reported.
 //
-// Call it before Discard, so that the report precedes the consumers' cancels. Safe from any goroutine.
+// Call it before Discard, which deletes the queues and cancels their consumers, so that the report comes first. Safe
+// from any goroutine.
 func (d *Deletions) ReportLost(unregistered []*topology.Queue) {
 	var own []*topology.Queue
 	for _, q := range unregistered {

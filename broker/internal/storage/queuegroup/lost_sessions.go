@@ -6,14 +6,21 @@ import (
 )
 
 // The leader gives up a session at two moments: when its broker is lost (Release), and when it has not reported to a
-// new leader in time (PrepareDispatch). Both concern many parts, so the Group calls them in order.
+// new leader in time (PrepareDispatch). Each of the two methods calls many parts, so they belong to the Group
+// itself.
+//
+// The session's broker may only be paused or partitioned, and may return with its consumers. So both methods protect
+// those consumers' queues from deletion for a while (absence, autoDelete). They also postpone the choice of another
+// single active consumer for streams (turns).
 
 // Release removes the channels and consumers of a gateway whose broker is gone. One log entry both
 // requeues their messages and removes the gateway's session from the log. Another consumer gets one
 // of these messages only after that entry is committed. From then on, every later leader knows that
 // the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
-	g.closings.finishClosing() // Other gateways' channels were closed in order.
+	// First finish the ordinary closes that are pending, so that their messages don't count as lost with this
+	// broker.
+	g.closings.finishClosing()
 	g.loop.Flush()
 	lost := make(map[entry.QueueID]bool)
 	for _, channel := range channelsOf(from).sorted() {
@@ -45,7 +52,9 @@ func (g *Group) PrepareDispatch() bool {
 	if !g.sessions.isRecovered() {
 		g.sessions.setRecovered()
 		g.Replica.Dispatcher.Recovered()
-		if g.absence.missesBroker() { // The log doesn't say what its clients consume.
+		// A broker has not reported. The log doesn't say which queues its clients consume from, so protect all
+		// queues.
+		if g.absence.missesBroker() {
 			g.autoDelete.expectReturn(func(entry.QueueID) bool { return true })
 			for q := range g.Replica.State.UnsortedQueues() {
 				g.absence.miss(q)

@@ -8,12 +8,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// Three features cost a group extra memory, and so have limits. A "paused retry" is a requeued message that waits
+// before its next delivery. In a queue that is ordered by key, a key is "held" by the consumer that has unacked
+// messages with that key. These two share one limit, Config.MaxPending. The third is the annotations that an AMQP
+// 1.0 client adds to a message when it requeues the message with the outcome "modified".
+
 // memoryLimits owns the leader's limit for paused retries and held keys, and the warnings about memory limits.
 type memoryLimits struct {
 	replica    *replica.Replica
 	maxPending func() int64 // may be nil
 
-	pendingBytes  atomic.Int64 // see Group.PendingBytes
+	pendingBytes  atomic.Int64 // the bytes that paused retries and held keys take now
 	unannotatedAt int64        // when warnOfUnannotated last logged, on the group's clock
 }
 
@@ -26,7 +31,7 @@ func (m *memoryLimits) lead() {
 
 func (m *memoryLimits) follow() { m.pendingBytes.Store(0) }
 
-// afterDispatch logs the queues that have reached that limit, and updates pendingBytes.
+// afterDispatch logs the queues that have reached Config.MaxPending, and updates pendingBytes.
 func (m *memoryLimits) afterDispatch() {
 	for _, q := range m.replica.Dispatcher.TakeLimited() {
 		info, _ := m.replica.State.Queue(q)

@@ -43,8 +43,9 @@ func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.Mess
 	return list, err
 }
 
-// BrowseDelayed is like Browse, for delayed and paused messages. Their due times are on the wall clock.
-// BrowseDelayed also returns the bound from queue.Machine.LastDelayed.
+// BrowseDelayed is like Browse, for the messages that are delayed or wait for a retry. It converts their due times
+// from the group's clock to the wall clock. The result "last" is an upper bound for the ids of all such messages;
+// later publishes get higher ids.
 func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
 	list []queue.Browsed, last entry.MessageID, err error,
 ) {
@@ -70,6 +71,7 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 	err = o.leading(ctx, false, func() {
 		if info, ok := o.replica.State.Queue(q); ok {
 			last = info.Last
+			// Each lower priority has its own last id.
 			for _, l := range info.Lower {
 				last = max(last, l.Last)
 			}
@@ -85,7 +87,8 @@ func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Ra
 	var refusal error
 	err = o.leading(ctx, true, func() {
 		if o.relocations.isSealed(q) {
-			refusal = errSealed // The ids of late publishes are not final: see queue.AppendSeal.
+			// A message that was published after the seal gets another id in the new group: see queue.AppendSeal.
+			refusal = errSealed
 			return
 		}
 		claimed, term = o.replica.Dispatcher.Claim(q, ranges), o.replica.Loop.Term()
@@ -103,10 +106,10 @@ func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// leading is a helper that runs f on the loop if this broker is the leader. It first waits until the
-// gateways have reported their unacked messages. If confirm is set, it also confirms this broker's
-// leadership before it runs f. Otherwise f sees only durable messages, so it may show their ids. If the
-// helper returns an error, f has not run.
+// leading is a helper that runs f on the loop if this broker is the leader. It first waits until the gateways have
+// reported their unacked messages. If confirm is set, it also confirms this broker's leadership before it runs f.
+// Without that flag, it waits until all applied entries are on disk. So f may show the ids of messages: no power
+// failure can give those ids to other messages (early.go). If the helper returns an error, f has not run.
 func (o *Operator) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop

@@ -14,8 +14,7 @@ import (
 // metadata/registry/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
 // applies the new settings on every replica. docs/contributing/architecture.md lists all steps.
 
-// maxConfigured limits how many queues are checked in each function that the group's loop runs for
-// Apply.
+// maxConfigured limits how many queues Apply checks at a time, so that it doesn't stall the group's loop.
 const maxConfigured = 1000
 
 // Policies owns the proposals that bring the queues' settings in line with their policies.
@@ -45,6 +44,8 @@ func (ps *Policies) Apply(queues []*topology.Queue) {
 	})
 }
 
+// proposeSettings proposes new settings for each queue whose applied settings differ from the wanted ones. If the
+// TTL of deduplication keys gets shorter, a second op applies that TTL to the keys that the queue already has.
 func (ps *Policies) proposeSettings(queues []*topology.Queue) {
 	ops := raftgroup.TakeOps()
 	var proposed []proposedSettings
@@ -70,10 +71,12 @@ type proposedSettings struct {
 	wanted queue.Settings
 }
 
-// applyLaterPolicies compares those queues again whose policies have changed since their settings were proposed.
+// applyLaterPolicies runs when proposed settings are applied. It calls Apply again for each queue whose policy has
+// changed since the proposal.
 //
-// Apply compares with the applied settings. If a policy is set and deleted before the first change is applied,
-// the second change looks like none. The queue would keep the deleted policy, and might drop messages by its limits.
+// Apply compares with the applied settings. If a policy is set and deleted before the first change is applied, the
+// deletion seems to change nothing, and Apply proposes no op for it. The queue would keep the deleted policy, and
+// might drop messages by its limits.
 func (ps *Policies) applyLaterPolicies(proposed []proposedSettings) {
 	var changed []*topology.Queue
 	for _, p := range proposed {

@@ -15,11 +15,12 @@ type purges struct {
 	server  *gateway.Server
 }
 
-// servePurge answers a gateway.MsgPurge. A purge keeps unacked messages, and must miss no other one. So it waits:
+// servePurge answers a gateway.MsgPurge. A purge keeps unacked messages, and must remove all others. Its op names
+// the messages by their ids. So it waits:
 //
 //  1. for a new leader's recovery, in which the gateways report their unacked messages;
 //  2. until the earlier publishes are applied;
-//  3. until no delayed message is about to change its id.
+//  3. until no delayed message is about to become ready, which gives the message a new id.
 func (p *purges) servePurge(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	p.server.AfterRecovery(func() {
 		p.replica.Loop.After(func() {
@@ -29,7 +30,7 @@ func (p *purges) servePurge(from *gateway.Session, m *gateway.Message, reply fun
 }
 
 // purge removes the ready and delayed messages of a queue. It does nothing if, after the request arrived, the
-// gateway's link broke and the gateway resumed its session. In that case the gateway repeats the
+// gateway's lane broke and the gateway resumed its session. In that case the gateway repeats the
 // request if its client is still waiting.
 func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
 	if p.replica.Dispatcher == nil || !from.Served() {

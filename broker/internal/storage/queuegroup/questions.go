@@ -10,6 +10,11 @@ import (
 
 // questions owns the answers to clients' questions about a queue. A deposed leader or a pending publish would make
 // an answer stale, so this part decides what each answer must wait for.
+//
+// A strict answer waits twice: for a ReadIndex round, in which a majority confirms the leader, and for the commit of
+// earlier publishes. There are two shortcuts. The read lease replaces the round. The forecast (forecast.go) counts
+// the pending publishes instead of waiting for them. A request's gateway.Reading says which shortcuts its sender
+// accepts.
 type questions struct {
 	replica     *replica.Replica
 	consumers   *consumers
@@ -109,9 +114,10 @@ type shortcuts struct {
 	lease    bool // the ReadIndex round, for counts and get-empty
 }
 
-// shortcutsFor allows the forecast for a durable queue that is not being relocated. The read lease also needs a
-// classic queue without x-expires. A question restarts that timer, so an answer from a deposed leader could let
-// the real leader delete a queue in use.
+// shortcutsFor returns the shortcuts that a queue allows. The forecast needs a queue on disk (its group is below
+// entry.Volatile) that is neither a stream nor auto-delete, and is not being relocated or deleted. The read lease
+// also needs a classic queue without x-expires. A question restarts the timer of x-expires. If a deposed leader
+// answered, the real leader's timer would run on, and could delete a queue in use.
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
@@ -143,7 +149,8 @@ func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
 	return counts
 }
 
-// serveBrowse answers a MsgBrowse. A broker that has lost the lead doesn't answer: the next leader does.
+// serveBrowse answers a MsgBrowse with the places of a queue's last messages in the log. A broker that has lost the
+// lead doesn't answer: the next leader does.
 func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message)) {
 	if qs.replica.Dispatcher == nil {
 		return

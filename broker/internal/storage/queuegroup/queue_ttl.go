@@ -13,8 +13,8 @@ import (
 )
 
 // queueExpiry owns the deletion of queues that were unused for too long (x-expires, RabbitMQ's queue TTL).
-// Consumers, basic.get, declares and delayed messages count as use. The other parts note each use in the
-// timers. These live in the leader's memory, and restart when the leader changes.
+// Consumers, basic.get, declares and delayed messages count as use. The other parts note each use in the timers. The
+// timers live in the leader's memory, and restart when the leader changes.
 type queueExpiry struct {
 	replica     *replica.Replica
 	deaths      *deaths.Tracker
@@ -61,6 +61,7 @@ func (e *queueExpiry) deleteUnused() {
 	if e.ttl.next(now) == nil {
 		return
 	}
+	// An unreachable broker may still have consumers, so every queue counts as used until this time: see absent.go.
 	assumed := e.absence.assumedUse(now)
 	for q := e.ttl.next(now); q != nil; q = e.ttl.next(now) {
 		if assumed.After(q.lastUsed) {
@@ -94,9 +95,10 @@ func (e *queueExpiry) deleteUnused() {
 	}
 }
 
-// isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time.
-// A queue's arguments never change, but each CONNECT may get another expiry. So the queue's own x-expires
-// waits for the end of its sessions. A policy does not wait, because an operator has asked for it.
+// isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time. Each
+// CONNECT may give the session another expiry, but the queue's argument x-expires never changes. So that argument
+// deletes no queue while the queue has a session. An expiry from a policy does delete the queue, because an operator
+// has asked for it.
 func (e *queueExpiry) isKeptBySession(id entry.QueueID, unused time.Duration) (kept bool) {
 	e.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -105,6 +107,7 @@ func (e *queueExpiry) isKeptBySession(id entry.QueueID, unused time.Duration) (k
 	return kept
 }
 
+// hasDelayed reports whether a queue has delayed messages, or will get some from its former group.
 func (e *queueExpiry) hasDelayed(q entry.QueueID) bool {
 	info, _ := e.replica.State.Queue(q)
 	return info.Delayed > 0 || info.AwaitsDelayed

@@ -6,12 +6,14 @@ import (
 )
 
 // serveReclaim answers a gateway.MsgReclaim, which takes back a consumer's unused credit. The answer follows the
-// deliveries of this round. If the client asks for a drain, the answer also waits until the earlier publishes are
-// applied, and until the dispatcher has delivered them.
+// deliveries of this round. If the client asks for a drain, it wants to use its credit for the available messages
+// first. Then the answer also waits until the earlier publishes are applied, and until the dispatcher has delivered
+// them.
 func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	answer := from.IfServed(func() {
 		if c := ds.consumers.byID[m.Consumer.ID]; c != nil {
-			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten) // All its credit now counts as used.
+			// Reattach sets the number of deliveries that have used up credit. The maximum leaves the consumer none.
+			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten)
 		}
 		from.Reply(m, gateway.NewReply(nil))
 	})
@@ -38,7 +40,7 @@ func (ds *deliveries) afterDrain(id queue.ConsumerID, done func()) {
 	})
 }
 
-// finishDispatch runs what has waited for the deliveries of this round.
+// finishDispatch runs the callbacks in afterDispatch. The Group calls it after it has sent the round's deliveries.
 func (ds *deliveries) finishDispatch() {
 	waiting := ds.afterDispatch
 	ds.afterDispatch = nil

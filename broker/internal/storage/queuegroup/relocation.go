@@ -83,6 +83,7 @@ func (rel *relocations) hasCarrier(q entry.QueueID) bool {
 // expel stops deliveries to all of a queue's consumers except the carrier. Each of these consumers
 // is detached later by its connection.
 func (rel *relocations) expel(q entry.QueueID) {
+	// A queue with an Epoch has taken part in a relocation. If it is not sealed, it is not leaving this group now.
 	if info, _ := rel.replica.State.Queue(q); info.Epoch != 0 && !info.Sealed {
 		return // The request belongs to an earlier relocation, and the queue has come back.
 	}

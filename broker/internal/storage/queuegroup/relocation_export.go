@@ -9,10 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The former group of a moving queue answers these requests. The answers let the new group rebuild the queue.
+// This file answers the requests that a relocation sends to a queue's former group. The answers let the new group
+// rebuild ("adopt") the queue: its settings, the expiries of its messages, and its delayed messages.
 
-// adoptBytes is the size from which a reply to MsgAdopt takes no further queue. The ops become one
-// entry, which the publishers of all its queues wait for, and deduplication keys make the ops large.
+// adoptBytes limits the ops in a reply to MsgAdopt: once they have this size, no further queue is added. The ops
+// become one entry in the new group, and the publishers of all those queues wait for that entry. Deduplication keys
+// can make the ops large.
 const adoptBytes = 1 << 20
 
 func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
@@ -22,6 +24,7 @@ func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Messa
 // adoptOps returns the ops that let another group take over queues. It also returns the queues that
 // it leaves out, because they no longer exist, don't fit, or can't move now.
 func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
+	// The number identifies the relocation. The op TakeOver is the form of the op Adopt for a sealed queue.
 	appendOp, number := rel.replica.State.AppendAdopt, m.AdoptNumber()
 	if m.IsTakeOver() {
 		appendOp = rel.replica.State.AppendTakeOver
@@ -36,6 +39,7 @@ func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entr
 			missing = append(missing, q)
 			continue
 		}
+		// These ops copy the deduplication keys that the queue remembers.
 		ops = rel.replica.State.AppendWindows(ops, q, number, rel.replica.Time())
 	}
 	return ops, missing

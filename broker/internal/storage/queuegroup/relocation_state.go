@@ -7,8 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// The other parts learn from this file how far a queue's move has come. The group's log and the topology each hold
-// a part of the answer, and the local topology may lag.
+// The other parts learn from this file how far a queue's move has come. The group's log and the topology each hold a
+// part of the answer, and the local topology may lag.
+//
+// In the topology, a queue's record names up to three groups, which together are its Home. Group has the queue. Next
+// is the destination, until the relocation switches the groups. Former is the old group after that switch, while it
+// still forwards messages.
 
 var errSealed = errors.New("the queue is moving to another group: try again")
 
@@ -24,8 +28,8 @@ func (rel *relocations) isAtRest(id entry.QueueID) (is bool) {
 	return is
 }
 
-// isMoving reports whether another group may have the queue too. Unlike isAtRest, it also has an answer for a
-// queue that is not registered yet.
+// isMoving reports whether another group may have the queue too. It is not just the opposite of isAtRest: if the
+// local topology lacks the queue, isAtRest is false, while isMoving goes by the group's log.
 func (rel *relocations) isMoving(id entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(id)
 	record := rel.replica.Record(id)
@@ -49,9 +53,9 @@ func (rel *relocations) isArriving(q entry.QueueID) bool {
 	return info.Arriving
 }
 
-// getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's
-// former group. It does not in a queue that is ordered by key. That queue's relocation waits for
-// unacked messages, and the client that is asking may hold one.
+// getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's former group.
+// basic.get doesn't wait if the queue is ordered by key, that is, has a GroupHeader. That queue's relocation waits
+// for unacked messages, and the client that is asking may hold one.
 func (rel *relocations) getAwaitsArrival(q entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(q)
 	return info.Arriving && info.Settings.GroupHeader == ""
@@ -63,7 +67,8 @@ func (rel *relocations) isSealed(q entry.QueueID) bool {
 	return info.Sealed
 }
 
-// hasDeparted reports whether a queue has left this group: see queue.Machine.Departed.
+// hasDeparted reports whether the op Depart is applied to a queue. From then on, this group only hands the queue's
+// remaining messages to the new group.
 func (rel *relocations) hasDeparted(q entry.QueueID) bool { return rel.replica.State.Departed(q) }
 
 // carriesDelayed reports whether a queue's delayed messages are on their way between two groups.

@@ -47,11 +47,11 @@ func (r *requeues) pauseUntilApplied(id queue.ConsumerID) {
 // abandoned holds messages of one queue whose consumer is gone.
 type abandoned struct {
 	queue.Change
-	byLink bool
+	byLink bool // the consumer belonged to a link, such as a shovel
 }
 
-// takeBack returns the messages that the function takes from the channels. It calls the function once
-// for the channels of clients, and once for those of links.
+// takeBack collects the unacked messages that the callback "take" removes from the given channels. It calls the
+// callback once for the channels of clients and once for the channels of links, so that it can set abandoned.byLink.
 func (r *requeues) takeBack(channels []queue.ChannelID, take func(...queue.ChannelID) []queue.Change) (all []abandoned) {
 	for _, byLink := range [...]bool{false, true} {
 		chosen := slices.DeleteFunc(slices.Clone(channels), func(id queue.ChannelID) bool { return r.consumers.ofLinks[id] != byLink })
@@ -62,8 +62,9 @@ func (r *requeues) takeBack(channels []queue.ChannelID, take func(...queue.Chann
 	return all
 }
 
-// requeue proposes to requeue messages whose consumers are gone. The function adds the op for a
-// client's messages: it is requeueLost or requeueUnreceived.
+// requeue proposes to requeue messages whose consumers are gone. A link's messages get the reason queue.Released,
+// which doesn't count against the delivery limit. For a client's messages, the callback addOp chooses the reason and
+// adds the op: pass requeueLost or requeueUnreceived.
 func (r *requeues) requeue(changes []abandoned, addOp func(entry.QueueID, []entry.Range)) {
 	if len(changes) == 0 {
 		return
@@ -81,15 +82,16 @@ func (r *requeues) requeue(changes []abandoned, addOp func(entry.QueueID, []entr
 	}
 }
 
-// requeueUnreceived adds the op that requeues messages whose deliveries never reached their gateway. They
-// don't count against the delivery limit. A gateway itself requeues all that it has received, before it
-// closes a channel.
+// requeueUnreceived adds the op that requeues messages whose deliveries never reached their gateway. They don't
+// count against the delivery limit. This covers the messages that a closed channel still has at the leader, because
+// a gateway itself requeues all messages that it has received before it closes the channel.
 func (r *requeues) requeueUnreceived(q entry.QueueID, ranges []entry.Range) {
 	r.replica.OwnOps = queue.AppendReturn(r.replica.OwnOps, q, queue.Released, ranges)
 }
 
-// requeueLost adds the op that requeues messages whose broker was lost, so that a client may have seen
-// them. In a queue with delayed retry, such a message neither fails nor pauses.
+// requeueLost adds the op that requeues messages whose consumer's broker was lost. A client may have seen them, so
+// their deliveries count as failed. In a queue with delayed retry they get the reason queue.Lost instead, so that
+// they don't wait for the retry's delay.
 func (r *requeues) requeueLost(q entry.QueueID, ranges []entry.Range) {
 	why := queue.Failed
 	if info, _ := r.replica.State.Queue(q); info.Settings.Retry.Enabled() {

@@ -12,14 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// When the link between a leader and a gateway breaks, the gateway's session can resume. The
+// When the lane between a leader and a gateway breaks, the gateway's session can resume. The
 // gateway's clients keep their unacked messages, and other gateways notice nothing:
 //
 //  1. Suspend: the leader delivers nothing more to the gateway's channels.
 //  2. BeginResume: the gateway has reconnected, and reports its channels, their consumers and
 //     their messages.
 //  3. FinishResume: if the gateway doesn't report a message that the leader has delivered, the
-//     message was lost on the link. The leader sends it again, to the same consumer. If the gateway
+//     message was lost on the lane. The leader sends it again, to the same consumer. If the gateway
 //     doesn't report a channel or consumer, that channel or consumer was closed meanwhile.
 
 // resumingChannel holds a resuming gateway's report about one channel.
@@ -68,7 +68,8 @@ func (s *sessionChannels) recordReported(channel queue.ChannelID, q entry.QueueI
 	}
 }
 
-// resumptions owns those three steps. It keeps each session's report in sessionChannels.resuming.
+// resumptions owns the steps Suspend, BeginResume and FinishResume. It keeps each session's report in
+// sessionChannels.resuming.
 type resumptions struct {
 	replica     *replica.Replica
 	consumers   *consumers
@@ -106,7 +107,7 @@ func (rs *resumptions) BeginResume(from, was *gateway.Session) {
 }
 
 // FinishResume is called when a gateway has finished its report, even if the gateway is new to this
-// leader. It resends the deliveries that were lost on the link, and resumes delivering.
+// leader. It resends the deliveries that were lost on the lane, and resumes delivering.
 func (rs *resumptions) FinishResume(from *gateway.Session) {
 	rs.sessions.trust(from)
 	rs.absence.noteReturn()
@@ -124,7 +125,7 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	}
 	resuming := s.resuming
 	s.resuming = nil
-	var opened []queue.ChannelID // channels opened while the link was broken; they lost nothing
+	var opened []queue.ChannelID // channels opened while the lane was broken; they lost nothing
 	for _, channel := range s.sorted() {
 		if resuming[channel] == nil {
 			opened = append(opened, channel)
@@ -148,6 +149,8 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 		return resuming[channel].has(q, id)
 	}
 	var lost []queue.Delivery
+	// Resume passes the lost deliveries that can be sent again to the callback. It returns the lost deliveries of
+	// detached consumers, which must be requeued.
 	unreceived := rs.requeues.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
 		return rs.replica.Dispatcher.Resume(channels, has, func(d queue.Delivery) { lost = append(lost, d) })
 	})
@@ -160,11 +163,12 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	}
 }
 
-// removeCancelled removes a channel's consumers that were cancelled while the link was broken. For
-// every cancelled consumer of the channel, it requeues the no-ack deliveries that were lost on the link.
+// removeCancelled removes a channel's consumers that were cancelled while the lane was broken. For
+// every cancelled consumer of the channel, it requeues the no-ack deliveries that were lost on the lane.
 func (rs *resumptions) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(rs.consumers.byChannel[channel]) {
 		_, told := r.consumers[c.ID]
+		// A consumer that a relocation has detached ("expelled") is kept only while its gateway still reports it.
 		c.expelled = c.expelled && told
 		if !c.detached && told {
 			continue

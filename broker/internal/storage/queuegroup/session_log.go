@@ -11,10 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionLog owns the list of gateway sessions in the group's log. A leader records a
-// session there ("logs" it) before it delivers to that session. So the next leader knows which
-// gateways must report their unacked messages. The messages of a session that is gone are delivered
-// again, marked as redelivered.
+// sessionLog owns the list of gateway sessions in the group's log. A leader records a session there ("logs" it)
+// before it delivers to that session. Package queue calls a logged session a recipient. So the next leader knows
+// which gateways must report their unacked messages. The messages of a session that is gone are delivered again,
+// marked as redelivered.
 type sessionLog struct {
 	replica *replica.Replica
 	deaths  *deaths.Tracker
@@ -36,7 +36,8 @@ type termSessions struct {
 	// recovered is set once the leader has handled the messages of the sessions that did not resume.
 	// A session has resumed when it has finished reporting to this leader.
 	recovered bool
-	// newcomers serve the requests of new consumers that came before the leader had recovered, in their order.
+	// newcomers holds the callbacks of afterReports, oldest first. They serve the requests of new consumers that
+	// came before the leader had recovered.
 	newcomers []func()
 }
 
@@ -84,7 +85,9 @@ func (l *sessionLog) unlogSession(from *gateway.Session) {
 	}
 	delete(l.term.logged, from.ID())
 	for _, q := range l.deaths.Busy() {
-		if l.deaths.HasRejections(q) { // This session may have rejected the messages.
+		// The queue has rejected messages that are not dead-lettered yet, perhaps from this session. If a later
+		// leader delivers them again, they must be marked as redelivered.
+		if l.deaths.HasRejections(q) {
 			l.replica.OwnOps = queue.AppendMarkRedelivered(l.replica.OwnOps, q)
 		}
 	}
@@ -113,7 +116,8 @@ func (l *sessionLog) serveNewcomers() {
 	}
 }
 
-// trustsReportOf reports whether no leader has given up the unacked messages that a session reports.
+// trustsReportOf reports whether a session certainly still owns the unacked messages that it reports. That is so if
+// the session is trusted, and this leader is still waiting for reports.
 func (l *sessionLog) trustsReportOf(from *gateway.Session) bool {
 	return !l.term.recovered && !l.MayBeReassigned(from.ID())
 }
@@ -128,6 +132,7 @@ func (l *sessionLog) redeliverMissing() (ops []byte) {
 			continue
 		}
 		if ops == nil {
+			// The queue id 0 stands for all queues.
 			ops = queue.AppendMarkRedelivered(raftgroup.TakeOps(), 0)
 		}
 		if from == nil {

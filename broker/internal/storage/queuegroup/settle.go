@@ -26,14 +26,16 @@ type settlements struct {
 	forecaster *forecaster
 }
 
-// NoteSettled removes the messages that m settles or requeues from their channels. It also adds
-// the publishes of m to the forecast.
+// NoteSettled removes the messages that m settles or requeues from their channels. It also adds the publishes of m
+// to the forecast of the queues' lengths (forecast.go).
 //
-// A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that
-// is already applied. Such a submission may have requeued a message that has since been delivered to
-// the same channel again. A submission that is not applied yet may settle messages that no channel
-// holds under this leader. Those messages must not be delivered: see Dispatcher.Resubmitted. Dependent acks
-// are exempt, because they may be skipped. Their channel reports those messages as unacked instead.
+// A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that is already
+// applied. Such a submission may have requeued a message that has since been delivered to the same channel again. A
+// submission that is not applied yet may settle messages that no channel holds under this leader. Those messages
+// must not be delivered: see Dispatcher.Resubmitted.
+//
+// A dependent ack takes effect only if the earlier ops of its submission succeed. So its messages stay with their
+// channel until the ack is applied, and a resuming session reports them as unacked.
 func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	st.forecaster.extend(from, m)
 	if !from.Ready() {
@@ -44,7 +46,7 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	}
 	for i, s := range m.Settlements {
 		if s.Dependent {
-			continue // The dispatcher learns of it only when its op has removed the messages.
+			continue // The dispatcher learns of this ack only when the ack's op has removed the messages.
 		}
 		if from.Ready() { // Skip a repeated submission: another leader may already have counted it.
 			st.recorder.CountAcked(&m.Settlements[i])

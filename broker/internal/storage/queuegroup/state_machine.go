@@ -17,12 +17,16 @@ import (
 // high-water marks and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	dst = queue.AppendBatch(dst, g.Replica.Time())
+	// Streams date their messages by the wall clock, so the entry says how far that is from the group's clock. The
+	// session 0 and the sequence number 0 mark ops that come from the group itself.
 	if skew := g.streams.skew(); skew != 0 {
 		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
 	}
 	if !g.server.Recovering() {
 		g.Replica.OwnOps = g.Replica.Dispatcher.AppendUnackedReports(g.Replica.OwnOps)
 	}
+	// An op Reserve raises a high-water mark, and makes its entry wait for the fsync. If entries are otherwise
+	// applied before their fsync ("early"), raise the marks in larger steps, so that fewer entries wait.
 	if g.loop.LastWasEarly() {
 		g.Replica.Dispatcher.WidenMargins()
 	}
@@ -49,6 +53,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.config.Thinner.Grow(len(payload))
 	}
 	fx := &g.effects
+	// These two fields ask the state for extra lists: new messages for a backup, and discarded messages for traces.
 	fx.ListPut = g.Captures.HasFollowers()
 	fx.Losses = g.tracer.wantedLosses()
 	if err := g.Replica.State.Apply(index, payload, fx); err != nil {
@@ -97,8 +102,10 @@ func (g *Group) Lead(term uint64) {
 	g.sessions.lead()
 	g.requeues.lead()
 	g.streams.lead()
+	// After a takeover, the lost site may have delivered any message up to this index.
 	g.Replica.Dispatcher.Inherit(g.config.Inherited)
 	g.memory.lead()
+	// A sweep is an op that drops expired deduplication keys.
 	g.Replica.Dispatcher.SweepIf(g.Replica.MayUseFormats)
 	g.compaction.releaseBodies()
 	g.startTimers()
@@ -176,7 +183,8 @@ func (g *Group) AfterRound() {
 	g.compaction.freeSpace()
 }
 
-// NextDue returns when the next message is due, or the next message or queue may expire. Only a leader has such deadlines.
+// NextDue returns when the next message is due, or the next message or queue may expire. Only a leader has such
+// deadlines. The result "idle" is false if the group has work for the next round anyway.
 func (g *Group) NextDue() (due time.Time, idle bool) {
 	if g.Replica.Dispatcher == nil {
 		return time.Time{}, true

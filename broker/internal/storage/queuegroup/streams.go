@@ -13,10 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// A stream's consumers are attached here like others, so that they are counted and cancelled. But they get
-// no deliveries: their own brokers read the files. Package streamfiles explains why those are durable.
+// Each replica copies a stream's messages from the log to files, called segments. Package streamfiles explains why
+// those files are durable. A stream's consumers attach to the leader as a queue's do, so that they are counted and
+// cancelled. But the leader sends them no deliveries: their own brokers read the files.
 
-// trimPause is the least time between two ops Trim.
+// trimPause is the least time between two ops Trim, which remove the streams' old segments.
 const trimPause = time.Second
 
 // streams owns the writing, syncing and trimming of the streams' files.
@@ -31,7 +32,7 @@ type streams struct {
 
 func (s *streams) lead() { s.hasStreams = len(s.replica.State.Streams()) > 0 }
 
-// applied follows each entry at the leader.
+// applied runs at the leader after each entry.
 func (s *streams) applied(fx *queue.Effects) {
 	s.noteNewStreams(fx.Created)
 	s.warnOfStaleOffsets(fx.StaleOffsets)
@@ -45,7 +46,7 @@ func (s *streams) write(fx *queue.Effects, index uint64) {
 	}
 	s.files.Apply(fx.Streams, index)
 	if s.replica.Dispatcher != nil && s.hasReaders(fx.Streams) {
-		// Readers wait until their broker's replica learns of the commit.
+		// Readers wait until their broker's replica learns of the commit. So tell all mirrors now.
 		s.node.SendCommits(func(uint64) bool { return true })
 	}
 }
@@ -59,8 +60,9 @@ func (s *streams) hasReaders(changes []chunks.Change) bool {
 	return false
 }
 
-// afterStreamsSynced returns a function that syncs the streams' files, and then writes a checkpoint. The log
-// drops the entries with their messages once that checkpoint exists.
+// afterStreamsSynced returns a function that syncs the streams' files, and then writes a checkpoint. The order
+// matters: once the checkpoint exists, the log drops the entries with the streams' messages, and only the files have
+// them.
 func (s *streams) afterStreamsSynced(write func(io.Writer) error) func(io.Writer) error {
 	if s.files == nil {
 		return write
@@ -126,7 +128,8 @@ func (s *streams) noteNewStreams(created []entry.QueueID) {
 	}
 }
 
-// warnOfStaleOffsets logs one line for an entry, because a broker that returns may bring thousands.
+// warnOfStaleOffsets logs that streams have ignored outdated requests to store an offset. It logs only one line for
+// each entry, because a broker that returns from a partition may send thousands of such requests.
 func (s *streams) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	if len(stale) == 0 {
 		return
@@ -146,7 +149,8 @@ func (s *streams) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
 	}
 }
 
-// retentionReply tells how close the given offsets are to being trimmed. It needs no ReadIndex, because its figures are only shown.
+// retentionReply tells how close the given offsets are to being trimmed. The leader doesn't confirm its leadership
+// first, because the figures are only for display.
 func (s *streams) retentionReply(q entry.QueueID, offsets []uint64) *gateway.Message {
 	if _, there := s.replica.State.Stream(q, ""); !there {
 		return gateway.NewReply(queue.ErrNoQueue)

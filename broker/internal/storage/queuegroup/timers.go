@@ -7,13 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// queueTimers owns one timer for each queue that may have to be deleted. The zero value has no queues.
+// queueTimers owns one timer for each queue that may have to be deleted. A leader has two such sets: one for
+// x-expires (queue_ttl.go), and one for auto-delete queues that wait for a consumer (auto_delete.go). No timer fires
+// by itself: the owner calls the method "next" in each round. The zero value has no queues.
 type queueTimers struct {
 	now    func() time.Time
 	queues map[entry.QueueID]*expiringQueue
 	checks checkHeap
 }
 
+// expiringQueue is the timer of one queue.
 type expiringQueue struct {
 	id        entry.QueueID
 	unusedFor time.Duration // how long the queue may stay unused (x-expires)
@@ -24,7 +27,8 @@ type expiringQueue struct {
 	// deleting is true while the deletion is pending. The queue can't be used any more, but clients
 	// learn that only after the deletion is committed.
 	deleting bool
-	// ended answers the last consumer of an auto-delete queue. It is nil unless that consumer has left: see endNow.
+	// ended runs after an auto-delete queue is deleted, and sends the reply to the client that ended the queue's
+	// last consumer. It is nil unless autoDelete.endNow has set it.
 	ended func()
 }
 
@@ -61,7 +65,7 @@ func (t *queueTimers) forget(id entry.QueueID) {
 	}
 }
 
-// used records that a client used a queue. It ignores queues without a TTL.
+// used records that a client used a queue. It ignores queues without a timer.
 func (t *queueTimers) used(id entry.QueueID) {
 	if q := t.queues[id]; q != nil {
 		q.lastUsed = t.now()

@@ -18,8 +18,9 @@ import (
 // or refuses a message, or takes it back from a lost broker. Only the leader reports them, so that neither a mirror
 // nor a replay of the log repeats a step.
 //
-// A trace's filter needs the message's content, and reading that from the disk would stall the loop. So the loop only
-// lists the messages, and another goroutine examines them. The group releases no entry meanwhile.
+// A trace's filter needs the message's content, and reading that from the disk would stall the loop. So the loop
+// only lists the messages, and another goroutine examines them. Meanwhile the group frees no log entry, so that the
+// contents stay readable.
 
 // maxUnexamined bounds the messages that wait for that goroutine.
 const maxUnexamined = 100_000
@@ -53,7 +54,8 @@ type sharedStep struct {
 	detail string
 }
 
-// newStep returns nil if no trace follows the queue's messages.
+// newStep returns a step that happens now in the given queue. It returns nil if no trace follows the queue's
+// messages.
 func (t *tracer) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason) *sharedStep {
 	record := cmp.Or(t.replica.Record(q), t.deaths.KeptRecord(q))
 	if record == nil || record.IsHidden() {
@@ -66,7 +68,8 @@ func (t *tracer) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason
 	return &sharedStep{scope: scope, at: t.tap.Now(), queue: record, kind: kind, reason: reason}
 }
 
-// wantedLosses returns queue.Effects.Losses for the next entry.
+// wantedLosses returns an empty list, in which the next entry records the messages that it discards or refuses (its
+// "losses"). It returns nil at a mirror, and while nothing is traced.
 func (t *tracer) wantedLosses() *queue.Losses {
 	if t.replica.Dispatcher == nil || !t.tap.IsOn() {
 		return nil
@@ -91,6 +94,7 @@ func (t *tracer) traceLosses(fx *queue.Effects) {
 			t.waiting = append(t.waiting, unexamined{step, l.Message, l.Ref})
 		}
 	}
+	// These messages didn't fit into the list. The traces learn only how many they have missed.
 	for q, n := range losses.Unlisted {
 		if step := t.newStep(q, traces.Discarded, ""); step != nil {
 			step.scope.Missed(n)
@@ -98,6 +102,7 @@ func (t *tracer) traceLosses(fx *queue.Effects) {
 	}
 }
 
+// stepOf returns the step that describes a loss, or nil if the loss is not reported here.
 func (t *tracer) stepOf(l queue.Loss) *sharedStep {
 	step := t.newStep(l.Queue, traces.Discarded, traces.ReasonOf(l.Why))
 	if step == nil {
@@ -105,7 +110,7 @@ func (t *tracer) stepOf(l queue.Loss) *sharedStep {
 	}
 	switch l.Why {
 	case figures.Moved:
-		return nil // The mover reports that, with the target.
+		return nil // The job that moves the message reports this step, and names the target queue.
 	case figures.Refused:
 		step.kind = traces.Refused
 	case figures.Rejected, figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit:

@@ -17,7 +17,8 @@ import (
 // The danger is a consumer that keeps reading at a partitioned broker, after another one has replaced it. So:
 //
 //  1. Each gateway reports its consumers' states when it resumes. A new leader decides only after its recovery.
-//  2. If the active consumer's broker is lost, the leader waits until that broker's lease has ended.
+//  2. If the active consumer's broker is lost, the leader waits for gateway.TurnLease. By then, that broker
+//     has stopped delivering.
 //  3. The log gives each turn a number, its epoch. The stream ignores offsets that are stored with an older epoch.
 //  4. If the replaced consumer returns, the leader recognizes its old epoch, and cancels it.
 
@@ -105,7 +106,8 @@ func (ts *turns) epochOf(key team) uint64 {
 	return info.Turn
 }
 
-// hold starts no consumer until the lease of a lost broker has ended.
+// hold keeps the leader from starting any consumer for gateway.TurnLease, because a consumer at a lost broker may
+// still be reading. A standalone broker needs no such wait.
 func (ts *turns) hold() {
 	if ts.cluster == nil || !ts.cluster.Alone() {
 		ts.heldUntil = ts.replica.Time() + int64(gateway.TurnLease)
@@ -121,8 +123,8 @@ func (ts *turns) holdFor(channel queue.ChannelID) {
 
 func (ts *turns) areHeld() bool { return ts.replica.Time() < ts.heldUntil }
 
-// nextPass returns when passTurns must run, on the group's clock. That time may be in the past. It still has to wake
-// the loop, because a quiescent leader starts no turn.
+// nextPass returns when passTurns must run, on the group's clock. The flag is true if a team waits for passTurns.
+// The time is reported even if it has passed: otherwise the group could become quiescent, and would start no turn.
 func (ts *turns) nextPass() (at int64, any bool) {
 	return ts.heldUntil, len(ts.consumers.teams.changed) > 0
 }
@@ -137,10 +139,10 @@ func (ts *turns) passTurns() {
 	}
 }
 
-// passTurn moves a team one step towards the right active member. In a partition of a super stream, the partition's
-// number selects that member. Otherwise it is the active member, or else the oldest. passTurn first stops any other
-// member, then commits a new epoch, and then starts the right one. It returns false if it must run again.
-// Invariant: at most one member is active.
+// passTurn takes one step towards making the right member of a team active. If the stream is a partition of a super
+// stream, the partition's number selects the right member. Otherwise the right member is the one that is active
+// already, or else the oldest. passTurn first stops any other member, then commits a new epoch, and then starts the
+// right one. It returns false if it must run again. Invariant: at most one member is active.
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
 	right := max(active, 0)
@@ -149,11 +151,13 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	}
 	switch {
 	case active >= 0:
+		// An empty Turn tells the member to stop. Its gateway reports when it has, and passTurn then runs again.
 		return active == right || members[active].tellTurn(gateway.Turn{})
 	case ts.areHeld() || ts.consumers.teams.beginning[key]:
 		return false
 	}
 	next, epoch := members[right], ts.epochOf(key)
+	// The member may start only if the team's latest epoch was committed for it.
 	if next.granted == 0 || next.granted != epoch {
 		ts.beginTurn(key, next)
 		return false
@@ -179,7 +183,7 @@ func (ts *turns) beginTurn(key team, c *consumer) {
 			c.granted = ts.epochOf(key)
 			members := ts.consumers.teams.members[key]
 			if i := slices.IndexFunc(members, (*consumer).isActive); i >= 0 && members[i].turn.Epoch < c.granted {
-				ts.cancelReplaced(members[i]) // It has returned while the op was on its way.
+				ts.cancelReplaced(members[i]) // An earlier active consumer has returned while the op was pending.
 			}
 		},
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// VerifyStreams checks the files of a stopped broker's streams against its checkpoints. It loads one group's
-// state at a time.
+// VerifyStreams checks the files of a stopped broker's streams against its checkpoints. The argument "data" is the
+// data directory, and "states" holds the groups' checkpoints. VerifyStreams loads one group's state at a time.
 func VerifyStreams(data string, states []log.State) (report streamfiles.Report, err error) {
 	for _, s := range states {
 		if s.Group == entry.Topology {
@@ -26,6 +26,7 @@ func VerifyStreams(data string, states []log.State) (report streamfiles.Report, 
 	return report, nil
 }
 
+// readState loads a group's queues from a checkpoint, and skips the checkpoint's head.
 func readState(s log.State) (*queue.Machine, error) {
 	r, err := s.Open()
 	if err != nil {

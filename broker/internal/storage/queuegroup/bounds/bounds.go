@@ -1,4 +1,7 @@
 // Package bounds finds subscribers whose in-memory queues take too much memory.
+//
+// A subscriber is a client with in-memory queues of its own. If it stops reading, those queues grow without end. So
+// they share a limit in bytes, their Bound, and a Watcher reports the subscriber that exceeds it.
 package bounds
 
 import (
@@ -13,21 +16,21 @@ import (
 )
 
 // Many subscribers that each keep to their bound can still fill the memory. So while the broker is low on memory, a
-// stuck subscriber also exceeds its bound. The watcher looks at each queue with more than stuckBytes once per lookTime.
-// The subscriber is stuck if such a queue has settled no message during StuckLooks looks.
+// stuck subscriber is reported too, even below its bound. The watcher looks at each queue with more than stuckBytes
+// once per lookTime. The subscriber is stuck if such a queue has settled no message during StuckLooks looks.
 const (
 	stuckBytes = 256 << 10
 	StuckLooks = 10
 	lookTime   = time.Second
 )
 
-// fewMessages always fit into a queue's bound, because one message may be larger than that.
+// A queue with at most fewMessages doesn't count towards its bound, because a single message may exceed the bound.
 const fewMessages = 2
 
 // Bound limits the memory of the queues of one subscriber, which may stall. The watcher only reports; it drops nothing.
 type Bound struct {
-	Subscriber    string // the queues of one subscriber share one Bound: the first that Watch got
-	Bytes         int64  // of the ready and the unacked messages
+	Subscriber    string // its id; if Watch gets several Bounds with one id, the first applies
+	Bytes         int64  // the limit for the ready and unacked messages of all its queues
 	IsLowOnMemory func() bool
 	IsHeldUp      func() bool // the broker itself delays the deliveries, so the subscriber is not stuck
 	// Exceeded gets the queues, their messages and their memory. It runs once, on the loop's goroutine, and must not block.
@@ -65,8 +68,8 @@ func (b *boundQueue) count(bytes int64) {
 	b.counted = bytes
 }
 
-// Watch watches a queue until it is deleted. It spares the queue while that has a length limit of its own.
-// Safe from any goroutine. REQUIRES: the group is in memory.
+// Watch watches a queue until it is deleted. A queue doesn't count towards the bound while it has a length limit of
+// its own. Safe from any goroutine. REQUIRES: the group is in memory.
 func (w *Watcher) Watch(q entry.QueueID, b Bound) {
 	w.replica.Loop.Call(func() { w.add(q, b) })
 }
@@ -84,6 +87,7 @@ func (w *Watcher) add(q entry.QueueID, b Bound) {
 	w.queues[q] = s.queues[q]
 }
 
+// unbound stops watching a queue, and forgets a subscriber that has no queue left.
 func (w *Watcher) unbound(q entry.QueueID) {
 	b := w.queues[q]
 	if b == nil {
@@ -134,7 +138,8 @@ func (w *Watcher) recount(q entry.QueueID, b *boundQueue) (hasOwnLimit bool) {
 	return hasOwnLimit
 }
 
-// isFull recounts all queues before it returns true, because they may have shrunk since their last checks.
+// isFull reports whether a subscriber exceeds its bound. It recounts all the subscriber's queues before it returns
+// true, because they may have shrunk since their last checks.
 func (w *Watcher) isFull(s *subscriber) bool {
 	if s.bytes <= s.Bytes {
 		return false
@@ -145,6 +150,8 @@ func (w *Watcher) isFull(s *subscriber) bool {
 	return s.bytes > s.Bytes
 }
 
+// checkBound reports a queue's subscriber if it is stuck or exceeds its bound. Otherwise, if the queue is large,
+// checkBound schedules the next look.
 func (w *Watcher) checkBound(q entry.QueueID, b *boundQueue) {
 	hasOwnLimit := w.recount(q, b)
 	holdsMuch := w.memoryOf(q) > min(stuckBytes, b.of.Bytes)

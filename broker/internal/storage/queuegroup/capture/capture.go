@@ -1,7 +1,13 @@
 // Package capture takes consistent snapshots of a group's messages, for backups.
 //
-// Consumers keep removing messages while a backup reads them, and the log would then drop their bodies.
-// So an open capture holds those entries until its reader has passed them.
+// Consumers keep removing messages while a backup reads them, and the log would then drop their bodies. So an open
+// snapshot, called a capture, holds the log entries with those bodies until its reader has passed them.
+//
+// A backup calls Set.Open, then Capture.Complete, then reads, and closes the capture. Between Open and Complete, the
+// capture "follows" the group: it also takes in the new messages, called latecomers.
+//
+// A backup captures a group in two parts (gateway.BacklogPart): the queues that are leaving for another group, and
+// the rest.
 package capture
 
 import (
@@ -54,8 +60,8 @@ type Capture struct {
 	partBuffer []byte
 }
 
-// Open returns a snapshot of the messages in those queues of a part that the callback selects.
-// Safe from any goroutine.
+// Open returns a snapshot of the messages in one part of the group. The callback selects among that part's queues;
+// nil selects all. Safe from any goroutine.
 //
 // Errors: ErrCapturing, or an error of raftgroup.Ask.
 func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*queue.Settings) bool) (*Capture, error) {
@@ -85,8 +91,9 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 	return c, nil
 }
 
-// Read returns an entry's payload, which is valid until the next call. After the call, entries with
-// lower indexes can no longer be read, except those from Backlog.Revisited on.
+// Read returns an entry's payload, which is valid until the next call. After the call, entries with lower indexes
+// can no longer be read, with one exception. If the backlog's order differs from the log's, the reader must come
+// back to some entries. So the entries from the index Backlog.Revisited on stay readable.
 func (c *Capture) Read(index uint64) ([]byte, error) {
 	c.release(c.hold.advance(c, min(index, c.Revisited())))
 	if payload, ok := c.set.replica.Bodies.Recent(index); ok {

@@ -9,13 +9,17 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// From Set.Open until Capture.Complete, a capture follows its group: it collects the messages that arrive after its
+// snapshot, the latecomers. If it has to stop following earlier, it lacks messages, and Complete fails.
+
 // maxLatecomers bounds the messages that arrive while a capture follows its group. Each takes 80 bytes.
 const maxLatecomers = 1 << 19
 
 // ErrLostTrack is returned when a capture could not take in all messages that arrived after its snapshot.
 var ErrLostTrack = errors.New("broker: the capture has missed new messages")
 
-// HasFollowers reports whether a capture still takes in new messages. Applied then needs queue.Effects.ListPut.
+// HasFollowers reports whether a capture still takes in new messages. If so, the caller must set
+// queue.Effects.ListPut before it applies an entry, so that the effects list the new messages for Applied.
 func (s *Set) HasFollowers() bool { return len(s.followers) > 0 }
 
 // Applied passes an applied entry to the captures that follow the group.

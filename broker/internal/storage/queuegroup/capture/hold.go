@@ -23,6 +23,7 @@ type hold struct {
 // HoldChunk is how many indexes are released together.
 const HoldChunk = 1024
 
+// begin holds all entries for a capture. It returns false if another capture is open.
 func (h *hold) begin(owner *Capture) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -83,6 +84,7 @@ func (h *hold) advance(owner *Capture, from uint64) (released []uint64) {
 	if from -= from % HoldChunk; h.owner != owner || from <= h.from {
 		return nil
 	}
+	// Both branches release the chunks below "end". Walk the range of chunks or the map, whichever is shorter.
 	if first, end := h.from/HoldChunk, from/HoldChunk; end-first < uint64(len(h.released)) {
 		for n := first; n < end; n++ {
 			released = append(released, h.released[n]...)

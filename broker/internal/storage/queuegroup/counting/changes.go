@@ -13,11 +13,12 @@ import (
 // cursor holds such a number. Nothing is recorded before the first question, so a small cluster pays nothing.
 type Changes struct {
 	questions uint64
-	// after holds the number of questions before each queue's latest change.
+	// The map "after" holds, for each queue, the number of the last question before the queue's latest change. It is
+	// nil until the first question.
 	after map[entry.QueueID]uint64
 }
 
-// maxMissedQuestions is for how many questions, of all brokers together, a change is kept.
+// A change is forgotten after maxMissedQuestions further questions, counted over all brokers.
 const maxMissedQuestions = 256
 
 // Note marks a queue as changed.

@@ -14,15 +14,17 @@ import (
 
 // Counters holds counts since the broker's start, summed over all groups that the broker leads.
 type Counters struct {
-	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not
-	// enqueued.
+	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not enqueued: they
+	// were duplicates, or too old to tell.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
 	// These fields are the sums of the queues' figures.Events.
 	retried, consumerTimeouts, deadLettered atomic.Uint64
 	removed                                 [len(figures.Removed{})]atomic.Uint64
 	discarded                               [len(figures.Discarded{})]atomic.Uint64
-	// These fields hold the figures.Deaths.
+	// These fields hold the figures.Deaths. The first counts dead messages by class (see countDeaths) and by reason.
+	// The other two concern queues with the strategy at-least-once: they count the dead letters that reached a
+	// queue, and the attempts after which a dead message stayed in its own queue.
 	deaths          [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
 	confirmed, kept atomic.Uint64
 	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.
@@ -51,7 +53,10 @@ func (c *Counters) Events() (e figures.Events, d figures.Deaths) {
 	return e, d
 }
 
-// countDeaths counts dead messages under the labels that RabbitMQ would give them.
+// countDeaths counts dead messages under the labels that RabbitMQ would give them. Such a label, or class, combines
+// the queue's type with its dead-letter strategy. The strategy is "disabled" for a message that had no dead-letter
+// exchange. The argument "fates" says how many messages were dead-lettered, and how many were discarded for each
+// cause.
 func (c *Counters) countDeaths(q *topology.Queue, why figures.Removal, fates *figures.Fates) {
 	disabled, enabled := figures.ClassicDisabled, figures.ClassicAtMostOnce
 	withoutExchange := fates.Discarded[figures.NoDeadLetterExchange] + fates.Discarded[figures.NoSuchExchange]

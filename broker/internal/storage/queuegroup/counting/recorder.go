@@ -55,7 +55,8 @@ func (rec *Recorder) Applied(fx *queue.Effects) {
 	rec.countRetries(fx)
 }
 
-// countAdopted takes over the totals of queues that came from other groups.
+// countAdopted takes over the totals of queues that came from other groups. Only such a queue has a Number, which
+// identifies its relocation.
 func (rec *Recorder) countAdopted(fx *queue.Effects) {
 	for _, q := range fx.Created {
 		if info, _ := rec.replica.State.Queue(q); info.Number != 0 {
@@ -64,6 +65,8 @@ func (rec *Recorder) countAdopted(fx *queue.Effects) {
 	}
 }
 
+// inheritTotals raises a queue's counts to the totals that this broker has recorded from former leaders. It
+// remembers those starting values for SubtractInherited.
 func (rec *Recorder) inheritTotals(q entry.QueueID) {
 	if info, _ := rec.replica.State.Queue(q); info.Published() > 0 || rec.counters.Totals.has(q) {
 		t := rec.TrafficOf(q)
@@ -107,7 +110,7 @@ func (rec *Recorder) countDuplicates(fx *queue.Effects) {
 	}
 }
 
-// countRetries counts the returned messages that begin a pause.
+// countRetries counts the requeued messages that begin to wait for a delayed retry.
 func (rec *Recorder) countRetries(fx *queue.Effects) {
 	for _, p := range fx.Paused {
 		rec.TrafficOf(p.Queue).Retried += p.Returned

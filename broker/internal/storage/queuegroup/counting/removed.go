@@ -8,7 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The leader counts each message that leaves a queue by its reason, and each dead message by its fate.
+// The leader counts each message that leaves a queue by its reason, such as an ack or an expiry. It also counts each
+// dead message by its fate: the message was dead-lettered, or it was discarded for a cause such as a missing route.
+//
 // A recent-history exchange stores its messages in a hidden queue. The messages that such a queue drops don't count.
 
 // countRemoved counts the messages that an entry has removed or turned away.
@@ -24,7 +26,9 @@ func (rec *Recorder) countRemoved(fx *queue.Effects) {
 	for _, q := range fx.Deduplicated {
 		rec.addRemoved(queue.Removed{Queue: q, Why: figures.Duplicate, N: 1})
 	}
-	for _, acked := range fx.DependentAcks { // Other acks are counted when they arrive.
+	// A dependent ack takes effect only if the earlier ops of its submission succeed, so it is counted once it is
+	// applied. Other acks are counted when they arrive.
+	for _, acked := range fx.DependentAcks {
 		rec.TrafficOf(acked.Queue).Acked += entry.Count(acked.Ranges)
 	}
 }
@@ -63,10 +67,11 @@ func (rec *Recorder) CountFates(record *topology.Queue, why queue.Cause, fates f
 	counters.countDeaths(record, why.Removal(), &fates)
 }
 
-// CountKept counts n dead messages that stay in their queue. Safe from any goroutine.
+// CountKept counts n dead messages that stay in their queue for another attempt at dead-lettering. Safe from any
+// goroutine.
 func (rec *Recorder) CountKept(n uint64) { rec.counters.kept.Add(n) }
 
-// WarnOfDead logs why a queue's dead messages reach no target. The log line begins with the text in fate.
+// WarnOfDead logs why a queue's dead messages reach no target. The log line begins with the argument "fate".
 func (rec *Recorder) WarnOfDead(fate string, record *topology.Queue, why queue.Cause, cause figures.Discard) {
 	details := []any{"vhost", record.Vhost, "queue", record.Name, "reason", why.Removal().String(), "cause", cause.String()}
 	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); keyed && ok {

@@ -32,9 +32,9 @@ type total struct {
 	offset gateway.QueueTraffic
 }
 
-// Epoch identifies the uninterrupted period in which one leader collected the given counts. The
-// result depends on the group, the term, and the random number that a queue gets when it arrives in
-// a group. The result is 0 for term 0, which means that no leader answered.
+// Epoch identifies the uninterrupted period in which one leader collected the given counts. The result depends on
+// the group, the term, and the random number that a queue gets when it arrives in a group. The result is 0 for term
+// 0, which means that no leader answered. Epochs are only compared for equality.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
@@ -42,6 +42,7 @@ func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	return uint64(group)<<32 + term + c.Number
 }
 
+// fieldsOf returns pointers to all counts in t, in a fixed order: the events, and then t's seven own fields.
 func fieldsOf(t *gateway.QueueTraffic) (all [7 + figures.EventCounts]*uint64) {
 	events := t.Counts()
 	n := copy(all[:], events[:])
@@ -73,6 +74,8 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 	c.Published, c.QueueTraffic = t.published, t.traffic
 }
 
+// follow updates the totals from a leader's counts. In a new epoch, the leader may start below the totals that this
+// broker has shown. The difference then becomes the offset, so that the totals keep rising from where they were.
 func (t *total) follow(epoch uint64, counted *gateway.QueueTraffic) {
 	changed := epoch != t.epoch
 	t.epoch = epoch

@@ -11,12 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The worker may end a job and leave dead messages in their queue: it could not read them, or the queue has
-// the strategy at-least-once and not all targets have taken them. The leader retries such "kept" messages.
-// No client waits for them. Their deaths are in the log, so the next leader finds them too.
+// A job is a batch of dead messages that the dead-letter worker publishes. The worker may end a job and leave some
+// of the messages in their queue. Either it could not read them, or the queue has the strategy at-least-once and not
+// all target queues have taken them. The leader retries such "kept" messages. No client waits for them. Their deaths
+// are in the log, so the next leader finds them too.
 
-// retryBatch is how many kept messages are retried at a time. A retry for a full target writes them to
-// that target's log, so its cost must not grow with their number.
+// retryBatch is how many kept messages are retried at a time. Even if the target queue is still full, a retry writes
+// its messages to that queue's log. So a retry must not take all kept messages.
 const retryBatch = 32
 
 // keptBackoff bounds the pause before a retry, which grows until a message leaves.
@@ -24,10 +25,10 @@ var keptBackoff = base.Backoff{Min: 500 * time.Millisecond, Max: 30 * time.Secon
 
 // keptMessages are the kept messages of one queue. While there are any, one retry is planned or under way.
 type keptMessages struct {
-	messages []keptMessage // in the order of their deaths
-	pause    time.Duration // the last pause, or 0 if a message has left since
-	turn     int           // the index of the later batch that is retried next
-	warned   [len(figures.Discarded{})]bool
+	messages []keptMessage                  // in the order of their deaths
+	pause    time.Duration                  // the last pause, or 0 if a message has left since
+	turn     int                            // where the next batch other than the oldest begins: see goOnRetrying
+	warned   [len(figures.Discarded{})]bool // the causes for which a warning was logged
 }
 
 type keptMessage struct {
@@ -44,6 +45,8 @@ func (d *Tracker) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
 	l.kept.messages = append(l.kept.messages, left...)
 }
 
+// planRetry retries the oldest batch after a pause. The callback of CallLater doesn't wake a quiescent group, so it
+// goes through Loop.Call.
 func (d *Tracker) planRetry(q entry.QueueID, l *deadLetterJobs, pause time.Duration) {
 	l.kept.pause = pause
 	d.replica.Loop.CallLater(pause, func() {
@@ -51,7 +54,8 @@ func (d *Tracker) planRetry(q entry.QueueID, l *deadLetterJobs, pause time.Durat
 	})
 }
 
-// retryKept adds jobs for one batch of kept messages, from the given index on.
+// retryKept adds jobs for one batch of kept messages, from the given index on. A job has only one cause of death, so
+// the batch is split where the cause changes. The last job's callback chooses the next retry.
 func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 	if d.queues[q] != l {
 		return // The queue is gone, or the term has ended.
@@ -74,14 +78,15 @@ func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 	}
 }
 
+// addRetry adds a job for kept messages. It sets j.last, which tells StartJobs that their deaths are already logged.
 func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
 	j := d.deadLetter(q, why, 0, ranges)
 	j.isRetry, j.last, j.retried = true, l.finished, done
 }
 
-// goOnRetrying chooses the next retry, after one for the kept messages with the given indexes. The oldest
-// messages come first, so that most arrive in order. If none of them leaves, one later batch has its turn.
-// Otherwise a few messages without a route would hold up all others.
+// goOnRetrying chooses the next retry, after kept.messages[from:to] were retried. The oldest messages come first, so
+// that most arrive in order. If none of them leaves, one later batch has its turn. Otherwise a few messages without
+// a route would hold up all others.
 func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 	kept := &l.kept
 	anyHasLeft := d.forgetSettled(q, kept, from, to)

@@ -27,10 +27,13 @@ func NewRejections(tracker *Tracker) *Rejections {
 func (r *Rejections) Follow() { r.late = nil }
 
 // Reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It calls the
-// callback afterwards, or once their deaths are logged if they must wait for room. This group then delivers none of the messages again.
+// callback when they are dead-lettered. If the dead letters must wait for memory or disk space, it calls the
+// callback as soon as their deaths are in the log. After the callback, this group delivers none of the messages
+// again.
 //
-// The channel may no longer hold a message. Its gateway repeats the request when it resumes its session, and
-// the leader may have given that session up.
+// The channel may no longer hold a message. Its gateway repeats the request when it resumes its session, and the
+// leader may have dismissed that session and requeued the message meanwhile. Such a rejection is "late". It takes
+// the message from whichever channel holds it now.
 func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func()) {
 	q, ranges := m.Queue, m.Ranges
 	held := r.replica.Dispatcher.Reject(m.Channel, q, ranges)
@@ -43,11 +46,13 @@ func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
 	}
-	// A deposed leader may lack a message that has come from another group.
+	// Confirm leadership, and then look again. If this broker is no longer the leader, it may lack a message that a
+	// relocation has brought from another group.
 	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
 }
 
-// inOrderOf sorts some of a request's messages, so that they die in the order of their rejections.
+// inOrderOf returns the messages of the second list in the order that they have in the request, so that they die in
+// the order of their rejections.
 func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
 	var left idset.Set
 	for _, r := range some {
@@ -60,8 +65,9 @@ func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
 	return sorted
 }
 
-// rejectLate dead-letters messages, whoever holds them. It waits for those that are leaving the queue for another
-// reason. So if a message follows its queue to another group, it has arrived there before the callback is called.
+// rejectLate dead-letters messages, whoever holds them. A message that is leaving the queue for another reason is
+// "undecided", because it may still come back. rejectLate then tries again in each round. So if a message follows
+// its queue to another group, it has arrived there before the callback is called.
 func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)
 	if len(taken) > 0 {
@@ -83,7 +89,8 @@ func (r *Rejections) RepeatLate() {
 	}
 }
 
-// HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection.
+// HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection. A job that
+// has to wait stops counting as one when its deaths are logged: see holdBack.
 func (d *Tracker) HasRejections(q entry.QueueID) bool {
 	return slices.ContainsFunc(d.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 })
 }

@@ -16,7 +16,8 @@ import (
 // ID returns the group's number.
 func (d *Tracker) ID() entry.GroupID { return d.replica.ID }
 
-// LastRecord implements deadletter.Source. Safe from any goroutine.
+// LastRecord returns the record that a queue had when the topology unregistered it, or nil. It also reports whether
+// the group still has the queue. Safe from any goroutine.
 func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Queue, bool) {
 	type answer struct {
 		record *topology.Queue
@@ -29,8 +30,8 @@ func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Qu
 	return a.record, a.there
 }
 
-// Messages implements deadletter.Source. It also finds messages that are not dead, which package backlog needs
-// to move them. Safe from any goroutine.
+// Messages returns those messages in the ranges that are still in the queue. It also finds messages that are not
+// dead, which package backlog needs to move them. Safe from any goroutine.
 func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
 	return raftgroup.Ask(ctx, d.replica.Loop, func() (found []deadletter.Message) {
 		settled := d.Settled(q)
@@ -48,13 +49,13 @@ func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.
 	})
 }
 
-// CountFates implements deadletter.Source. Safe from any goroutine.
+// CountFates counts how many dead messages were dead-lettered, and how many were discarded. Safe from any goroutine.
 func (d *Tracker) CountFates(record *topology.Queue, why queue.Cause, fates figures.Fates) {
 	d.replica.Loop.Call(func() { d.recorder.CountFates(record, why, fates) })
 }
 
-// CountKept implements deadletter.Source. It warns once for each cause, until the queue keeps no message
-// any more. Safe from any goroutine.
+// CountKept counts dead messages that stay in their queue for a retry (kept.go). It logs one warning for each cause,
+// and warns again only after all kept messages have left the queue. Safe from any goroutine.
 func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figures.Discarded) {
 	d.recorder.CountKept(causes.Sum())
 	d.replica.Loop.Call(func() {
@@ -62,7 +63,7 @@ func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figu
 		for cause, n := range causes {
 			if n > 0 && l != nil && !l.kept.warned[cause] {
 				l.kept.warned[cause] = true
-				d.recorder.Changes.Note(record.ID) // The result of Lacks may change.
+				d.recorder.Changes.Note(record.ID) // Monitoring shows a full target: see Tracker.Lacks.
 				d.recorder.WarnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
 			}
 		}

@@ -1,7 +1,9 @@
 // Package deaths tracks the dead messages of a queue group at its leader.
 //
-// A message "dies" when it has to be dead-lettered. The leader logs each death, hands the message to
-// the dead-letter worker (package deadletter), and remembers the message until it has left its queue.
+// A message "dies" when it has to be dead-lettered. The leader logs each death, hands the message to the dead-letter
+// worker (package deadletter), and remembers the message until it has left its queue. To "log" a death means to
+// commit an op for it to the group's log. Messages of one queue that die together form a job. A dead message that
+// the worker could not pass on is "kept" in its queue, and retried.
 //
 //	the steps of a job                        tracker.go
 //	a client rejects messages                 reject.go
@@ -44,7 +46,7 @@ type Worker interface {
 // Config holds the dependencies of a Tracker on the broker.
 type Config struct {
 	Worker Worker
-	Room   *room.Gate // may be nil
+	Room   *room.Gate // tells whether dead letters wait for memory or disk space; may be nil
 	// IsEnding reports whether the broker has failed, or has ended its work. It may be nil.
 	IsEnding func() bool
 }
@@ -73,8 +75,8 @@ type deadLetterJobs struct {
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
-	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
-	// These two fields hold the id of the queue's stream, and the highest sequence number in it.
+	// Deaths are numbered within a series that has a random id. queue.Death calls that series a stream; it has
+	// nothing to do with stream queues. These two fields hold the series' id, and its highest sequence number.
 	stream, last uint64
 	// finished is the sequence number up to which all jobs have ended.
 	finished uint64
@@ -82,7 +84,7 @@ type deadLetterJobs struct {
 	// It doesn't rise while the queue has kept messages.
 	settled uint64
 	kept    keptMessages
-	answers []answer // in the order of their jobs
+	answers []answer // the callbacks of answerLater, in the order of their jobs
 }
 
 // jobsOf returns the unfinished jobs of a queue.
@@ -179,9 +181,11 @@ func (d *Tracker) Lead() {
 	}
 }
 
-// StartJobs logs the deaths of waiting jobs, and then hands the jobs to the worker.
+// StartJobs logs the deaths of waiting jobs, and then hands the jobs to the worker. If a queue's jobs must be held
+// back, for example for lack of memory, it still logs the deaths of rejected messages, and then answers those
+// rejections: see waiting.go.
 func (d *Tracker) StartJobs() {
-	// A broker that has just started may not have raised the format level yet.
+	// Wait for the topology, because a broker that has just started may not have raised the format level yet.
 	if len(d.due) == 0 || !d.Worker.IsTopologyReady() {
 		return
 	}

@@ -13,15 +13,16 @@ import (
 // A queue's dead letters can wait for days: for memory or disk space (package room), or behind maxKept messages that
 // their targets have refused (kept.go). That has two dangers.
 //
-// A connection stops reading while too many of its rejections have no answer. Its acks would then wait too, and they
-// may be what makes room. So the leader logs the deaths of rejected messages at once, and answers after that commit.
-// No later leader delivers those messages again.
+// First, a connection stops reading while too many of its rejections have no answer. Its acks would then wait too,
+// although those acks may free the room that the dead letters need. So the leader logs the deaths of rejected
+// messages at once, and answers after that commit. No later leader delivers those messages again.
 //
-// And each job costs some hundred bytes, although it may have only one message. So the leader merges the jobs that
-// it holds back. Messages that die in other ways stay mere id ranges, until their turn comes.
+// Second, each job costs some hundred bytes, although it may have only one message. So the leader merges the jobs
+// that it holds back. Deaths other than rejections are logged only when their job starts. Until then, they cost only
+// their id ranges.
 
-// maxKept is the number of kept messages from which a queue starts only retries. Each costs 52 bytes more than before
-// its death, so a long backlog would otherwise fill the memory.
+// Once a queue has maxKept kept messages, it starts no jobs other than retries. A kept message costs 52 bytes more
+// than before its death, so a long backlog would otherwise fill the memory.
 const maxKept = maxStartedDeaths
 
 // maxLoggedWaiting is how many rejected messages may wait for memory. A logged death takes memory too, so further
@@ -70,6 +71,7 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 	}
 }
 
+// keepsMost reports whether the queue has reached maxKept.
 func (l *deadLetterJobs) keepsMost() bool { return len(l.kept.messages) >= maxKept }
 
 // mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now.
@@ -94,14 +96,16 @@ func (l *deadLetterJobs) mayStartNext(lacksRoom bool) bool {
 		return false
 	case l.jobs[l.started].isRetry:
 		return true
-	case lacksRoom && l.started > 0: // Started jobs can't be merged.
+	case lacksRoom && l.started > 0:
+		// While room is short, one started job is enough. The others wait here, where they can still be merged.
 		return false
 	}
 	return !l.keepsMost()
 }
 
-// holdBack sorts and merges the jobs that are not started. It appends the ops that log the deaths of rejected messages.
-// The caller must take l.answers, because their jobs may be gone.
+// holdBack sorts and merges the jobs that are not started. It appends the ops that log the deaths of rejected
+// messages. The caller must remove l.answers, and give them after those ops are applied, because the jobs that they
+// wait for may have been merged away.
 func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	waiting := slices.Clone(l.jobs[l.started:])
 	clear(l.jobs[l.started:])
@@ -122,8 +126,8 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	return ops
 }
 
-// attachAfter makes callbacks of AfterJobs wait for all jobs. They don't wait behind maxKept messages, because
-// kept messages never hold up the deletion of their queue.
+// attachAfter makes callbacks of AfterJobs wait for all jobs. If the queue has reached maxKept, the callbacks wait
+// only for the started jobs. A callback may delete the queue, and kept messages must never hold up that deletion.
 func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	awaited := l.jobs
 	if l.keepsMost() {
@@ -171,7 +175,8 @@ func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
 	return room.Source{Group: d.replica.ID, Queue: q}
 }
 
-// Lacks returns what a queue's messages wait for, on their way to other queues.
+// Lacks returns the resource that a queue's messages wait for on their way to other queues: memory, disk space, or
+// room in a full target queue.
 func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 	lacks := d.Room.Lacks(d.sourceOf(q))
 	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {

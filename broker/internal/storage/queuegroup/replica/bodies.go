@@ -16,7 +16,8 @@ type Bodies interface {
 	// Read returns an entry's payload, appended to dst[:0]. It may read the disk. Safe from any
 	// goroutine.
 	Read(index uint64, dst []byte) ([]byte, error)
-	// ReadPart is like Read for one message: see log.Log.ReadPart.
+	// ReadPart is like Read, but returns only one message's bytes. It also returns the buffer, which may have grown,
+	// for the next call: see log.Log.ReadPart.
 	ReadPart(ref entry.Ref, buffer []byte) (part, grown []byte, err error)
 	// Release drops entries that hold no live message.
 	Release(indexes []uint64)
@@ -47,7 +48,8 @@ func (b LogBodies) Release(indexes []uint64) { b.Log.Release(b.Group, indexes...
 
 func (b LogBodies) Retain(live func(uint64) bool) { b.Log.ReleaseExcept(b.Group, live) }
 
-// MemoryBodies are the bodies of an in-memory group.
+// MemoryBodies are the bodies of an in-memory group. Recent finds every entry that still exists, so Read and
+// ReadPart always fail.
 type MemoryBodies struct{ Log *raftgroup.MemoryLog }
 
 // Recent implements Bodies.

@@ -36,7 +36,8 @@ func (c *clock) now(last int64) int64 {
 		c.set(max(last, c.wall().UnixNano()))
 	}
 	elapsed := c.sinceStart()
-	// An estimate that lags behind the last entry must jump, not wait. The mirrors' clocks would run on meanwhile.
+	// If the clock is behind the last entry, move it forward to that entry's time. If the group's time stood still
+	// until the clock caught up, the mirrors' clocks would run on and get ahead of it.
 	c.ahead = max(c.ahead, last-elapsed)
 	return c.ahead + elapsed
 }
@@ -49,8 +50,10 @@ func (c *clock) set(now int64) {
 	}
 }
 
-// follow is like set, and forgets the estimates from earlier terms. Each leader lags behind the one before. If
-// a mirror kept the earlier time, it would skip that lag when it takes over, and release delayed messages early.
+// follow is like set, but first forgets an estimate from an earlier term. A new leader's clock is a little behind
+// the former leader's, because it was set from entries that arrived late. A mirror that kept the former leader's
+// time would be ahead. If it became the leader, the group's time would jump, and delayed messages would be released
+// early.
 func (c *clock) follow(term uint64, now int64) {
 	if term != c.term {
 		c.term, c.known = term, false

@@ -47,7 +47,8 @@ func (r *Replica) StartClock(wall func() time.Time) {
 	r.clock = newClock(wall, r.Loop.Now)
 }
 
-// FollowClock sets a mirror's clock from the last applied entry. REQUIRES: that is the latest entry of the term's leader.
+// FollowClock sets a mirror's clock from the last applied entry. REQUIRES: the leader of the given term has no later
+// entry.
 func (r *Replica) FollowClock(term uint64) { r.clock.follow(term, r.State.Now()) }
 
 // WallTime reads the wall clock.
@@ -56,7 +57,8 @@ func (r *Replica) WallTime() time.Time { return r.clock.wall() }
 // Time returns the group's time in Unix nanoseconds. Only the leader may call it.
 func (r *Replica) Time() int64 { return r.clock.now(r.State.Now()) }
 
-// ProposeOwn proposes the group's own ops now, ahead of other pending submissions.
+// ProposeOwn submits OwnOps to the loop now, instead of leaving them for the next entry. They follow the submissions
+// that are already pending, and a later call of Loop.After waits for them.
 func (r *Replica) ProposeOwn() {
 	ops := append(raftgroup.TakeOps(), r.OwnOps...)
 	r.OwnOps = r.OwnOps[:0]
@@ -69,8 +71,10 @@ func (r *Replica) Record(q entry.QueueID) (record *topology.Queue) {
 	return record
 }
 
-// MayUseFormats reports whether the group may write on its own initiative. A starting broker can lead a group
-// before it has raised the cluster to topology.LowestLevel. Safe from any goroutine.
+// MayUseFormats reports whether the group may write data that no client has asked for, such as the settings from a
+// policy. That needs the format level topology.LowestLevel, the lowest that this release writes. A starting broker
+// raises the cluster to that level before it serves clients, but it can lead a group earlier. Safe from any
+// goroutine.
 func (r *Replica) MayUseFormats() bool {
 	return r.Topology.FormatLevel() >= topology.LowestLevel
 }
