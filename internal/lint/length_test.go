@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"go/ast"
+	"go/types"
 	"os"
 	"slices"
 	"strconv"
@@ -54,14 +55,13 @@ func functionName(function *ast.FuncDecl) string {
 	if function.Recv == nil {
 		return function.Name.Name
 	}
-	receiver := function.Recv.List[0].Type
-	if star, ok := receiver.(*ast.StarExpr); ok {
-		receiver = star.X
-	}
-	if generic, ok := receiver.(*ast.IndexExpr); ok {
-		receiver = generic.X
-	}
-	return fmt.Sprintf("%s.%s", receiver, function.Name.Name)
+	return receiverName(function) + "." + function.Name.Name
+}
+
+// receiverName returns the name of a method's type, without a star or type parameters.
+func receiverName(method *ast.FuncDecl) string {
+	name, _, _ := strings.Cut(types.ExprString(method.Recv.List[0].Type), "[")
+	return strings.TrimPrefix(name, "*")
 }
 
 // ratchet describes each difference between the allowed and the actual lengths.
