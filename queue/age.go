@@ -18,6 +18,7 @@ const ageStep = int64(time.Second)
 // can't share one if its messages expire by their queue's TTL (needsTime), because their expiry needs the exact
 // time.
 func (es *liveEntries) noteTime() {
+	// The times are in a table, which can't store 0. Without a time, the messages' age stays unknown.
 	if es.current.now <= 0 {
 		return
 	}
@@ -74,6 +75,7 @@ func (m *Machine) Oldest(q entry.QueueID) int64 {
 	}
 	oldest := int64(math.MaxInt64)
 	s.eachLevel(func(_ *Level, base uint64) {
+		// The ids of a priority level begin after "base", and the level's oldest message has the lowest id.
 		id, r, ok := s.messages.next(base)
 		for skipped := 0; ok && s.isPaused(id); skipped++ {
 			if skipped == maxSkippedPauses {

@@ -24,6 +24,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	fx.Reset()
 	m.current.index = index
 	m.entries.beginEntry()
+	// The difference between the wall clock and the group's clock is 0, unless this entry has an op WallClock.
 	m.streams.skew = 0
 	b := &m.current.batch
 	if err := b.Open(payload); err != nil {
@@ -31,14 +32,17 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	}
 	before := m.current.now
 	m.current.now = max(m.current.now, b.Now)
+	// Time has passed, so forget the old records by which repeated dead letters and publishes are recognized.
 	m.receipts.sweep(before)
 	m.producers.sweepFormer(before)
 	m.producers.forgetIdle(m.current.now)
 	for b.NextSubmission() {
 		r := Result{Session: b.Session, Seq: b.Seq}
+		// fx.ops collects the results of all ops of the entry. This submission's results begin at "first".
 		first := len(fx.ops)
 		if m.sessions.accept(b.Session, b.Seq) {
 			for ordinal := 0; b.NextOp(&m.op); ordinal++ {
+				// This kind of ack counts only if the submission's earlier ops have succeeded.
 				if m.op.Kind == SettleIfStored && hasFailure(fx.ops[first:]) {
 					m.sessions.refuse(ordinal, &m.op, Skipped, fx)
 					continue
@@ -59,6 +63,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	if b.Err() != nil {
 		return b.Err()
 	}
+	// Finish the chunks in which streams have collected this entry's messages.
 	m.streams.sealAll(fx)
 	b.close()
 	m.op = Op{} // The op points into the payload, and would keep a large payload in memory.
@@ -97,6 +102,8 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
+		// For a numbered publish, the producer's record decides. p is nil if the producer has not enqueued the
+		// number.
 		if m.op.Sequence > 0 {
 			if p := m.producers.findEnqueued(&m.op, m.queues.epochOf(&m.op)); p != nil {
 				if p.below(m.op.Sequence) {
@@ -116,6 +123,8 @@ func (m *Machine) repeatResults(fx *Effects) {
 // applyOp applies one op. ordinal is the op's position in its submission, by which a result refers to the op.
 func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	if op.Kind == Enqueue || op.Kind == EnqueueExpiring {
+		// A quorum queue gets its priority levels only when a message first needs another level than the default
+		// one.
 		if op.HasPriority && op.Priority != DefaultPriority {
 			m.queues.addQuorumLevels(op, fx)
 		}
@@ -171,6 +180,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
 	case SettleRelocated:
+		// A message may still be on its way from the queue's former group, and must then be ignored when it comes.
 		q.countAsArrived(op.Ranges)
 		m.settle(q, op.Ranges, fx)
 	case SettleIfStored:
@@ -221,8 +231,10 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 
 // settle removes messages for an op Settle, or for one of its variants.
 func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
+	// These two calls only update the lists that fx keeps for backups and for traces.
 	fx.forgetOwnDeadLetters()
 	fx.Losses.settling(q, ranges)
+	// "length" includes the delayed messages. "before" omits them, because they never count as unacked.
 	before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
 	for _, r := range ranges {
 		m.remove(q, uint64(r.First), uint64(r.Last), fx)
@@ -304,7 +316,7 @@ func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 	m.current.touch(q, fx)
 }
 
-// length returns the number of all messages of a queue, including the delayed ones.
+// length returns the number of all messages of a queue, including the delayed ones and those that a stream retains.
 func (q *queueState) length() uint64 {
 	return uint64(q.messages.live) + q.delayedTotals().messages + q.retained()
 }

@@ -64,13 +64,15 @@ const maxFormerProducers = 100
 // arriving reports whether the queue still expects messages from its former group.
 func (q *queueState) arriving() bool { return q.arrival != nil && !q.arrival.complete }
 
-// withheld reports whether a message must wait because older messages may still arrive.
+// withheld reports whether a message must wait because older messages may still arrive. New messages wait. With a
+// single active consumer or with order by key (GroupHeader), all messages wait.
 func (q *queueState) withheld(id uint64) bool {
 	return q.arriving() && (q.settings.SingleActive || q.settings.GroupHeader != "" || id > uint64(q.arrival.limits[q.rankOf(id)]))
 }
 
-// mayDie reports whether a ready message may expire or be dropped from the head now. A message that
-// is withheld may do neither, because older messages must be dead-lettered first.
+// mayDie reports whether a ready message may expire or be dropped from the head now. A message that is withheld may
+// do neither, because older messages must be dead-lettered first. Nor may a message of a queue that is leaving this
+// group: see AppendDepart.
 func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
 
 // rankOf returns the rank of the priority level that a message belongs to (see levelOf).
@@ -129,6 +131,7 @@ func (ps *producers) forAdopt(q *queueState) (producers []formerProducer) {
 			producers = append(producers, formerProducer{key: p.key, window: p.window})
 		}
 	}
+	// A queue that has only just come to this group also passes on the producers that it has brought along.
 	if q.arrival != nil && ps.current.now-q.arrival.since < int64(formerProducerMemory) {
 		producers = append(producers, q.arrival.producers...)
 	}
@@ -180,6 +183,8 @@ func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 	switch op.Kind {
 	case Seal, Unseal:
+		// q.fence holds the epoch of the latest relocation that this group knows of. Here and in Vacate, op.Number
+		// is the op's epoch, so the comparison ignores a late op of an earlier relocation.
 		if op.Number > q.fence.epoch {
 			q.fence = fence{epoch: op.Number, sealed: op.Kind == Seal}
 			m.current.touch(q, fx)
@@ -210,7 +215,8 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 // depart applies a Depart. The paused messages become ready for the consumer that relocates them.
 // They keep their count of returns and the rest of their pause, which that consumer reads with Machine.RetryState.
 func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
-	if q.departed = q.departed || q.number() == op.Number; q.departed && q.retries != nil {
+	q.departed = q.departed || q.number() == op.Number
+	if q.departed && q.retries != nil {
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{Last: math.MaxUint64}})})
 		fx.DueChanged = append(fx.DueChanged, q.id)
 		m.current.touch(q, fx)
@@ -227,11 +233,13 @@ func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error
 	}
 	if old != nil {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Adopt, Code: Exists})
+		// A malformed op is an error even if it changes nothing.
 		return checkAdopted(op, settings)
 	}
 	q := m.queues.add(op.Queue, settings)
 	fx.Created = append(fx.Created, op.Queue)
 	err = q.restoreAdopted(op.arrival, m.current.now)
+	// Add the queue's records of dead letters and tracked publishes to the group's total.
 	m.receipts.count(q, 1)
 	return err
 }
@@ -253,6 +261,7 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 		l.Last, l.RedeliverTo = a.limits[rank], entry.MessageID(base+in.uvarint())
 		rank++
 	})
+	// The records of dead letters and of tracked publishes follow, unless they were omitted as empty.
 	for from := range origins {
 		if in.next().Len() > 0 {
 			q.received[from].restore(in)
@@ -271,6 +280,7 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		}
 		a, id := q.arrival, op.Former
 		a.arrivedIDs.Add(id)
+		// A delayed message has no position to keep: it gets its place in the queue when it is due.
 		if op.Delay.For > 0 {
 			m.put(q, op, op.Restored.deliveries, fx)
 			continue
@@ -300,6 +310,7 @@ func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true
 	}
+	// Look the producer up with and without its user, because version 0.1.0 recorded no users.
 	for _, key := range [][]byte{op.producer, op.withoutUser} {
 		if key == nil {
 			continue
@@ -366,6 +377,7 @@ func (d *Dispatcher) arrived(fx *Effects) {
 		if id < l.cursor {
 			dq.requeued.put(id, 1)
 		}
+		// A queue that is ordered by key has an index of its messages by key, which must learn of the message too.
 		if dq.order != nil {
 			owner, _ := dq.owners.get(id)
 			d.owners.track(dq, id, owner)
@@ -379,6 +391,7 @@ func (d *Dispatcher) arrived(fx *Effects) {
 	}
 	for _, q := range fx.Arrived {
 		if dq := d.find(q); dq != nil {
+			// The consumers have had time to reattach, so the choice of a single active consumer becomes final.
 			d.single.confirmArrived(dq)
 		}
 	}

@@ -15,6 +15,7 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
 	b = varint.AppendFlags(b, a.complete, a.awaitsDelayed, a.hasEpoch)
+	// a.limits holds each priority level's last id in the former group. It is stored without the rank's prefix.
 	for rank, last := range a.limits {
 		b = binary.AppendUvarint(out.flush(b), uint64(last)-baseOf(rank))
 	}
@@ -28,6 +29,7 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	for i := range a.producers {
 		b = varint.AppendBytes(out.flush(b), a.producers[i].key)
 		b = a.producers[i].window.append(out, b)
+		// Only an arrival from an op TakeOver has an epoch, and records how long each producer has been idle.
 		if a.hasEpoch {
 			b = binary.AppendUvarint(out.flush(b), uint64(a.producers[i].idle))
 		}
@@ -40,6 +42,8 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time()}
 	in.next().Flags(&a.complete, &a.awaitsDelayed, &a.hasEpoch)
+	// The former group may have used at most half of a level's ids. With several priority levels (q.lower), a level
+	// has only the bits below the rank.
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
 		most = 1 << (rankShift - 1)

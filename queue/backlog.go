@@ -82,8 +82,10 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 		b.messages += uint64(q.count)
 		b.bytes += q.bytes
 		b.windows.add(q)
-		b.addWaiting(q)
+		b.addWaiting(q) // the delayed and paused messages
 		b.addStream(q)
+		// The queue's messages lie in chunks, in the order of their ids. Each round makes a cursor for the next n
+		// chunks.
 		for chunks := q.chunks; len(chunks) > 0; {
 			// Each priority level (rank) has its own range of ids. The ranges are so far apart that no chunk
 			// has messages of two ranks.
@@ -92,6 +94,7 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 				n++
 			}
 			c := &backlogCursor{queue: q, level: q.Level, chunks: chunks[:n:n], slot: chunks[0].first}
+			// q.Level is the level of rank 0, and q.lower has the others.
 			if rank > 0 && rank <= uint64(len(q.lower)) {
 				c.level = q.lower[rank-1]
 			}
@@ -112,7 +115,9 @@ func (b *Backlog) noteRevisited(chunks []*chunk[record]) {
 	var highest uint64
 	for _, c := range chunks {
 		for _, r := range c.vals[c.first:] {
-			if highest = max(highest, r.index()); r.index() < highest && r != (record{}) {
+			highest = max(highest, r.index())
+			// A zero record is the slot of a deleted message.
+			if r.index() < highest && r != (record{}) {
 				b.revisited = min(b.revisited, r.index())
 			}
 		}
@@ -151,7 +156,9 @@ func (b *Backlog) Next(m *Backlogged) bool {
 
 // describe adds the state of a cursor's message to m.
 func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
-	if m.Dropped = m.Deliveries == droppedCount; m.Dropped {
+	// The special delivery count droppedCount marks a message as dropped.
+	m.Dropped = m.Deliveries == droppedCount
+	if m.Dropped {
 		m.Deliveries = 0
 	}
 	m.Annotations = c.queue.annotationsOf(c.id)
@@ -167,7 +174,8 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	}
 }
 
-// expiry returns when a cursor's message expires: see liveEntries.expiry.
+// expiry returns when a cursor's message expires: at its own expiry time if it has one, and otherwise one queue TTL
+// after the time of its log entry.
 func (b *Backlog) expiry(c *backlogCursor) int64 {
 	if at, ok := c.queue.expirations.find(c.id); ok {
 		return at
@@ -194,7 +202,7 @@ func (c *backlogCursor) next() bool {
 				return true
 			}
 		}
-		c.chunks[0] = nil
+		c.chunks[0] = nil // Let the garbage collector free the finished chunk.
 		if c.chunks = c.chunks[1:]; len(c.chunks) > 0 {
 			c.slot = c.chunks[0].first
 		}

@@ -50,6 +50,7 @@ func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
 			kept = append(kept, c)
 		}
 	}
+	// t.recent caches positions in t.chunks, which are no longer valid.
 	t.chunks, t.recent = kept, [2]int{}
 	return cut
 }

@@ -138,6 +138,7 @@ func withNewestChecksums(list []formerProducer) []formerProducer {
 	return kept
 }
 
+// hasChecksums reports whether any of the producer's windows has checksums, which marks it as a link's producer.
 func (p *producer) hasChecksums() bool {
 	return len(p.window.checksums) > 0 || slices.ContainsFunc(p.later, func(w epochWindow) bool { return len(w.checksums) > 0 })
 }

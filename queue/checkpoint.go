@@ -175,7 +175,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(q.id))
 	b = varint.AppendBytes(b, q.settings.append(nil))
 	switch {
-	case version < 8:
+	case version < 8: // These versions have no field for a relocated queue's arrival.
 	case q.arrival == nil:
 		b = append(b, 0)
 	default:
@@ -188,6 +188,8 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 		}
 	})
 	b = binary.AppendUvarint(b, uint64(q.count))
+	// A message's id and log index are written as differences from the previous message's. A zero record is the
+	// slot of a deleted message.
 	var id, index uint64
 	for _, c := range q.chunks {
 		for slot := c.first; slot < len(c.keys); slot++ {
@@ -237,6 +239,7 @@ func (r *refusals) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
+// append appends the number of keys, and then each key, as a difference from the previous one, with its value.
 func (t *tableImage[V]) append(out *blockWriter, b []byte, value func([]byte, V) []byte) []byte {
 	var zero V
 	b = binary.AppendUvarint(out.flush(b), uint64(t.count))

@@ -79,6 +79,7 @@ func (c *chunk[V]) insert(slot int, key uint64, v V) {
 	var zero V
 	offset := uint32(key - c.base)
 	switch {
+	// Reuse a deleted slot at this position or just before it. If there is none, shift the later keys up by one.
 	case slot < len(c.keys) && c.vals[slot] == zero:
 	case slot > 0 && c.vals[slot-1] == zero:
 		slot--

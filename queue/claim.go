@@ -26,7 +26,8 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		return
 	}
 	dq.state.messages.each(uint64(from), func(id uint64, r record) bool {
-		// Only a message that is not ready has an owner. An owner from firstSlot on is a consumer.
+		// Each message that is not ready has a number called its owner. That number stands for a state, or, from
+		// firstSlot on, for a consumer. The special delivery count droppedCount marks a dropped message.
 		owner, owned := dq.owners.get(id)
 		if (owned && (isSettling(owner) || owner == pausing)) || r.deliveries() == droppedCount {
 			return true
@@ -43,6 +44,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 // them elsewhere. The caller then either proposes a Settle op for them or calls Unclaim. Claimed
 // messages are not delivered. REQUIRES: the ranges cover at most a few thousand messages.
 func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []entry.Range) {
+	// First finish the removals that an earlier leader has begun, so that those messages can't be claimed.
 	d.removeInherited()
 	dq := d.open(q)
 	if dq == nil {
@@ -54,6 +56,8 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 				return false
 			}
 			if _, owned := dq.owners.get(id); !owned && r.deliveries() != droppedCount {
+				// The message stops being ready: it leaves the set of requeued messages, and gets the state
+				// "settling".
 				dq.requeued.delete(id)
 				d.owners.set(dq, id, settlingAs(figures.Moved))
 				claimed = entry.AppendID(claimed, entry.MessageID(id))

@@ -293,6 +293,7 @@ func AppendMarkRedelivered(dst []byte, q entry.QueueID) []byte {
 	return appendOp(dst, MarkRedelivered, q)
 }
 
+// appendOp appends an op's kind and its first field of 8 bytes. The ops for recipients pass a session's id as q.
 func appendOp(dst []byte, kind Kind, q entry.QueueID) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, byte(kind)), uint64(q))
 }
@@ -306,4 +307,5 @@ func appendRanges(dst []byte, ranges []entry.Range) []byte {
 	return dst
 }
 
+// uvarintSize returns the bytes that n takes as a varint, which has 7 bits in each byte.
 func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }

@@ -44,11 +44,11 @@ type consumer struct {
 	channel      *channel
 	slot         uint32   // the number that stands for this consumer in dispatchQueue.owners
 	unacked      uint32   // unsettled deliveries, not counting NoAck
-	unwritten    uint32   // deliveries that wait for Dispatcher.Credit
+	unwritten    uint32   // deliveries that are not yet written to the client: see Dispatcher.Credit
 	forGet       bool     // this is the placeholder consumer for Dispatcher.Get
 	detached     bool     // the consumer is gone, but its channel still holds some of its deliveries
 	woken        bool     // the consumer left channel.waiting and has received nothing since
-	pauses       uint32   // see Dispatcher.Pause
+	pauses       uint32   // calls of Dispatcher.Pause that no Unpause has matched yet
 	lostAnswers  []uint64 // if forGet is set: the responses to basic.get that were lost in transit
 	lines        lineHeap // the keys that the consumer holds and that have a ready message: see order.go
 	channelIndex int      // its place in channel.consumers
@@ -71,12 +71,12 @@ func (c *consumer) canReceive() bool {
 // channel is an AMQP channel: its consumers and the prefetch that they share.
 type channel struct {
 	id        ChannelID
-	prefetch  uint32      // see Dispatcher.SetChannelPrefetch
-	unacked   uint32      // deliveries that count towards prefetch
-	consumers []*consumer // attached ones, and detached ones with unacked deliveries
-	getters   map[*dispatchQueue]*consumer
-	closing   bool
-	suspended bool // see Dispatcher.Suspend
+	prefetch  uint32                       // limit on the unacked deliveries of all its consumers, or 0 for none
+	unacked   uint32                       // deliveries that count towards prefetch
+	consumers []*consumer                  // attached ones, and detached ones with unacked deliveries
+	getters   map[*dispatchQueue]*consumer // its placeholder consumers for Dispatcher.Get
+	closing   bool                         // Dispatcher.CloseChannels is taking its messages back
+	suspended bool                         // the connection to its gateway is broken: see Dispatcher.Suspend
 
 	// This list holds consumers whose turn came while the prefetch was used up. Each settled delivery
 	// wakes one of them. A woken consumer that finds no message wakes the next, so free prefetch never
@@ -95,7 +95,7 @@ func (c *consumer) enlist() {
 	c.queue.consumers = append(c.queue.consumers, c)
 }
 
-// delist is the opposite of enlist.
+// delist is the opposite of enlist. In both lists, the last consumer takes the place that becomes free.
 func (c *consumer) delist() {
 	members := c.channel.consumers
 	last := len(members) - 1
@@ -188,7 +188,7 @@ type dispatchQueue struct {
 	overLength       bool          // the queue is listed in remover.overLength
 	unackedChanged   bool          // the queue is listed in unackedReports.changed
 	proposed         totals        // changes of the unacked count that are proposed but not yet applied; negative values wrap around
-	proposedCapacity uint64        // the capacity that was reported last
+	proposedCapacity uint64        // how many more messages the consumers could receive, as last reported to the log
 
 	paused uint64 // the number of messages with the owner "pausing"
 

@@ -33,13 +33,14 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 			m.putDeadLetter(q, op, fx)
 		default:
 			// A full queue with reject-publish-dlx still takes the message, in order to dead-letter it in turn.
-			taken, failure = m.overflow(q, op, fx) || taken, Full
+			taken = m.overflow(q, op, fx) || taken
+			failure = Full
 		}
 	}
 	if !taken {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: failure})
 	}
-	m.receipts.limit(deadLetters)
+	m.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
 }
 
 // AppendKeptLetter is like AppendDeadLetter, for a source that keeps its message until all targets have
@@ -73,7 +74,7 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 	if failure != OK {
 		m.sessions.refuse(ordinal, op, failure, fx)
 	}
-	m.receipts.limit(deadLetters)
+	m.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
 }
 
 // putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.
@@ -81,6 +82,7 @@ func (m *Machine) putDeadLetter(q *queueState, op *Op, fx *Effects) {
 	m.put(q, op, 0, fx)
 	// forgotten is the time of the latest death whose record the queue has dropped.
 	if forgotten := q.received[deadLetters].forgotten; forgotten != 0 && op.Death.At <= forgotten {
+		// Raise the level's redelivery mark to the new message. That also marks the messages before it.
 		l := q.levelForOp(op)
 		l.RedeliverTo = max(l.RedeliverTo, l.Last)
 	}

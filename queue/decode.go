@@ -139,8 +139,8 @@ func FirstSession(batch []byte) entry.SessionID {
 		if session := r.Uint64(); session != 0 && !r.Failed() {
 			return entry.SessionID(session)
 		}
-		r.Uvarint()
-		r.Bytes()
+		r.Uvarint() // the submission's sequence
+		r.Bytes()   // its ops
 	}
 	return 0
 }
@@ -184,6 +184,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	if r.Len() == 0 {
 		return false
 	}
+	// The caller reuses op, so clear the fields that only the optional ops before an enqueue set.
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
 	op.Death.Sequence, op.tracked, op.kept = 0, false, false
 	switch op.Kind {
@@ -213,7 +214,7 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		if o.Former = entry.MessageID(r.AtMost(maxDelayedID)); o.Former == 0 {
 			r.Fail("former id")
 		}
-		fallthrough
+		fallthrough // The fields of an op Restored follow.
 	case Restored:
 		o.Restored = restoredFields{present: true, deliveries: r.AtMost(maxDeliveries)}
 		r.Flags(&o.Restored.redelivered)
@@ -233,6 +234,8 @@ func (o *Op) readOrigin(r *varint.Reader) {
 	}
 }
 
+// readProducer reads a producer and its sequence number. The producer's key is the encoded form of its names, as
+// they stand in the payload: vhost, name and, in an op UserProducerSequence, the user.
 func (o *Op) readProducer(r *varint.Reader) {
 	key, start := r.Rest(), r.Offset()
 	if vhost, name := r.Bytes(), r.Bytes(); len(vhost) > maxProducerName || len(name) == 0 || len(name) > maxProducerName {
@@ -267,7 +270,8 @@ func readSequence(r *varint.Reader) uint64 {
 	return n
 }
 
-// readEnqueue reads an enqueue, and the ops Deduplicated, Delayed, Dated and Prioritized that may precede it.
+// readEnqueue reads an enqueue, and the ops Deduplicated, Delayed, Dated and Prioritized that may precede it. Each
+// of those steps ends by reading the next op's kind into o.Kind.
 func (o *Op) readEnqueue(r *varint.Reader) {
 	o.exchanges = nil
 	if o.Kind == Deduplicated {
@@ -276,14 +280,17 @@ func (o *Op) readEnqueue(r *varint.Reader) {
 	o.Delay.For, o.delayOffset = 0, r.Offset()
 	if o.Kind == Delayed || o.Kind == Dated {
 		o.Delay = Delay{For: time.Duration(r.AtMost(maxTTLMillis)) * time.Millisecond, Stamp: r.Uvarint()}
-		if o.Delay.Dated = o.Kind == Dated; o.Delay.Dated {
+		o.Delay.Dated = o.Kind == Dated
+		if o.Delay.Dated {
 			o.Delay.At = int64(r.AtMost(uint64(lastMillisecond)))
 		} else {
+			// An op Delayed with a delay of 0 has a due time in place of its stamp.
 			o.Delay.decodeDueTime()
 		}
 		o.Kind = Kind(r.Byte())
 	}
-	if o.HasPriority = o.Kind == Prioritized; o.HasPriority {
+	o.HasPriority = o.Kind == Prioritized
+	if o.HasPriority {
 		o.Priority, o.Kind = r.Byte(), Kind(r.Byte())
 	}
 	if o.Kind == EnqueueExpiring {
@@ -291,6 +298,7 @@ func (o *Op) readEnqueue(r *varint.Reader) {
 	} else if o.Kind != Enqueue {
 		r.Fail("no enqueue follows")
 	}
+	// Count reads the number of queues, and checks that 8 bytes are left for each.
 	o.queues = r.Take(8 * uint64(r.Count(8)))
 	o.Size = uint32(len(r.Bytes()))
 	o.Offset = uint32(r.Offset()) - o.Size

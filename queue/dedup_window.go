@@ -74,6 +74,7 @@ func (w *dedupWindow) raise(seq uint64) {
 	}
 	w.drop(int(min((lowest-base)/64, uint64(len(w.words)))))
 	w.highest = seq
+	// Append empty words, until the bitmap reaches from "lowest" to the word of seq.
 	n := len(w.words)
 	w.words = slices.Grow(w.words, int((seq&^63-lowest)/64)+1-n)[:(seq&^63-lowest)/64+1]
 	clear(w.words[n:])
@@ -82,6 +83,7 @@ func (w *dedupWindow) raise(seq uint64) {
 // lower sets w.first to seq. No sequence between seq and the old value of w.first was enqueued.
 func (w *dedupWindow) lower(seq uint64) {
 	base := w.base()
+	// Put words in front of the bitmap, so that it begins with the word of seq. "at" is a word's first sequence.
 	more := make([]uint64, (base-seq&^63)/64, int((base-seq&^63)/64)+len(w.words))
 	for i := range more {
 		// Sequences at or above the old w.first were enqueued, but had no word yet.
@@ -100,6 +102,7 @@ func (w *dedupWindow) lower(seq uint64) {
 // same answers without those words.
 func (w *dedupWindow) trim() {
 	n, base := 0, w.base()
+	// The mask has all bits set, except those of the sequences below w.first.
 	for n < len(w.words) && w.words[n] == ^uint64(0)<<(max(w.first, base)-base) {
 		n, base = n+1, base+64
 	}

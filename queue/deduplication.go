@@ -97,6 +97,7 @@ type deduplicationCache struct {
 // readDeduplicated reads the fields of the op Deduplicated, and the kind of the next op.
 func (o *Op) readDeduplicated(r *varint.Reader) {
 	c := &o.deduplication
+	// Decode the exchanges only if their bytes differ from those in the previous op Deduplicated.
 	if encoded := r.Bytes(); !bytes.Equal(encoded, c.encoded) {
 		c.encoded, c.exchanges = encoded, nil
 		for fields := varint.NewReader(encoded); fields.Len() > 0 && !r.Failed(); {
@@ -148,8 +149,9 @@ func hashKey(f amqp.RawField) KeyHash {
 	return KeyHash(sum[:len(KeyHash{})])
 }
 
-// keyTTL returns how long a message's key stays in a window. The result is false if the message
-// asks that its key is not remembered.
+// keyTTL returns how long a message's key stays in a window. The header keyTTLHeader may give that time in
+// milliseconds, as a number or as a text. If it is missing or invalid, the usual TTL applies. If it is 0, the key
+// is not remembered.
 func keyTTL(headers amqp.RawTable, usual time.Duration) (ttl time.Duration, remembered bool) {
 	f, _ := headers.Lookup(keyTTLHeader)
 	ms, ok := f.Integer()
@@ -219,8 +221,9 @@ func (dd *deduplicator) isDuplicate(q *queueState, op *Op) (known bool) {
 	return known
 }
 
-// isHeld reports whether a queued message holds a key. If that message has expired, isHeld frees the
-// key: the message may wait behind others for long, and will never be delivered.
+// isHeld reports whether a queued message holds a key. If that message has expired, isHeld frees the key: the
+// message may wait behind others for long, and will never be delivered. Several messages may hold one key (see
+// hold). Their ids are then not known, so the key counts as held without a check for expiry.
 func (dd *deduplicator) isHeld(q *queueState, key KeyHash) bool {
 	h := q.keys.holders[key]
 	if h.count != 1 {

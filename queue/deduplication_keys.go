@@ -37,10 +37,10 @@ type keyHolders struct {
 
 // keyWindow holds the latest keys of a queue's own deduplication, or of one exchange.
 type keyWindow struct {
-	exchange string           // "" for the queue's own window
-	keys     table[windowKey] // numbered in the order of their arrival
-	numbers  map[KeyHash]uint64
-	peak     int // the highest length that the map "numbers" has had: see deleteAndShrink
+	exchange string             // "" for the queue's own window
+	keys     table[windowKey]   // numbered in the order of their arrival
+	numbers  map[KeyHash]uint64 // each key's number in the table "keys"; no key has the number 0
+	peak     int                // the highest length that the map "numbers" has had: see deleteAndShrink
 }
 
 // windowKey is a key in a window. An expired key stays until a later key or a sweep drops it.
@@ -145,6 +145,7 @@ func (k *knownKeys) remember(exchange string, size uint32, key KeyHash, ttl time
 			k.dropOldest(w)
 		}
 	}
+	// At the queue's limits, the least recently used window gives way.
 	if k.windowed > MaxKeys {
 		k.dropOldest(k.windows[0])
 	}

@@ -42,6 +42,7 @@ func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) 
 
 // sweep applies the op Sweep: see appendSweep. With a TTL other than 0, it takes O(keys) time.
 func (k *knownKeys) sweep(limit int, ttl time.Duration, now int64) {
+	// The queue's own window has the name "". The other windows belong to exchanges.
 	if w, latest := k.window(""), deadline(now, ttl); w != nil && ttl > 0 {
 		for number, key, ok := w.keys.next(0); ok; number, key, ok = w.keys.next(number + 1) {
 			w.keys.put(number, windowKey{key.hash, min(key.until, latest)})
@@ -82,6 +83,7 @@ func (dp *duePlanner) scheduleSweep(id entry.QueueID) {
 			at = min(at, w.oldestExpiry())
 		}
 	}
+	// "never" is the highest int64, so this condition keeps the rounding from overflowing.
 	if at < never-2*sweepDelay {
 		at = (at/sweepDelay + 2) * sweepDelay // Round up, so that the sweeps of many queues share an entry.
 	}
@@ -103,6 +105,7 @@ func (dp *duePlanner) keysApplied(fx *Effects) {
 // appendSweeps appends the ops for the sweeps that are due. The queues share maxSweepKeys equally.
 func (dp *duePlanner) appendSweeps(dst []byte, now int64) []byte {
 	var due []entry.QueueID
+	// The bound never-1 keeps the result "never" from counting as due.
 	for len(due) < maxDueQueues && dp.nextSweep() <= min(now, never-1) {
 		due = append(due, heap.Pop(&dp.sweeps).(dueTimer).queue) // Applying the op sets the timer again.
 	}

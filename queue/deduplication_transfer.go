@@ -45,7 +45,7 @@ func (k *keysImage) append(out *blockWriter, b []byte) []byte {
 		b = binary.AppendUvarint(varint.AppendBytes(out.flush(b), w.exchange), uint64(w.count))
 		for _, c := range w.chunks {
 			for _, key := range c.vals {
-				if key != (windowKey{}) {
+				if key != (windowKey{}) { // The zero value is a deleted slot.
 					b = appendTime(append(out.flush(b), key.hash[:]...), key.until)
 				}
 			}
@@ -58,6 +58,7 @@ func (k *keysImage) append(out *blockWriter, b []byte) []byte {
 func (dd *deduplicator) restore(in *blockReader, q *queueState) {
 	k := dd.keysOf(q)
 	readTable(in, &k.held, q.hasOrDelays, func() KeyHash { return readKeyHash(in.next()) })
+	// k.held maps the queued messages to their keys. Rebuild the opposite index, which a checkpoint omits.
 	k.held.each(0, func(id uint64, key KeyHash) bool {
 		k.countHolder(id, key, 1)
 		return true
@@ -138,7 +139,10 @@ func (s *SeenKeys) Age(d time.Duration) {
 	for _, key := range s.Keys {
 		if key.Left == 0 {
 			kept = append(kept, key)
-		} else if key.Left -= max(d, 0); key.Left >= time.Millisecond {
+			continue
+		}
+		key.Left -= max(d, 0)
+		if key.Left >= time.Millisecond {
 			kept = append(kept, key)
 		}
 	}
@@ -158,6 +162,7 @@ func (dd *deduplicator) applyRemember(q *queueState, op *Op) {
 	if op.seen.Exchange == "" {
 		size = q.settings.Deduplication.Size
 	}
+	// A size of 0 means that the queue has no window of its own.
 	if size == 0 || (op.Number != 0 && op.Number != q.number()) {
 		return
 	}
@@ -195,7 +200,10 @@ func (r *windowReader) add(q *queueImage) {
 
 // next reads some keys that have not expired, and returns false at the end.
 func (r *windowReader) next(s *SeenKeys, now int64) bool {
-	for s.Keys = s.Keys[:0]; len(s.Keys) == 0 && len(*r) > 0; {
+	s.Keys = s.Keys[:0]
+	// Each round consumes one chunk, until a chunk has a key that has not expired. A deleted slot has the time 0,
+	// and so counts as expired.
+	for len(s.Keys) == 0 && len(*r) > 0 {
 		w := &(*r)[0]
 		s.Queue, s.Exchange = w.queue, w.exchange
 		for _, key := range w.chunks[0].vals {

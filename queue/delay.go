@@ -62,12 +62,14 @@ func AppendDelay(dst []byte, d Delay) []byte {
 // the message would be late by the time of the wait, and so would all later messages with the same stamp.
 func RenewDelays(ops []byte, now time.Time) {
 	var op Op
+	// Only an enqueue overwrites op.Delay. So each round clears For, or the next op could seem to have a delay.
 	for b := batchOfOps(ops); b.NextOp(&op); op.Delay.For = 0 {
 		left := max(int64(op.Delay.Stamp)-now.UnixMilli(), 1)
 		if op.Delay.Stamp == 0 || op.Delay.At > 0 || left >= op.Delay.For.Milliseconds() {
 			continue
 		}
-		// The varint keeps its length, so that nothing behind it moves.
+		// Overwrite the varint of Delay.For with "left", 7 bits in each byte. Each byte keeps its top bit, which
+		// says that another byte follows. So the varint keeps its length, and nothing behind it moves.
 		for i, more := op.delayOffset, true; more; i, left = i+1, left>>7 {
 			more = ops[i] >= 0x80
 			ops[i] = ops[i]&0x80 | byte(left&0x7f)
@@ -100,6 +102,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	d := q.delayed
 	before := d.nextDue()
 	due := dl.dueOf(q, op)
+	// Every id of a priority level contains the level's rank, so take the rank from its last id.
 	rank := q.rankOf(uint64(q.levelForOp(op).Last))
 	// The lifetime and the body's size are stored plus 1, so that 0 means none.
 	details := delayDetails{orderKey: dl.current.orderKeyOf(q, op)}
@@ -111,6 +114,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	}
 	// The record packs the entry's index with the delivery count, and the due time with the priority's rank.
 	d.add(d.last+1, delayedRecord{record{dl.current.index<<16 | deliveries, op.Offset, op.Size}, due<<8 | int64(rank)}, details)
+	// If the queue ignores duplicates of its queued messages, a delayed message counts as queued too.
 	if q.settings.Deduplication.whileQueued() {
 		dl.keys.hold(q, d.last, op)
 	}
@@ -132,6 +136,7 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 		return due
 	}
 	stamps := &q.delayed.stamps
+	// "earlier" is the due time that was recorded for earlier messages with this stamp, or 0.
 	earlier, known := stamps.get(op.Delay.Stamp)
 	if !op.Delay.Dated || !q.awaitsDelayed() {
 		stamps.put(op.Delay.Stamp, max(due, earlier))
@@ -152,7 +157,8 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 }
 
 // applyDue applies the op Due. A queue that is leaving this group (see AppendDepart) keeps its messages delayed,
-// because its next group may have a copy of them already.
+// because its next group may have a copy of them already. So does a queue that still expects delayed messages from
+// its former group. Pauses of retries end first, and count towards the limit.
 func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	fx.DueChanged = append(fx.DueChanged, q.id)
 	if !q.mayBecomeDue() {
@@ -235,7 +241,8 @@ func (dl *delayer) inUse() bool { return dl.pools != nil }
 // crowdedOffset defines a crowded entry: one with a delayed message that starts at least this many bytes into it.
 const crowdedOffset = 16 << 10
 
-// noteCrowded takes the log position of a delayed message, and lists its entry if the entry is crowded.
+// noteCrowded takes the log position of a delayed message, and lists its entry if the entry is crowded. The check
+// of the list's end avoids listing an entry again for each of its messages.
 func (dl *delayer) noteCrowded(index uint64, offset uint32) {
 	if n := len(dl.crowded); offset >= crowdedOffset && (n == 0 || dl.crowded[n-1] != index) {
 		dl.crowded = append(dl.crowded, index)

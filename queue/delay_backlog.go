@@ -29,7 +29,8 @@ func (b *Backlog) addWaiting(q *queueImage) {
 			b.delayed += uint64(image.messages.count)
 			b.messages += uint64(image.messages.count)
 			b.bytes += image.bytes
-			if c := (&backlogCursor{queue: q, delayed: &delayedCursor{image: image, chunks: image.messages.chunks}}); c.next() {
+			c := &backlogCursor{queue: q, delayed: &delayedCursor{image: image, chunks: image.messages.chunks}}
+			if c.next() {
 				heap.Push(&b.cursors, c)
 			}
 		}
@@ -43,9 +44,11 @@ func (b *Backlog) Returned() uint64 { return b.returned }
 
 // nextDelayed advances to the next delayed message, and returns false at the end. A zero record is a deleted slot.
 func (c *backlogCursor) nextDelayed() bool {
-	for d := c.delayed; len(d.chunks) > 0; d.chunks, c.slot = d.chunks[1:], 0 {
+	d := c.delayed
+	for len(d.chunks) > 0 {
 		at := d.chunks[0]
-		for c.slot = max(c.slot, at.first); c.slot < len(at.keys); {
+		c.slot = max(c.slot, at.first) // All slots before at.first are deleted.
+		for c.slot < len(at.keys) {
 			r := at.vals[c.slot]
 			c.slot++
 			if r != (delayedRecord{}) {
@@ -53,6 +56,7 @@ func (c *backlogCursor) nextDelayed() bool {
 				return true
 			}
 		}
+		d.chunks, c.slot = d.chunks[1:], 0
 	}
 	return false
 }

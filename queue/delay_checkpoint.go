@@ -45,6 +45,8 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	d := dl.newDelayed(q)
 	q.delayed = d
 	last, anyKey := in.atMost(maxDelayedID), func(uint64) bool { return true }
+	// The details come before their messages, so they wait in a temporary table. restoreMessages copies them to
+	// d.details. If the two tables then differ in size, some details belong to no message.
 	details := table[delayDetails]{pool: d.details.pool}
 	readTable(in, &details, anyKey, func() delayDetails {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
@@ -55,8 +57,8 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	if last < d.last || details.live != d.details.live {
 		in.fail("delayed messages")
 	}
-	// d.lastDue is the earliest due time in the block of ids that contains "last". That block may have no message
-	// left.
+	// Ids are divided into blocks of delayBlock, and d.lastDue must be the earliest due time in the block of
+	// "last". If the highest id that was read lies in an earlier block, the block of "last" has no message left.
 	if last/delayBlock != d.last/delayBlock {
 		d.lastDue = never
 	}
@@ -77,11 +79,14 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 		id += r.Uvarint()
 		at := index + r.AtMost(dl.current.index-index)
 		offsetAndSize, deliveries := r.Uint64(), r.AtMost(maxDeliveries-1)
+		// A record packs its entry's index with its delivery count. The last field packs the due time with the
+		// rank.
 		one := delayedRecord{record{at<<16 | deliveries, uint32(offsetAndSize >> 32), uint32(offsetAndSize)}, int64(r.Uint64())}
 		if r.Failed() || id <= d.last || at == 0 || one.due() <= 0 || one.due() > lastMillisecond || one.rank() > len(q.lower) {
 			in.fail("delayed message")
 			return
 		}
+		// Each message is a reference to its log entry. Consecutive messages of one entry are counted in one call.
 		if at != index && run > 0 {
 			dl.entries.retain(index, run)
 			run = 0
@@ -93,6 +98,8 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 		if details.live > 0 {
 			of, _ = details.get(id)
 		}
+		// A block's first message gets a new element of the heap. A message of that block that is due sooner
+		// replaces it.
 		if n := len(d.earliest); n == 0 || id/delayBlock != d.last/delayBlock {
 			d.earliest, d.lastDue = append(d.earliest, dueMessage{one.due(), id}), one.due()
 		} else if one.due() < d.lastDue {

@@ -31,8 +31,9 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 }
 
 // DelayedInTransit reports whether a relocation is under way, so that some of a queue's delayed or paused messages
-// may be in another group. Delayed messages are in transit while mayBecomeDue is false, and paused messages while
-// the queue is arriving.
+// may be in another group. That is so in three cases. The queue is leaving this group, or it has come here and
+// still expects delayed messages; mayBecomeDue is false in these two. Or it still expects ready messages
+// (arriving).
 func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
 	q := m.queues.find(id)
 	return q != nil && (!q.mayBecomeDue() || q.arriving()) // Paused messages travel with the ready ones.
@@ -55,12 +56,16 @@ func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Ra
 
 // endDelays applies the op EndDelays.
 func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
-	if !q.mayBecomeDue() { // The queue is being relocated, so its other group may have a copy of a message.
+	// Refuse while the queue is leaving this group or still expects delayed messages, because its other group may
+	// have a copy of a message. The third case of DelayedInTransit is not refused: the op then changes the paused
+	// messages that have arrived, and ignores the others like any unknown id.
+	if !q.mayBecomeDue() {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
 		return
 	}
 	var n uint64
 	for _, r := range op.Ranges {
+		// Collect the ids first, because the tables must not change while they are browsed.
 		var ids []entry.MessageID
 		m.BrowseDelayed(q.id, r.First, func(one Browsed) bool {
 			if one.ID <= r.Last {
@@ -87,11 +92,12 @@ func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *E
 	case cancel:
 		fx.Losses.purging(q, entry.Range{First: id, Last: id}, Loss{Cancelled: true})
 		m.remove(q, uint64(id), uint64(id), fx)
-		// The dispatcher learns of the removal as a purge of all ids up to this one, except all lower ids.
+		// Tell the dispatcher that this one message is gone. The type Purged can only express "all ids up to one
+		// id, except some ranges", so the exception covers all lower ids.
 		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
-	case id >= FirstDelayed:
+	case id >= FirstDelayed: // Release a message that was published with a delay.
 		m.delays.makeDue(q, uint64(id), fx)
-	default:
+	default: // Release a message that pauses before a retry.
 		q.endPause(uint64(id))
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{First: id, Last: id}})})
 	}

@@ -32,6 +32,7 @@ func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
 	if stamp == 0 {
 		return AppendDueTime(dst, due)
 	}
+	// At overrides For, but AppendDelay appends nothing unless For is positive.
 	return AppendDelay(dst, Delay{For: time.Millisecond, Stamp: stamp, At: min(max(due, 1), lastMillisecond), Dated: true})
 }
 

@@ -94,6 +94,7 @@ func (d *delayedMessages) nextDue() int64 {
 
 // add adds a message. REQUIRES: id > d.last.
 func (d *delayedMessages) add(id uint64, r delayedRecord, details delayDetails) {
+	// The heap needs the message if it begins a new block, or is due before the rest of its block.
 	if id/delayBlock != d.last/delayBlock || r.due() < d.lastDue {
 		d.lastDue = r.due()
 		d.earliest.push(dueMessage{r.due(), id})
@@ -137,6 +138,7 @@ func (d *delayedMessages) remove(first, last uint64, fn func(delayedRecord, dela
 	if block := min(last, d.last) / delayBlock; block > first/delayBlock {
 		d.listEarliest(block)
 	}
+	// Restore the invariant that the message at the top of the heap is still in the table.
 	for d.messages.lacks(d.earliest[0].id) {
 		d.earliest.pop()
 	}

@@ -30,6 +30,7 @@ type Delivery struct {
 // Consumers that are blocked by their channel's prefetch limit are woken round-robin, regardless of
 // priority. fn must not call the dispatcher.
 func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
+	// A new leader first finishes the removals that an earlier leader has begun.
 	d.removeInherited()
 	for i := 0; i < len(d.scheduler.pending); i++ { // d.scheduler.pending may grow during the loop.
 		dq := d.scheduler.pending[i]
@@ -41,7 +42,10 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 }
 
 // dispatch delivers one queue's ready messages, until no message or no consumer is left that may be served.
+// nextConsumer returns the head of a list of consumers. A consumer leaves that list when it is served or must be
+// skipped. After a delivery it rejoins at the end, if it can receive more.
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
+	// mayDeliver sets this flag again if the next message still lies above the high-water mark.
 	dq.awaitsReserve = false
 	for c := dq.nextConsumer(); c != nil; c = dq.nextConsumer() {
 		// A departed queue was relocated. It serves only the consumer that copies its messages to the next group.
@@ -55,8 +59,10 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 		}
 		id, r, ok := d.remover.nextUnexpired(dq)
 		if ok && dq.ordersByKey() {
+			// A key's messages go only to the consumer that holds the key, so both the message and c may change.
 			c, id, r, ok = d.nextByKey(dq, c)
 		}
+		// Stop if no message is left, or if messages that pause for a retry could take too much memory.
 		if !ok || d.pendingUse.awaitsRoom(dq) {
 			break
 		}
@@ -102,6 +108,7 @@ func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, i
 		d.owners.addUnacked(c)
 	}
 	l.delivered = max(l.delivered, id)
+	// Have the high-water mark raised if the deliveries come near it.
 	d.marks.checkReserve(dq, l, id)
 	return d.describe(dq, l, c, id, r)
 }
@@ -145,21 +152,27 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
+	// The messages of a relocated queue go only to its next group.
 	if dq.state.departed {
 		return Delivery{}, 0, false
 	}
+	// This call changes the queue's next message, so consumers that wait for a higher mark must try again.
 	d.scheduler.retryAwaiting(dq)
 	id, r, ok := dq.peek()
 	if ok && d.pendingUse.awaitsRoom(dq) {
 		return Delivery{}, 0, false
 	}
 	if ok && dq.ordersByKey() {
+		// The getter is a placeholder consumer that holds the channel's messages and keys. If only the high-water
+		// mark is in the way (awaitsReserve), go on to return the number of ready messages, so that the caller
+		// retries.
 		if id, r, ok = d.nextFor(dq, d.owners.getter(d.channel(ch), dq)); !ok && !dq.awaitsReserve {
 			return Delivery{}, 0, false
 		}
 	}
 	l := dq.levelOf(id)
-	if ok = ok && d.marks.mayDeliver(dq, l, id); ok {
+	ok = ok && d.marks.mayDeliver(dq, l, id)
+	if ok {
 		delivery = d.deliver(dq, l, d.owners.getter(d.channel(ch), dq), id, r, noAck)
 		delivery.NoAck = noAck
 	}
@@ -169,7 +182,9 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	return delivery, dq.ready(), ok
 }
 
-// redelivered reports whether a client may already have seen a message of the given priority level.
+// redelivered reports whether a client may already have seen a message of the given priority level. That is so if
+// the message was requeued, or lies within the replicated redelivery mark (RedeliverTo) or the mark from this
+// leader's recovery (redeliverUpTo), or if Inherit has marked it.
 func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
 	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || r.index() <= d.lostUpTo
 }

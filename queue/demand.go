@@ -10,6 +10,7 @@ func (d *Dispatcher) HasDemand(q entry.QueueID) bool {
 	if dq == nil || dq.ready() > 0 {
 		return false
 	}
+	// serviceQueue has one list of consumers for each priority, highest first.
 	for _, l := range dq.serviceQueue {
 		if l.priority < 0 {
 			break

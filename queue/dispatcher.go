@@ -106,6 +106,8 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 		l := dq.levelAt(rank)
 		d.marks.checkReserve(dq, l, dq.assignedUpTo(l))
 	}
+	// Give the consumer its place among the candidates for single active consumer, and among those that await a
+	// message.
 	d.single.setPrecedence(c)
 	d.scheduler.joinServiceQueue(c)
 	return nil
@@ -132,6 +134,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	if c.queue.active == c {
 		d.single.replace(c.queue)
 	}
+	// A consumer with unacked messages keeps its record until the last of them is settled or requeued.
 	if c.unacked == 0 {
 		d.owners.removeConsumer(c)
 	}
@@ -142,6 +145,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 	ch := d.channel(id)
 	ch.prefetch = prefetch
+	// The limit may have risen. Each call wakes at most one consumer that waits for the channel's prefetch.
 	for range ch.consumers {
 		d.scheduler.wake(ch)
 	}
@@ -155,7 +159,8 @@ func (d *Dispatcher) Credit(id ConsumerID, n uint32) {
 	}
 }
 
-// Ready returns the number of messages that wait for delivery.
+// Ready returns the number of messages that wait for delivery. If the dispatcher has no state for the queue yet,
+// all its messages are ready.
 func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
 		return dq.ready()
@@ -170,6 +175,7 @@ func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 // Unacked is Info.Messages.
 func (d *Dispatcher) Unacked(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
+		// dq.owners has an owner for each message that is not ready: a consumer, or a state such as "pausing".
 		return uint64(dq.owners.live) - dq.paused
 	}
 	return 0
@@ -192,6 +198,7 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 	}
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
+			// A message that pauses for a retry counts as delayed, and is purged.
 			if owner != pausing {
 				except = entry.AppendID(except, entry.MessageID(id))
 			}
@@ -296,6 +303,8 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 				dq.requeued.delete(id)
 				d.owners.set(dq, id, c.slot)
 				d.owners.addUnacked(c)
+			// Refuse a message whose owner is a state such as "settling" (below firstSlot), or another channel's
+			// consumer.
 			case owner < firstSlot || d.owners.consumerAt(owner).channel.id != ch:
 				return true
 			}
@@ -312,6 +321,8 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	if !c.canReceive() {
 		c.leaveList()
 	}
+	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
+	// sooner.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)

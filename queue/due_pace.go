@@ -71,6 +71,7 @@ func (p *duePace) portion(now int64, t dueTimer, queues int) int {
 		delete(p.late, t.queue)
 		return most
 	}
+	// The queue is late, and other queues are in use. It gets the small portion, plus as much as its credit covers.
 	q, known := p.late[t.queue]
 	if known && t.at > q.first {
 		q.credit = min(q.credit+(t.at-q.first)/int64(burstGap), maxCredit)

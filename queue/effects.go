@@ -75,8 +75,8 @@ type Effects struct {
 
 	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
 
-	ops    []OpResult
-	ranges []entry.Range
+	ops    []OpResult    // the memory behind each Result.Ops
+	ranges []entry.Range // the memory behind the ranges in the lists above: see keep
 }
 
 // Result is the outcome of one submission.
@@ -213,7 +213,8 @@ func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
 }
 
 // forgetOwnDeadLetters removes the current submission's dead letters from the end of fx.Put. It is called for an op
-// Settle: a submission that enqueues dead letters and then settles messages has its source queue in this group.
+// Settle: a submission that enqueues dead letters and then settles messages has its source queue in this group. The
+// backup gets the original message from that queue, so it doesn't need the dead letter too.
 func (fx *Effects) forgetOwnDeadLetters() {
 	for len(fx.Put) > 0 && fx.Put[len(fx.Put)-1].deadLetterOf == len(fx.Results)+1 {
 		fx.Put = fx.Put[:len(fx.Put)-1]

@@ -25,6 +25,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Sequence > 0 && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
+	// A queue that is sealed for a relocation refuses a publish with a sequence number or a deduplication key.
 	if m.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
@@ -32,12 +33,13 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
 	refused := op.Sequence > 0 && m.refuses(op)
-	none, missing := refused, 0
+	storeNowhere, missing := refused, 0
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
-			if missing++; missing == op.Queues() {
+			missing++
+			if missing == op.Queues() {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 			}
 		// The publish is a retry that this queue already has, although other target queues may lack it.
@@ -51,12 +53,13 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			refused = true
 			m.overflow(q, op, fx)
 		// Another target queue is full, so this queue must not store the message either.
-		case none:
+		case storeNowhere:
 		// The queue got the publish in a former group, before it was relocated.
 		case op.Sequence > 0 && q.hadPublish(op):
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		default:
+			// The queue itself records the number of a tracked publish: see "Tracked publishes" in doc.go.
 			m.receipts.track(q, op)
 			m.put(q, op, 0, fx)
 			if q.deduplicates(op) {
@@ -96,6 +99,7 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
 	q.putRecord(id, record{place: m.current.index<<16 | deliveries, offset: op.Offset, size: op.Size})
 	q.bytes += uint64(op.Size)
+	// The content stays in the log entry, so the message counts as a reference to that entry.
 	m.entries.retainCurrent()
 	m.current.touch(q, fx)
 	if q.settings.LimitsBytes {
@@ -110,6 +114,7 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
 		fx.Overflowed = append(fx.Overflowed, OverflowedMessage{q.id, entry.MessageID(id)})
 	} else if q.settings.Deduplication.whileQueued() {
+		// Publishes with the same deduplication key are ignored for as long as this message is in the queue.
 		m.keys.hold(q, id, op)
 	}
 	if q.settings.Expires || op.Kind == EnqueueExpiring {

@@ -50,15 +50,18 @@ func (q *queueState) expires() bool {
 // If the queue's TTL applies, nothing is stored per message. Instead, all messages of a log entry
 // share that entry's timestamp. The timestamp is freed when the entry's last message is removed.
 func (es *liveEntries) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
+	// The message's own expiration applies if the queue has no TTL, or a longer one.
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
 	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL: see keepExpiries.
+		// A restored message without a remaining TTL never expires, even if the queue has a TTL by now.
 		at := int64(never)
 		if op.Kind == EnqueueExpiring {
 			at = deadline(es.current.now, op.Lifetime)
 		}
 		q.setOwnExpiry(id, at)
 	case q.settings.MessageTTL > 0:
+		// Have the entry's exact time recorded. A TTL of 0 needs no time, because its deadline is a constant.
 		es.needsTime = true
 	}
 	es.current.noteExpiring(q, fx)

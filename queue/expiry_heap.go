@@ -148,6 +148,8 @@ func (rm *remover) scheduleExpiry(dq *dispatchQueue) {
 		}
 	}
 	switch {
+	// heapIndex counts from 1, and is 0 for a queue that is not in the heap. A check time is never postponed,
+	// because a check that comes too early is harmless.
 	case at == never:
 	case dq.heapIndex == 0:
 		dq.expiry = at

@@ -104,6 +104,7 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 	if err != nil {
 		return err
 	}
+	// "old" is the queue that this group already has under the id, and op.Number is the op's epoch.
 	if old != nil && (old.fence.epoch >= op.Number || old.length() > 0) {
 		m.checkEpoch(ordinal, op, fx)
 		// A malformed op is an error even if it changes nothing.

@@ -49,6 +49,7 @@ func (hw *highWaterMarks) appendReserves(dst []byte, now int64) []byte {
 	for _, s := range hw.lowLevels {
 		l := s.level
 		l.low = false
+		// l.reserved is the highest mark that was proposed so far.
 		if upto := s.queue.assignedUpTo(l) + l.margin; upto > l.reserved {
 			l.reserved, l.raisedAt = upto, now
 			dst = AppendReserve(dst, s.queue.state.id, entry.MessageID(upto))
@@ -108,6 +109,8 @@ func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id u
 // assignedUpTo returns the id up to which all messages of a priority level were given to consumers or
 // removed.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
+	// The dispatcher has not reached the messages from l.cursor on. With order by key, deliveries may be ahead of
+	// that cursor, so l.delivered counts too.
 	reached := uint64(l.ids.Last)
 	if id, _, ok := dq.state.messages.next(l.cursor); ok {
 		reached = min(reached, id-1)

@@ -54,6 +54,7 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			// An owner from firstSlot on is a consumer. Lower values stand for states such as "settling", and 0 for
 			// "ready".
 			switch owner, _ := dq.owners.get(id); {
+			// The message is already dropped or dying, so the rejection has nothing to add.
 			case r.deliveries() == droppedCount, isDying(owner):
 			case isSettling(owner), dq.state.departed && owner < firstSlot: // The next group may have a copy: see AppendDepart.
 				undecided = true
@@ -64,6 +65,8 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			return true
 		})
 	}
+	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
+	// sooner.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -82,7 +85,7 @@ func isDying(owner uint32) bool {
 func (ow *ownership) seize(dq *dispatchQueue, id uint64, owner uint32) {
 	if owner >= firstSlot { // Bypass ow.set: with order by key, the consumer keeps the key until the message is gone.
 		dq.owners.put(id, settlingAs(figures.Rejected))
-		ow.release(owner)
+		ow.release(owner) // The message no longer counts towards the consumer's prefetch.
 		return
 	}
 	if owner == pausing {

@@ -89,6 +89,8 @@ func (m *Machine) describePut(q *queueState, id entry.MessageID) (described Back
 	return described, there
 }
 
+// describePutDelayed is describePut for a delayed message. EachDelayed begins at the first message from the id on,
+// which is another message if the wanted one is gone.
 func (m *Machine) describePutDelayed(q *queueState, id entry.MessageID) (described Backlogged, there bool) {
 	m.EachDelayed(q.id, id, func(d DelayedMessage) bool {
 		there = d.ID == id

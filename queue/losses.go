@@ -58,6 +58,7 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 		return
 	}
 	dq := l.Leader.find(q.id)
+	// If the dispatcher has no state for the queue, it has not discarded any of the queue's messages.
 	if dq == nil {
 		return
 	}

@@ -43,9 +43,9 @@ type queueState struct {
 	// a new leader need not check each message. It is not replicated.
 	mostDeliveries uint32
 
-	id       entry.QueueID
-	settings Settings
-	Level
+	id           entry.QueueID
+	settings     Settings
+	Level                      // the ids of the highest priority, or of the only one
 	lower        []Level       // the lower priorities, if any, highest first
 	bytes        uint64        // total size of the messages' contents
 	messages     table[record] // key: the message's id
@@ -191,6 +191,7 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 	info.Epoch, info.Sealed = q.fence.epoch, q.fence.sealed
 	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	if q.stream != nil {
+		// A stream has no message ids. Its next offset serves as the count of all messages that it has got.
 		info.Last = entry.MessageID(q.stream.Next)
 	}
 	q.describeDelayed(&info)

@@ -36,6 +36,7 @@ func (ur *unackedReports) addBytes(dq *dispatchQueue, id uint64) {
 		return
 	}
 	size := dq.state.bodySizeOf(id)
+	// A message that only changes its owner is already counted.
 	if before, ok := dq.unackedSizes.get(id); ok {
 		dq.unackedBytes -= uint64(before - 1)
 	}
@@ -78,13 +79,16 @@ func (rm *remover) dropHeads() {
 		waits := dq.awaitsReserve && dq.nextConsumer() != nil
 		for left > 0 && !waits && dq.tooLong() {
 			id, _, ok := dq.peek()
+			// mayDie is false while a relocation of the queue forbids the removal.
 			if !ok || !dq.state.mayDie(id) {
 				break
 			}
 			rm.remove(dq, id, MaxLength)
 			left--
 		}
-		if dq.overLength = dq.tooLong() && (waits || left == 0); dq.overLength {
+		// The queue stays listed for the next call if it had to wait, or if this call has used up its removals.
+		dq.overLength = dq.tooLong() && (waits || left == 0)
+		if dq.overLength {
 			kept = append(kept, dq)
 		} else if dq.state.expires() {
 			rm.scheduleExpiry(dq)

@@ -67,11 +67,13 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 	if id, r, ok = d.nextFor(dq, next); ok {
 		return next, id, r, true
 	}
+	// Try each consumer once. dq.order.turn is the position at which the previous search has stopped.
 	for range dq.consumers {
 		dq.order.turn %= len(dq.consumers)
 		// The consumer must hold a key with a ready message. It must also be able to receive, which means that it
 		// is listed, but not among the consumers that wait for their channel's prefetch.
-		if c = dq.consumers[dq.order.turn]; len(c.lines) > 0 && c.list != nil && c.list != &c.channel.waiting {
+		c = dq.consumers[dq.order.turn]
+		if len(c.lines) > 0 && c.list != nil && c.list != &c.channel.waiting {
 			if id, r, ok = d.nextFor(dq, c); ok {
 				return c, id, r, true
 			}
@@ -88,7 +90,7 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
 		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of
-		// delivery.
+		// delivery. Lines take memory, so the scan pauses while the group has no room for more.
 		if more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id)) && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
@@ -98,7 +100,8 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 		if !ok {
 			return 0, record{}, false
 		}
-		if r, _ = dq.state.messages.get(id); !dq.state.expires() || !d.remover.hasExpired(dq, id, r) {
+		r, _ = dq.state.messages.get(id)
+		if !dq.state.expires() || !d.remover.hasExpired(dq, id, r) {
 			return id, r, true
 		}
 		d.remover.remove(dq, id, Expired)
@@ -108,7 +111,8 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 // firstUnscanned returns the first message that the scan has not reached. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	for rank := range dq.ranks() {
-		// idAt makes the loop visit the priority levels in their order of delivery.
+		// idAt makes the loop visit the priority levels in their order of delivery. In a quorum queue, that order
+		// differs from the order of the ranks. l.scanned is the level's first id that the scan has not reached.
 		l := dq.levelOf(dq.order.idAt(baseOf(rank)))
 		if end := uint64(l.ids.Last); l.scanned <= end {
 			if id, _, ok = dq.state.messages.next(max(l.scanned, l.base)); ok && id <= end {
@@ -131,6 +135,7 @@ func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	}
 	d.marks.checkReserve(dq, l, id)
 	l.scanned = id + 1
+	// The message is already in its line if a gateway has reported it to a new leader as unacked.
 	if _, tracked := dq.order.tracked.get(id); !tracked {
 		owner, _ := dq.owners.get(id)
 		d.owners.track(dq, id, owner)

@@ -35,6 +35,7 @@ func hashOrderKey(content []byte, header string) uint64 {
 	} else {
 		h.Write(value.Bytes)
 	}
+	// The hash of a real key must differ from noKey.
 	return max(h.Sum64(), noKey+1)
 }
 

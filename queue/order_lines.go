@@ -78,6 +78,7 @@ func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 		o.lines[hash] = l
 	}
 	switch {
+	// A message without a key blocks no other message, so it stays in its line only while it is ready.
 	case c == nil && state == 0, l.hash == noKey && state != lineReady:
 		o.tracked.delete(id)
 		o.relist(l)
@@ -109,7 +110,11 @@ func (o *keyOrder) remove(l *line, id uint64) {
 	place := o.placeOf(id)
 	if _, waits := l.waiting.get(place); waits {
 		l.waiting.delete(place)
-	} else if l.held--; l.held == 0 {
+		return
+	}
+	// A tracked message that doesn't wait is with the line's holder.
+	l.held--
+	if l.held == 0 {
 		l.holder = nil
 		o.heldKeys--
 	}
@@ -123,6 +128,7 @@ func (o *keyOrder) relist(l *line) {
 	}
 	first, state, waits := l.waiting.next(0)
 	switch {
+	// A line whose first message is away, or whose messages are all with its holder, stays outside the heaps.
 	case state == lineReady:
 		l.first, l.listedIn = first, &o.free
 		if l.holder != nil {

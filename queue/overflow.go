@@ -109,6 +109,7 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	delayed := q.delayedTotals()
+	// The consumers have room for all ready messages and for the new one, so nothing will wait.
 	if ready.messages < q.capacity && delayed.messages == 0 {
 		return false
 	}
@@ -123,7 +124,8 @@ func (q *queueState) subtractUnacked(messages, bytes uint64) {
 	q.unacked = q.unacked.minus(messages, bytes)
 }
 
-// requeue applies a Requeue to the messages of a range.
+// requeue applies a Requeue to the messages of a range: it raises their delivery counts. Only a queue that refuses
+// publishes also needs its unacked totals. A dropped message stays in those totals, because it never becomes ready.
 func (q *queueState) requeue(r entry.Range) {
 	if !q.settings.Refuses() {
 		q.updateRecords(r, countDelivery)
@@ -151,6 +153,7 @@ func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 // drop applies a Drop to the messages of a range.
 func (q *queueState) drop(r entry.Range) {
 	q.dropped = true
+	// A dropped message's deduplication key must not keep new messages out.
 	q.freeKeys(r)
 	q.updateRecords(r, func(_ uint64, one *record) bool {
 		// The low bits of this field hold the delivery count, and droppedCount sets them all.

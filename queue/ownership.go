@@ -65,7 +65,8 @@ func (ow *ownership) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owne
 	ow.set(dq, id, owner)
 }
 
-// set records the owner of a message.
+// set records the owner of a message. It also updates the unacked bytes of a queue with a length limit, and the
+// index of a queue that is ordered by key.
 func (ow *ownership) set(dq *dispatchQueue, id uint64, owner uint32) {
 	dq.owners.put(id, owner)
 	if dq.state.settings.limited() {
@@ -76,7 +77,8 @@ func (ow *ownership) set(dq *dispatchQueue, id uint64, owner uint32) {
 	}
 }
 
-// addUnacked counts a message that was given to a consumer.
+// addUnacked counts a message that was given to a consumer. An answer to Get doesn't count towards the channel's
+// prefetch.
 func (ow *ownership) addUnacked(c *consumer) {
 	c.unacked++
 	if !c.forGet {
@@ -84,7 +86,9 @@ func (ow *ownership) addUnacked(c *consumer) {
 	}
 }
 
-// removeUnacked is the opposite of addUnacked: the consumer no longer holds the message.
+// removeUnacked is the opposite of addUnacked: the consumer no longer holds the message. That frees prefetch, so
+// this consumer and one waiting consumer of its channel may receive again. A detached consumer is forgotten with
+// its last message.
 func (ow *ownership) removeUnacked(c *consumer) {
 	c.unacked--
 	if !c.forGet {
@@ -136,8 +140,9 @@ func (ow *ownership) takeFrom(ch ChannelID, dq *dispatchQueue, ranges []entry.Ra
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(id uint64, owner *uint32) bool {
 			if *owner < firstSlot {
-				// Dispatcher.Resubmitted marks the messages of a resent Settle op as acked, whatever the client did
-				// with them.
+				// No consumer holds the message, so there is nothing to take. But its reason may need a correction:
+				// when a gateway resends a Settle op, Dispatcher.Resubmitted marks the messages as acked, even
+				// rejected ones.
 				if *owner == settlingAs(figures.Acked) && isSettling(to) {
 					*owner = to // Resubmitted did not know the reason.
 				}

@@ -45,7 +45,8 @@ func (dq *dispatchQueue) linesBytes() int64 {
 	return int64(len(dq.order.lines)) * lineBytes
 }
 
-// count updates a queue's part of the group's total. It wakes the waiting queues if there is room.
+// count updates a queue's part of the group's total. It wakes the waiting queues if there is room. dq.owners.live
+// is the number of the queue's paused and unacked messages.
 func (use *pendingUse) count(dq *dispatchQueue) {
 	bytes := dq.linesBytes()
 	if dq.state.settings.Retry.Enabled() {
@@ -64,7 +65,7 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 }
 
 // hasRoom reports whether a queue may deliver one more message, or add one to its lines. A queue that is leaving
-// the group (departed) always may. If not, the queue is dispatched again when it changes, or when the group has
+// the group (departed) always may. A queue without room is dispatched again when it changes, or when the group has
 // room.
 func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	use.count(dq)

@@ -56,6 +56,7 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 		q.removeBodySizes(0, math.MaxUint64)
 		q.bodySizes = nil
 	}
+	// Forget the deduplication keys that have no meaning under the new settings.
 	q.configureKeys(next.Deduplication)
 	q.settings = next
 	if q.stream != nil {
@@ -90,6 +91,7 @@ func (d *Dispatcher) configured(q entry.QueueID) {
 	if dq == nil {
 		return // The queue was deleted in the same entry.
 	}
+	// The queue may now be ordered by key, and then needs an index of its keys.
 	dq.startOrder()
 	// A byte limit may have been added or removed, so count the unacked bytes again. The table stores each size
 	// plus 1.

@@ -166,7 +166,7 @@ func (d *Dispatcher) ReadyByPriority(q entry.QueueID) map[uint8]uint64 {
 type dispatchLevel struct {
 	ids           *Level
 	base          uint64 // the id just before the level's first id
-	cursor        uint64 // messages with this id or a higher one were never assigned to a consumer
+	cursor        uint64 // the search for ready messages resumes at this id: see firstReady
 	delivered     uint64 // the highest id that was delivered, or passed over because of its key
 	scanned       uint64 // with order by key, the scan has not reached this id or higher ones: see order.go
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
@@ -210,7 +210,9 @@ func (dq *dispatchQueue) levelAt(rank int) *dispatchLevel {
 // ranks returns the number of levels.
 func (dq *dispatchQueue) ranks() int { return 1 + len(dq.lower) }
 
-// firstReady returns the ready message with the lowest id in ranks first…last, inclusive. O(ranks).
+// firstReady returns the ready message with the lowest id in ranks first…last, inclusive. O(ranks). In each level,
+// it first looks in dq.requeued, the set of the ready messages below the level's cursor. Then it advances the
+// cursor to the first message that is not in dq.owners, the table of the messages that are not ready.
 func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bool) {
 	for rank := first; rank <= last; rank++ {
 		l := dq.levelAt(rank)
@@ -227,6 +229,7 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 				l.cursor = end + 1
 				break
 			}
+			// This shortcut saves the lookup below.
 			if id > dq.owners.maxKey() {
 				return id, r, true
 			}

@@ -91,6 +91,7 @@ func (ps *producers) remember(op *Op, now int64) {
 		ps.add(p)
 		ps.last = p
 	}
+	// A snapshot shares the windows, so copy them before they change.
 	if p.snapshots != ps.snapshots {
 		p.window.unshare()
 		p.later = cloneWindows(p.later)

@@ -61,9 +61,12 @@ func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	if op.Sequence == 0 {
 		return false
 	}
+	// First check the window that covers only this queue, if the producer has one.
 	if ps.find(op.producer).queueHas(q.id, op) {
 		return true
 	}
+	// Then check the two kinds of window that the top of this file lists. With epoch 0, all target queues have the
+	// same arrival epoch, so the check of producers.isNew has already covered q.
 	return op.epoch > 0 && (ps.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
 }
 
@@ -90,6 +93,7 @@ func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
 			return true
 		}
 	}
+	// The publish may instead be recorded in a separate window for each of its queues.
 	return p.allQueuesHave(op)
 }
 
@@ -188,11 +192,14 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 			}
 		}
 	}
+	// Pass on the windows that q has brought along. Their producers had been idle for p.idle when q arrived at
+	// a.since.
 	if a := q.arrival; a != nil {
 		for _, p := range a.producers {
 			add(p.key, p.window, ps.current.now-a.since+p.idle)
 		}
 	}
+	// The windows of links hold checksums, and are large. Drop the oldest of them if they take too many bytes.
 	list = withNewestChecksums(list)
 	slices.SortStableFunc(list, func(a, b formerProducer) int { return strings.Compare(a.key, b.key) })
 	return list
@@ -206,6 +213,7 @@ func (ps *producers) limitFormer() {
 		bytes int
 	}
 	var uses []use
+	// excess becomes the bytes above the limit. a.since - p.idle is the time of a producer's last publish.
 	excess := -ps.maxBytes
 	for _, q := range ps.queues.byID {
 		if a := q.arrival; a != nil {
@@ -219,6 +227,7 @@ func (ps *producers) limitFormer() {
 		return
 	}
 	slices.SortFunc(uses, func(a, b use) int { return cmp.Compare(a.seen, b.seen) })
+	// Find the time up to which the producers must be forgotten, so that the others fit.
 	var upTo int64
 	for i := 0; excess > 0; i++ {
 		upTo, excess = uses[i].seen, excess-uses[i].bytes

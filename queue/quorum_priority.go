@@ -57,8 +57,8 @@ func (qs *queueSet) addQuorumLevels(op *Op, fx *Effects) {
 		q.settings.MaxPriority = highestQuorumPriority
 		q.addLowerLevels()
 		for i := range q.lower {
-			// Copy the generation, the high bits that tell a recreated queue's ids from earlier ones: see
-			// recreate.go.
+			// If a queue is recreated after a crash, its ids contain a number called the generation, so that they
+			// differ from its earlier ids: see recreate.go. Copy those bits from rank 0 to the new level.
 			q.lower[i].Last += q.Last & (generations << generationShift) // A recreated queue repeats no id.
 			// A relocated queue records, for each level, the last id that may come from its former group.
 			if q.arrival != nil {
@@ -112,7 +112,8 @@ func (d *Dispatcher) BrowseInOrder(q entry.QueueID, after entry.MessageID, fn fu
 		if after != 0 && (after < from || after >= end) {
 			continue // The given message is in a later run.
 		}
-		from, after = max(from, after+1), 0
+		from = max(from, after+1)
+		after = 0 // The later runs are browsed from their start.
 		d.Browse(q, from, func(m Browsed) bool {
 			if m.ID < end {
 				more = fn(m)

@@ -31,7 +31,7 @@ type origin uint8
 const (
 	deadLetters origin = iota
 	publishers         // see AppendTracked
-	origins
+	origins            // the number of origins
 )
 
 // received records which numbered messages of one origin a queue has received.
@@ -73,7 +73,10 @@ func (s *receivedStream) add(r sequenceRun) {
 	}
 	if end == start+1 {
 		s.runs[start] = r
-	} else if s.runs = slices.Replace(s.runs, start, end, r); cap(s.runs) > 8+4*len(s.runs) {
+		return
+	}
+	s.runs = slices.Replace(s.runs, start, end, r)
+	if cap(s.runs) > 8+4*len(s.runs) { // Free the memory after many runs were joined.
 		s.runs = slices.Clone(s.runs)
 	}
 }
@@ -211,6 +214,7 @@ func (r *received) restore(in *blockReader) {
 				in.fail("sequences of a stream")
 				return
 			}
+			// Runs are never adjacent, so the next one begins at least 2 after this one's end.
 			s.runs, next = append(s.runs, sequenceRun{first, first + more}), first+more+2
 		}
 		if _, twice := r.streams[id]; twice || len(s.runs) == 0 {

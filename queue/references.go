@@ -69,6 +69,8 @@ func (r *References) Examined(upto uint64) Examined { return Examined{r.counts, 
 // several queues appears once.
 func (r *References) Changed(since Examined, upto uint64) iter.Seq[[]entry.Ref] {
 	return func(yield func([]entry.Ref) bool) {
+		// Each call of collect reads all messages. So gather entries until they have maxCollected references
+		// together.
 		wanted, total := map[uint64][]entry.Ref{}, 0
 		for index, count := range pairs(r.counts.chunks) {
 			if index > upto {

@@ -96,7 +96,8 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 // removeByCount removes each ready message in the range whose delivery count requires it: see removalCause. The
 // cost is linear in the number of messages in the range.
 func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
-	// Skip the search if even a message with the queue's highest delivery count could stay.
+	// Skip the search if even a message with the queue's highest delivery count could stay. The record stands for
+	// such a message: the low bits of "place" are the delivery count.
 	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
 		return
 	}
@@ -108,6 +109,7 @@ func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
 		if !ok {
 			return true
 		}
+		// A message without an owner is ready. It now gets the state "settling" as its owner.
 		if _, owned := dq.owners.get(id); !owned {
 			dq.requeued.delete(id)
 			rm.owners.set(dq, id, settlingAs(why.Removal()))
@@ -139,6 +141,7 @@ func (d *Dispatcher) openInherited() {
 	slices.Sort(queues)
 	for _, id := range queues {
 		dq := d.open(id)
+		// A new dispatcher treats all messages as ready, so mark those that pause for a retry.
 		d.owners.holdPaused(dq, entry.Range{First: 0, Last: math.MaxUint64})
 		d.reports.noteChange(dq)
 		d.remover.checkLength(dq)

@@ -51,6 +51,7 @@ func (d *Dispatcher) settled(op Change, count uint64, fx *Effects) {
 			d.owners.forget(dq, r, &reasons)
 		}
 	}
+	// Go through all reasons of settling messages except Acked, which gets the rest.
 	rest := count
 	for why := figures.Acked + 1; why <= figures.Moved && rest > 0; why++ {
 		n := min(reasons[why], rest) // A purge in the same entry may have removed some of the messages.

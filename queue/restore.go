@@ -99,11 +99,13 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 			in.fail("message")
 			return q
 		}
+		// Each message is a reference to its log entry. Consecutive messages of one entry are counted in one call.
 		if at != index && run > 0 {
 			m.entries.retain(index, run)
 			run = 0
 		}
-		message, index, run, q.dropped = next, at, run+1, q.dropped || deliveries == droppedCount
+		message, index, run = next, at, run+1
+		q.dropped = q.dropped || deliveries == droppedCount
 		q.putRecord(message, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
 		q.bytes += size
 	}
@@ -114,6 +116,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 }
 
 func (q *queueState) restoreLevels(in *blockReader) {
+	// With several priority levels (q.lower), a level's ids have only the bits below the rank.
 	most := uint64(maxMessage)
 	if q.lower != nil {
 		most = 1<<rankShift - 1
@@ -159,6 +162,7 @@ func (q *queueState) restoreBodySizes(in *blockReader) {
 func (r *refusals) restore(in *blockReader, seq uint64) {
 	r.floor = in.uvarint()
 	n := in.uvarint()
+	// The refusals of submissions below r.floor are forgotten, so r.floor is at most seq+1.
 	if n > maxRefusals || (r.floor > seq && r.floor-seq > 1) {
 		in.fail("refusals")
 		return
@@ -168,6 +172,7 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 		run := refusal{seq: in.uvarint()}
 		first, more := in.uvarint(), in.uvarint()
 		run.first, run.last = uint32(first), uint32(first+more)
+		// A run is a series of refused ops in one submission. The runs must ascend, and must not overlap.
 		if in.failed() || run.seq > seq || run.seq < previous.seq || (i > 0 && run.seq == previous.seq && first <= uint64(previous.last)) ||
 			first > math.MaxUint32 || more > math.MaxUint32-first {
 			in.fail("refusal")

@@ -24,6 +24,7 @@ type restoredFields struct {
 // If the backup marks the message as dropped (Backlogged.Dropped), a RejectPublishDLX queue again
 // holds it for dead-lettering. A drop-head queue makes it ready, and drops any excess again.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
+	// The special delivery count droppedCount marks a message as dropped.
 	deliveries := uint64(of.Deliveries)
 	if of.Dropped {
 		deliveries = droppedCount

@@ -30,6 +30,7 @@ func (r *Retry) Enabled() bool { return r.AfterFailure || r.AfterReturn }
 // pause returns how long a message waits. The argument "acquired" counts all returns of the message,
 // and "failures" is its delivery count, which only the Reason Failed raises. Both include the present return.
 func (r *Retry) pause(failures, acquired uint32) time.Duration {
+	// times multiplies without overflow, and returns at most r.Max.
 	times := func(d time.Duration, factor uint32) time.Duration {
 		if d > r.Max/time.Duration(factor) {
 			return r.Max

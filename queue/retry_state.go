@@ -105,6 +105,7 @@ func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 		why = op.Reason
 	}
 	for _, r := range op.Ranges {
+		// If no message can pause or needs a count of its returns, it is enough to raise the delivery counts.
 		if q.retries == nil && !q.settings.Retry.Enabled() && !why.isBlameless() {
 			q.requeue(r)
 			continue
@@ -143,6 +144,7 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (p
 		countDelivery(id, r)
 	}
 	pauses = (why == Failed && retry.AfterFailure) || ((why == Nacked || why == TimedOut) && retry.AfterReturn)
+	// A message above its delivery limit doesn't pause, because the leader is about to remove it.
 	if pauses && !(q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit) {
 		rt.beginPause(q, id, retry.pause(r.deliveries(), acquired))
 		return true // The length limit treats the message as unacked until the pause ends.
@@ -160,6 +162,7 @@ func (q *queueState) isPaused(id uint64) (paused bool) {
 
 // beginPause makes a message pause. REQUIRES: q.retries.acquired has the message.
 func (rt *retrier) beginPause(q *queueState, id uint64, length time.Duration) {
+	// The end stays below "never", which nextPauseEnd returns for a queue without pauses.
 	end := min(deadline(rt.current.now, length), never-1)
 	q.retries.ends.put(id, end)
 	q.retries.order.push(dueMessage{end, id})
@@ -168,6 +171,7 @@ func (rt *retrier) beginPause(q *queueState, id uint64, length time.Duration) {
 // endPauses ends the pauses that are over at the time of the batch: the earliest first, and at most
 // limit. It returns how many pauses it has ended.
 func (rt *retrier) endPauses(q *queueState, limit int, fx *Effects) (n int) {
+	// fx.ranges is the memory behind the ranges in fx. The ended pauses are collected at its end.
 	first := len(fx.ranges)
 	for ; n < limit && q.nextPauseEnd() <= min(rt.current.now, never-1); n++ {
 		id := q.retries.order[0].id
@@ -190,11 +194,13 @@ func (q *queueState) endPause(id uint64) {
 
 // applyRetried gives a restored or relocated message the state from its op Retried.
 func (rt *retrier) applyRetried(q *queueState, id uint64, s RetryState, fx *Effects) {
+	// A message with such a state has returned at least once, and a table can't store 0.
 	rt.retriesOf(q).acquired.put(id, max(uint32(s.Acquired), 1))
 	if s.Pause <= 0 {
 		return
 	}
 	rt.beginPause(q, id, s.Pause)
+	// The length limit treats the message as unacked until the pause ends.
 	if q.settings.Refuses() {
 		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
 	}

@@ -173,6 +173,7 @@ func parseSettings(b []byte) (s Settings, err error) {
 			s.Retry = readRetry(&r)
 		case tagQuorumPriority:
 			s.QuorumPriorities = number(1) == 1
+			// Such a queue has either one priority level, or all levels of a quorum queue.
 			if s.MaxPriority != 0 && s.MaxPriority != highestQuorumPriority {
 				r.Fail("priorities")
 			}

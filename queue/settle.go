@@ -97,6 +97,8 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 		}
 		return true
 	})
+	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
+	// sooner.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -161,10 +163,12 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	for _, q := range fx.Touched {
 		dq := d.find(q)
 		if dq == nil {
+			// A queue that the dispatcher has not used yet needs attention only if it has a length limit.
 			if dq = d.openLimited(q); dq == nil {
 				continue
 			}
 		}
+		// The entry may have raised the high-water mark, for which the queue was waiting.
 		dq.awaitsReserve = false
 		d.pendingUse.count(dq)
 		d.remover.checkLength(dq)
@@ -187,6 +191,8 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 		id    uint64
 		owner uint32
 	}
+	// deleteRange removes every owner in a range. The owners other than "requeuing" are collected here, and put
+	// back.
 	var kept []given
 	d.reports.noteChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
 	for _, r := range ranges {
@@ -208,6 +214,7 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	for _, k := range kept {
 		dq.owners.put(k.id, k.owner)
 	}
+	// A message doesn't stay ready if it has exceeded its delivery limit, or must pause before its retry.
 	for _, r := range ranges {
 		if dq.state.settings.LimitsDeliveries {
 			d.remover.removeByCount(dq, r)
@@ -269,7 +276,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 			case c.unacked == 0:
 				d.owners.removeConsumer(c)
 			default:
-				c.detached = true
+				c.detached = true // requeueClosing then removes it with its last message.
 			}
 		}
 	}

@@ -89,8 +89,10 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 		c.Consumer.Precedence = 0
 		return
 	}
+	// The shift leaves room for 65,536 numbers for each log index.
 	ac.lastPrecedence = max(ac.lastPrecedence, c.Consumer.Precedence&^activeFlag, ac.current.index<<16)
 	decided := ac.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
+	// A new consumer gets the next number (rule 1). So does a formerly active one that comes too late (rule 4).
 	if c.Consumer.Precedence == 0 || (decided && c.Consumer.Precedence >= activeFlag) {
 		ac.lastPrecedence++
 		c.Consumer.Precedence = ac.lastPrecedence
@@ -98,6 +100,8 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 	switch {
 	case dq.active == nil && decided:
 		ac.activate(c)
+	// In the other two cases, c becomes active without a new number. confirm or confirmArrived makes a choice
+	// final.
 	case dq.active == nil:
 		dq.active = c
 	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.

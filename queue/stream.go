@@ -15,19 +15,23 @@ import (
 )
 
 // A stream is a queue whose messages lie in files of their own, called segments, and never reach the Dispatcher. A
-// segment consists of chunks, and a chunk is a run of messages in the format of the stream protocol.
+// segment consists of chunks, and a chunk is a run of messages in the format of the stream protocol. That protocol
+// calls one message, or a client's batch of messages, an entry. This file says "chunk entry" for that, and "log
+// entry" for an entry of the group's log.
 //
-// While the machine applies a log entry, it collects each stream's new messages in an open chunk. It seals that
-// chunk when the chunk is full or the entry ends, and decides in which segment the chunk lies. The caller of Apply
-// gets the chunk in Effects.Streams, and writes it. The machine keeps only the list of segments, and no reference
-// to the log entry.
+// While the machine applies a log entry, it collects each stream's new messages in an open chunk. It finishes
+// (seals) that chunk when the chunk is full or the log entry ends, and decides in which segment the chunk lies. The
+// caller of Apply gets the chunk in Effects.Streams, and writes it. The machine keeps only the list of segments,
+// and no reference to the log entry.
+//
+// A message may have a filter value, by which readers select messages. A chunk's filter is a summary of the
+// values in that chunk, so a reader can skip the chunks that have nothing for it.
 
 const (
 	// maxChunkBytes keeps a chunk within the frames that the stream protocol's clients accept.
 	maxChunkBytes = 512 << 10
-	// A reader's filter can skip only whole chunks. So a chunk with filter values is sealed after the op that
-	// brings it to filteredEntries entries. An entry of a chunk is one message, or one batch of messages from a
-	// client.
+	// A reader can skip only whole chunks, so small chunks filter better. A chunk that stores its filter values
+	// (see applyAppend) is sealed after the op that brings it to filteredEntries chunk entries.
 	filteredEntries = 100
 	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
 	MaxSegmentBytes = 3_000_000_000
@@ -56,10 +60,10 @@ type streamState struct {
 	bytes     uint64         // of all segments
 	lastChunk uint64         // the first offset of the newest chunk
 	offsets   namedNumbers   // the offset that readers have stored under each name
-	producers namedNumbers   // the highest id of each producer of the stream protocol
+	producers namedNumbers   // the highest message id of each named producer of the stream protocol
 	turns     namedNumbers   // for each name of single active consumers, the log index at which its latest turn began
 	claims    namedNumbers   // for each producer's name, the number of the client that may use it: see stream_epochs.go
-	open      chunks.Builder // Invariant: it is empty between two entries.
+	open      chunks.Builder // Invariant: it is empty between two log entries.
 }
 
 // namedNumbers remembers a number for each of at most maxStreamNames names.
@@ -67,7 +71,7 @@ type namedNumbers map[string]namedNumber
 
 type namedNumber struct {
 	value uint64
-	used  uint64 // the index of the entry that set the value
+	used  uint64 // the index of the log entry that set the value
 }
 
 // set stores a name's number. If there is no room, it first forgets the least recently set tenth of the names, and
@@ -108,7 +112,7 @@ type streamWriter struct {
 	queues   *queueSet
 	sessions *sessionTable
 
-	skew     int64         // the wall clock's lead over the current entry's time, in ms: see stream_time.go
+	skew     int64         // the wall clock's lead over the group's clock, in ms: see stream_time.go
 	unsealed []*queueState // the streams that may have an open chunk
 	trimDue  int64         // see Machine.NextTrim; not part of the replicated state
 }
@@ -133,28 +137,37 @@ func (sw *streamWriter) put(q *queueState, op *Op, fx *Effects) {
 		content = entry.Content{Properties: []byte{0, 0}, Body: encoded}
 	}
 	message := convert.Message{Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Sections: content.Sections, Body: content.Body}
+	// The callback appends the message in the encoding of AMQP 1.0, and also returns its filter value, if any.
 	sw.builder(q, len(encoded), fx).AddMessage(func(dst []byte) ([]byte, chunks.Value) {
-		with := convert.AppendAMQP10(dst, &message)
+		extended := convert.AppendAMQP10(dst, &message)
 		if !bytes.Contains(message.Properties, []byte(convert.FilterKey)) { // This is far cheaper than parsing.
-			return with, nil
+			return extended, nil
 		}
-		if value, ok := convert.FilterValue(with[len(dst):]); ok {
-			return with, value
+		if value, ok := convert.FilterValue(extended[len(dst):]); ok {
+			return extended, value
 		}
-		return with, nil
+		return extended, nil
 	}, int(q.settings.Stream.FilterBytes))
 }
 
 // apply applies an op that only a stream takes. The queue may be nil.
+//
+// Two ops add messages. Append always does. AppendClaimed carries its client's number (op.Number), and adds
+// nothing if another client has claimed the producer's name (op.name) with the op ClaimProducer.
 func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 	switch {
 	case q == nil || q.stream == nil:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
+	// A producer without a name has no claim to check. It sends AppendClaimed only to have its filter values
+	// stored.
 	case op.Kind == Append, op.Kind == AppendClaimed && len(op.name) == 0:
 		sw.applyAppend(q, op, fx)
+	// The stream exists, so only one refusal is possible: another client has claimed the name. That refusal has no
+	// code of its own, and is reported as Full.
 	case op.Kind == AppendClaimed && appendRefusal(q, op) != OK:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
 	case op.Kind == AppendClaimed:
+		// Set the claim again, so that it counts as recently used when the stream must forget names.
 		q.stream.claims.set(op.name, namedNumber{op.Number, sw.current.index})
 		sw.applyAppend(q, op, fx)
 	case op.Kind == ClaimProducer:
@@ -169,12 +182,13 @@ func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 		q.cutStream(op.Number, fx)
 	case op.Kind == RestoreStream:
 		sw.applyPart(ordinal, q, op, fx)
-	default:
+	default: // StoreOffset
 		sw.storeOffset(q, op, fx)
 	}
 }
 
-// applyAppend adds the entries of an op Append, except those that the producer has sent before.
+// applyAppend adds the chunk entries of an op Append or AppendClaimed. A producer gives them ascending ids, so one
+// whose id is not above the producer's highest is a duplicate, and is skipped.
 func (sw *streamWriter) applyAppend(q *queueState, op *Op, fx *Effects) {
 	highest, known := q.stream.producers[string(op.name)]
 	for p := range op.eachPublished {
@@ -184,7 +198,9 @@ func (sw *streamWriter) applyAppend(q *queueState, op *Op, fx *Effects) {
 		}
 		b, filterBytes := sw.builder(q, len(p.Entry), fx), int(q.settings.Stream.FilterBytes)
 		if op.Kind == AppendClaimed {
-			// Only this op stores each entry's filter value in the chunk.
+			// Both ops add the value to the chunk's filter. AppendClaimed also stores the value itself in the
+			// chunk. Append belongs to a lower format level, and must keep producing the same bytes in every
+			// release.
 			b.AddAndKeep(p.Entry, p.Value, filterBytes)
 		} else {
 			b.Add(p.Entry, p.Value, filterBytes)
@@ -200,7 +216,7 @@ func (sw *streamWriter) applyAppend(q *queueState, op *Op, fx *Effects) {
 	}
 }
 
-// sealAll ends the open chunks, at the end of an entry.
+// sealAll ends the open chunks, at the end of a log entry. It skips the streams that this log entry has deleted.
 func (sw *streamWriter) sealAll(fx *Effects) {
 	for _, q := range sw.unsealed {
 		if sw.queues.byID[q.id] == q {
@@ -230,6 +246,7 @@ func (s *streamState) newest() int64 {
 // wall clock has stepped, which changes the skew.
 func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
+	// "to" is the segment that gets the chunk. s.Put below adds it to the list, or updates the last segment.
 	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: sw.skewOf(s)}
 	if n := len(s.Segments); n > 0 {
 		last := s.Segments[n-1]
@@ -252,21 +269,27 @@ func (s StreamSettings) expiry(millis int64) int64 {
 	return deadline(millis*int64(time.Millisecond), s.MaxAge)
 }
 
-// trim removes the segments that a stream no longer retains.
+// trim removes a stream's oldest segment for as long as that segment has expired, or the stream exceeds MaxBytes.
 func (sw *streamWriter) trim(q *queueState, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
-	for ; len(s.Segments) > 0; s.Segments = s.Segments[1:] {
-		oldest, why := s.Segments[0], figures.Expired
-		if due := limits.expiryOf(oldest); sw.current.now < due {
+	for len(s.Segments) > 0 {
+		oldest := s.Segments[0]
+		due := limits.expiryOf(oldest)
+		var why figures.Removal
+		switch {
+		case sw.current.now >= due:
+			why = figures.Expired
+		case s.bytes-s.Segments[len(s.Segments)-1].Bytes > limits.MaxBytes:
 			why = figures.OverLengthLimit
-			if s.bytes-s.Segments[len(s.Segments)-1].Bytes <= limits.MaxBytes {
-				sw.trimDue = min(sw.trimDue, due)
-				return
-			}
+		default: // The segment stays, and needs an op Trim when it expires.
+			sw.trimDue = min(sw.trimDue, due)
+			return
 		}
 		s.bytes -= oldest.Bytes
 		fx.noteRemoved(q.id, why, oldest.Next-s.First())
+		// A change with a segment and no chunk deletes that segment's files.
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: oldest})
+		s.Segments = s.Segments[1:]
 	}
 }
 
@@ -331,6 +354,7 @@ func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
 	s := q.stream
 	info := StreamInfo{First: s.First(), Next: s.Next, LastChunk: s.Next, Bytes: s.bytes, Segments: uint64(len(s.Segments))}
 	if n := len(s.Segments); n > 0 {
+		// An op CutStream has removed the messages before s.Cut, which may lie inside the newest chunk.
 		info.LastChunk, info.Newest = max(s.lastChunk, s.Cut), s.Segments[n-1].Newest
 	}
 	offset, hasOffset := s.offsets[name]

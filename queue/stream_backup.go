@@ -14,7 +14,8 @@ import (
 
 // AppendRestoreStream appends an op that adds one part of a backup to a stream. The messages keep their offsets and
 // times. The op changes nothing, and its result is Full, unless the stream's next offset is the expected one. So it
-// is harmless when it is repeated, and never removes a message that a client has published.
+// is harmless when it is repeated, and never removes a message that a client has published. The code Full stands
+// for any refusal here.
 func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunks.Part) []byte {
 	return p.AppendFields(binary.AppendUvarint(appendOp(dst, RestoreStream, to), expected))
 }

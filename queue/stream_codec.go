@@ -53,6 +53,7 @@ func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
 
 // readStreamOp reads the fields of an op that begins with a name.
 func (o *Op) readStreamOp(r *varint.Reader) {
+	// o.Number gets the offset in StoreOffset and StoreInTurn, and the client's claim on the name in the other ops.
 	o.name = r.Take(r.AtMost(MaxStreamName))
 	switch o.Kind {
 	case StoreOffset, ClaimProducer:
@@ -96,7 +97,11 @@ func readPublished(r *varint.Reader) (p chunks.Published) {
 
 // eachPublished yields the entries of an op Append.
 func (o *Op) eachPublished(yield func(chunks.Published) bool) {
-	for r := varint.NewReader(o.published); r.Len() > 0 && yield(readPublished(&r)); {
+	r := varint.NewReader(o.published)
+	for r.Len() > 0 {
+		if !yield(readPublished(&r)) {
+			return
+		}
 	}
 }
 
@@ -168,6 +173,7 @@ func (q *queueState) restoreStream(in *blockReader) {
 		in.fail("section of a stream")
 		return
 	}
+	// s.Next begins as the first segment's first offset. Each s.Put advances it to the end of the added segment.
 	s.Next, s.lastChunk = in.atMost(maxMessage), in.uvarint()
 	for n := in.uvarint(); n > 0 && !in.failed(); n-- {
 		g := chunks.Segment{

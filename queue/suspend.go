@@ -84,6 +84,8 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 		resumed[ch] = true
 		for _, c := range ch.consumers {
 			if has != nil {
+				// d.resume lists the lost answers to Get anew. Without the callback, "left" stays empty, and no
+				// queue is searched.
 				c.lostAnswers = nil
 				left[c.queue] += c.unacked
 			}
@@ -120,6 +122,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 			return true
 		}
 		switch {
+		// The delivery was lost. A consumer with forGet is the placeholder that holds a channel's answers to Get.
 		case c.forGet:
 			c.lostAnswers = append(c.lostAnswers, id)
 		case c.detached:
@@ -156,7 +159,7 @@ func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery De
 	return d.describe(c.queue, c.queue.levelOf(uint64(message)), c, uint64(message), r), true
 }
 
-// nextLostAnswer pops the channel's next lost Get response.
+// nextLostAnswer pops the channel's next lost Get response. It skips the messages that c no longer holds.
 func (c *consumer) nextLostAnswer() (id uint64, r record, ok bool) {
 	for len(c.lostAnswers) > 0 && !ok {
 		id, c.lostAnswers = c.lostAnswers[0], c.lostAnswers[1:]

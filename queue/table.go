@@ -23,12 +23,13 @@ type table[V comparable] struct {
 	pool   *pool[V]
 	chunks []*chunk[V] // the spine. Invariant: the chunks are sorted by base, and their key ranges don't overlap
 	recent [2]int      // chunks where the last searches ended, newest first
-	live   int
-	epoch  uint64 // each snapshot increments it; a chunk of an older epoch is copied before a write
+	live   int         // the number of keys that are not deleted
+	epoch  uint64      // each snapshot increments it; a chunk of an older epoch is copied before a write
 }
 
 // locate returns the index of the last chunk whose base is ≤ key, or -1 if there is none.
 func (t *table[V]) locate(key uint64) int {
+	// Try the two cached positions before a binary search. A hit becomes the newest cached position.
 	for p, i := range t.recent {
 		if i >= len(t.chunks) || t.chunks[i].base > key {
 			continue
@@ -130,6 +131,7 @@ func (t *table[V]) highestGap(upto uint64) uint64 {
 	var zero V
 	for i := t.locate(upto); i >= 0 && t.chunks[i].end() >= upto; i-- {
 		c := t.chunks[i]
+		// Skip the whole chunk if its live keys are consecutive and end at upto.
 		if first := c.key(c.first); c.end() == upto && uint64(c.live) == upto-first+1 {
 			upto = first - 1
 			continue
@@ -241,6 +243,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	switch {
 	case slot < len(c.keys) && c.key(slot) == key && c.vals[slot] != zero:
 		c.vals[slot] = v
+	// The chunk has room, or a deleted slot at the key's position or just before it.
 	case !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero):
 		c.insert(slot, key, v)
 		t.live++
@@ -250,6 +253,7 @@ func (t *table[V]) insert(key uint64, v V) {
 		// chunk is likely to fill up too, and gets the largest size at once.
 		t.insertChunk(i+1, chunkClasses-1, key, v)
 	default:
+		// The chunk is full. Make room and start again, because a split may give the key to another chunk.
 		t.makeRoom(i)
 		t.insert(key, v)
 	}
@@ -322,6 +326,8 @@ func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 		emptied = i + 1
 		t.recycle(c)
 	}
+	// The emptied chunks are consecutive, and leave the spine together. "touched" is the index after the last chunk
+	// that the range has touched.
 	touched := i
 	if cut >= 0 {
 		t.removeChunks(cut, emptied)
@@ -368,6 +374,7 @@ func (t *table[V]) shrink(i int) {
 	if want > cap(c.keys)/2 || cap(c.keys) == minChunk {
 		return
 	}
+	// Try to merge with the next chunk, and then with the previous one. The merged keys must fit 32-bit offsets.
 	for _, j := range [2]int{i, i - 1} {
 		if j < 0 || j+1 >= len(t.chunks) {
 			continue
@@ -413,6 +420,7 @@ func (t *table[V]) removeChunks(i, j int) {
 	} else {
 		t.chunks = slices.Delete(t.chunks, i, j)
 	}
+	// Shift the cached positions along with their chunks.
 	for p := range t.recent {
 		if t.recent[p] >= j {
 			t.recent[p] -= j - i
