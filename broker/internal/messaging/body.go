@@ -47,6 +47,8 @@ func (w *writer) appendBody(out *bodyOutput) error {
 		w.buffer = append(w.buffer, out.head...)
 		return w.appendBytes(out.body.shared)
 	}
+	// The body is not in memory. Reserve room for it, load it, and append it in pieces. isBare says that the pieces
+	// get no framing from the protocol.
 	u := unfinished{delivery: d, size: out.body.size, isBare: true}
 	if goesOn, err := w.prepareBody(d); !goesOn {
 		return err

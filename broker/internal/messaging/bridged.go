@@ -23,7 +23,7 @@ const maxBridgedDeliveries = 1 << 15
 func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProperties {
 	headers, _ := properties.Headers()
 	field, found := headers.Lookup(entry.BridgeHeader)
-	if !found || field.Type != 'F' {
+	if !found || field.Type != 'F' { // 'F' is AMQP's type of a table.
 		return properties
 	}
 	origin, in, c := amqp.RawTable(field.Bytes), &p.incoming, p.parts

@@ -176,12 +176,14 @@ func (ch *Channel) release(done func()) {
 		ch.conn.service.held.Consumers.Add(-weightBytes)
 		ch.conn.quota.removeChannel()
 	}
+	// Only these deliveries count against their messages' delivery limit.
 	failed := ch.failedDeliveries()
 	ch.unacked.drop()
 	ch.tracer.traceClose()
 	groups := ch.groups
 	ch.transactions.drop()
 	ch.groups, ch.channelQueues = nil, nil
+	// The countdown has one step for each group, and one for the dead letters.
 	wait := base.NewCountdown(len(groups)+1, done)
 	for _, b := range groups {
 		b.group.EndChannel(ch.id, failed[b], ch.conn.life.sentAway.Load(), wait.Done)
@@ -199,8 +201,10 @@ func (ch *Channel) Close(answer Encode) {
 	c.submitter.flush()
 	done := ch.begin()
 	ch.state.Store(channelClosed)
+	// The groups must first learn which no-ack messages the client has got, or they would requeue those.
 	c.awaitWritten(ch.withoutAcks)
 	ctx, cancel := c.service.releaseContext()
+	// The context "releasing" ends when the release is done or the time is over.
 	releasing, released := context.WithCancel(ctx)
 	ch.release(released)
 	ch.Publisher.dropContent()

@@ -100,6 +100,7 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 func (s *channelQueue) readPolicies() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
+	// Only a classic queue without deduplication may settle before the fsync, and never for a link.
 	s.early = routing.PromisesNothing(s.queue) && !s.channel.conn.isLink
 }
 
@@ -181,12 +182,15 @@ func (s *channelQueue) empty() bool {
 	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released) == 0 && !s.rejected
 }
 
-// appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
-// op: they go to the dead-letter worker. The slot and the tally must belong to the calling goroutine.
+// appendOps appends the ops and the settlements for the settled messages. The ops change the log, and
+// the settlements tell the leader which deliveries have ended. Rejected messages that go to the dead-letter worker
+// need neither. The slot and the tally must belong to the calling goroutine.
 func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, slot *slots.Slot, counted *tally) ([]byte, []gateway.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
+		// Each settled delivery lets the stream deliver another. A consumer that pulls gets its credit from the
+		// client's requests instead.
 		if s.channel.pull == nil {
 			s.stream.grant(int(n))
 		}

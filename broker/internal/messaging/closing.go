@@ -69,8 +69,10 @@ func (c *Connection) leave(release func()) {
 // state is no longer Running. It forgets all channels except those that take late publishes.
 func (c *Connection) Release() {
 	c.submitter.flush()
+	// Release may run more than once. A channel that takes late publishes was released by an earlier call.
 	channels := slices.DeleteFunc(c.channels.all(), (*Channel).TakesLatePublishes)
 	done := make(chan struct{})
+	// The extra step, which follows the loops, ends the countdown even if there is no channel.
 	wait := base.NewCountdown(len(channels)+1, func() { close(done) })
 	withoutAcks := false
 	for _, ch := range channels {
@@ -81,6 +83,8 @@ func (c *Connection) Release() {
 	c.awaitWritten(withoutAcks)
 	for _, ch := range channels {
 		ch.release(wait.Done)
+		// Without confirms or transactions, a client could not notice that its late publishes were dropped. So such
+		// a channel takes them, if the client may have published without knowing of the close.
 		ch.Publisher.late = ch.Publisher.mode.Load() == modePlain && c.life.takesLatePublishes()
 		if !ch.Publisher.late {
 			ch.Forget()
@@ -165,7 +169,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.counters.count(&c.tally)
 	c.Withdraw()
 	c.work.Wait()
-	c.announce(false)
+	c.announce(false) // Tell the ClientObserver of the connection's end.
 	switch err = c.life.causeOr(err); {
 	case err == nil, errors.Is(err, io.EOF):
 		c.log.Info("connection ended")

@@ -81,13 +81,14 @@ func refusals(results []queue.OpResult) bool {
 func splitRefused(ranges []confirmRange, results []queue.OpResult) (split []confirmRange) {
 	for _, r := range ranges {
 		for ; len(results) > 0; results = results[1:] {
-			at := results[0].Op - r.op // the op's index in r
-			if at > int(r.last-r.first) {
+			at := results[0].Op - r.op    // the op's index in r
+			if at > int(r.last-r.first) { // The result is for an op after this range.
 				break
 			}
 			if at < 0 || !isRefusal(&results[0]) {
 				continue
 			}
+			// Cut r in three: the publishes before the refused one, that publish, and the rest, which stays in r.
 			before, refused := r, r
 			refused.first += uint64(at)
 			refused.last, refused.refused = refused.first, true

@@ -102,7 +102,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	return c
 }
 
-// Connect checks that the user may use the vhost and that no limit is reached, and lists the connection.
+// Connect checks that the user may use the vhost and that no limit is reached, and registers the connection.
 // The protocol then completes its handshake, and calls Start.
 func (s *Service) Connect(client Client, peer Peer) (*Connection, *amqp.Error) {
 	c := s.newConnection(client, peer)
@@ -136,7 +136,7 @@ func (c *Connection) Start(ctx context.Context) context.Context {
 	ctx = c.life.start(ctx)
 	c.outbox.StartWriter(newWriter(ctx, c).run)
 	c.access.WatchExpiry()
-	c.announce(true)
+	c.announce(true) // Tell the ClientObserver.
 	return ctx
 }
 
@@ -147,7 +147,7 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	}
 	ch := newChannel(c, number, c.service.newChannelID(), sink)
 	c.service.counts.channelsOpened.Add(1)
-	c.service.held.Consumers.Add(weightBytes)
+	c.service.held.Consumers.Add(weightBytes) // Channels and consumers share one budget of memory.
 	c.channels.add(ch)
 	ch.announce(true)
 	return ch, nil
@@ -165,7 +165,7 @@ func (c *Connection) Renew(token string) *amqp.Error {
 		ch.Await() // A consumer may be starting.
 	}
 	for _, s := range c.consumers.allConsumers() {
-		if declare.IsReplyQueue(s.queue.Name) {
+		if declare.IsReplyQueue(s.queue.Name) { // A reply queue needs no permission.
 			continue
 		}
 		if refusal, is := errors.AsType[*amqp.Error](c.access.May(s.queue.Name, users.Read)); is {
@@ -218,7 +218,9 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	unread := c.outbox.Unread()
 	c.Hold(unread)
 	defer c.Hold(-unread)
-	c.stalls.begin() // The work between the waits must not restart the checks.
+	// During a stall, a timer checks for the client's hangup. The whole loop counts as one stall, so that the timer
+	// doesn't start over at each wait.
+	c.stalls.begin()
 	defer c.stalls.end()
 	for again := true; again; {
 		// Run the function that the protocol has set with WhileBlocked.
@@ -233,7 +235,9 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 		if hungUp {
 			c.leave(release)
 		}
-		again = c.supervisor.attend() || hungUp // After a hangup, the late publishes must wait too.
+		// Wait again if the reader was woken only to attend to its consumers. Also wait again after a hangup,
+		// because an alarm blocks the publishes that are still in the socket too.
+		again = c.supervisor.attend() || hungUp
 	}
 }
 

@@ -15,18 +15,20 @@ import (
 
 // connections holds a broker's open connections.
 type connections struct {
-	limit   int         // the maximum number of connections (see mu.places); 0 for no limit
+	limit   int         // the maximum of mu.clients; 0 for no limit
 	removed base.Signal // a connection has left mu.open
 	mu      struct {
 		sync.Mutex
 		open    map[string]*Connection // by id
-		places  int                    // number of open connections whose clients have not left
+		clients int                    // the open connections whose clients have not left; only these count toward the limit
 		blocked string                 // why publishers are blocked, "" if they are not
 		closing *amqp.Error            // set when the broker stops; refuses new connections
 		away    *amqp.Error            // set from SendAway until Readmit; refuses new connections, except the broker's own
-		ended   ended
-		endedIn map[string]figures.Counters // the counters of the ended connections, by vhost
-		endedAs protocolCounts
+
+		// These fields sum the counters of the connections that have ended: in total, by vhost and by protocol.
+		ended           ended
+		endedByVhost    map[string]figures.Counters
+		endedByProtocol protocolCounts
 	}
 }
 
@@ -40,8 +42,8 @@ type ended struct {
 func newConnections(limit int) *connections {
 	r := &connections{limit: limit}
 	r.mu.open = make(map[string]*Connection)
-	r.mu.endedIn = make(map[string]figures.Counters)
-	r.mu.endedAs = protocolCounts{}
+	r.mu.endedByVhost = make(map[string]figures.Counters)
+	r.mu.endedByProtocol = protocolCounts{}
 	return r
 }
 
@@ -55,22 +57,23 @@ func (r *connections) add(c *Connection) *amqp.Error {
 		return r.mu.closing
 	case r.mu.away != nil && !c.inProcess:
 		return r.mu.away
-	case r.limit > 0 && r.mu.places >= r.limit && !c.essential:
+	case r.limit > 0 && r.mu.clients >= r.limit && !c.essential: // The broker needs an essential connection even at the limit.
 		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit).OfKind(amqp.KindLimitReached)
 	}
 	r.mu.open[c.id] = c
-	r.mu.places++
+	r.mu.clients++
 	if r.mu.blocked != "" {
 		c.alarm.block(r.mu.blocked)
 	}
 	return nil
 }
 
-// freePlace makes room for another connection. Call it once for each connection that was added.
-func (r *connections) freePlace() {
+// removeClient stops counting a connection toward the limit. The connection stays in mu.open until remove, because
+// its cleanup may take long. Call removeClient once for each connection that was added.
+func (r *connections) removeClient() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.places--
+	r.mu.clients--
 }
 
 // owner returns the connection with this id if it still owns its exclusive queues, and otherwise nil.
@@ -83,6 +86,7 @@ func (r *connections) owner(id string) *Connection {
 	return nil
 }
 
+// remove takes a connection out of mu.open, and adds its counters to the sums of the ended connections.
 func (r *connections) remove(c *Connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,9 +97,9 @@ func (r *connections) remove(c *Connection) {
 	r.removed.Notify()
 	sum := c.counters.totals()
 	r.mu.ended.Counters.Add(&sum.counts)
-	addCounters(r.mu.endedIn, c.vhost, sum.counts)
+	addCounters(r.mu.endedByVhost, c.vhost, sum.counts)
 	r.mu.ended.Published.Add(&sum.published)
-	r.mu.endedAs.add(c, &sum)
+	r.mu.endedByProtocol.add(c, &sum)
 	received, sent := c.peer.Traffic()
 	r.mu.ended.received += received
 	r.mu.ended.sent += sent
@@ -142,7 +146,7 @@ func addCounters(byVhost map[string]figures.Counters, vhost string, counts figur
 func (s *Service) VhostCounters() map[string]figures.Counters {
 	r := s.connections
 	r.mu.Lock()
-	open, byVhost := slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedIn)
+	open, byVhost := slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedByVhost)
 	r.mu.Unlock()
 	for _, c := range open {
 		addCounters(byVhost, c.vhost, c.counters.totals().counts)
@@ -153,7 +157,7 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 		if !exists {
 			delete(byVhost, vhost)
 			r.mu.Lock()
-			delete(r.mu.endedIn, vhost)
+			delete(r.mu.endedByVhost, vhost)
 			r.mu.Unlock()
 		}
 	}
@@ -207,10 +211,10 @@ func (s *Service) CloseConnection(name, reason string) bool {
 	return found
 }
 
-// CloseOrphans closes each connection whose user or vhost was deleted: it either no longer exists, or
-// is listed in the arguments. A listed user or vhost may have been created again since its deletion.
-// CloseOrphans doesn't wait for the connections to end. Connect checks the user and the vhost of a
-// connection that is not listed yet.
+// CloseOrphans closes each connection whose user or vhost no longer exists. It also closes the connections of the
+// given users and vhosts: those were deleted, but may have been created again since. It doesn't wait for the
+// connections to end. It misses a connection that is not in mu.open yet, so Connect checks the user and the vhost
+// again after adding a connection.
 func (s *Service) CloseOrphans(users, vhosts []string) {
 	for _, c := range s.connections.list() {
 		deleted := ""
@@ -218,6 +222,7 @@ func (s *Service) CloseOrphans(users, vhosts []string) {
 			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
 				deleted = "vhost '" + c.vhost + "' is deleted"
 			}
+			// A user with own rights has them from a token or a remote backend, and needs no record in the topology.
 			if !c.access.HasOwnRights() && (state.Users().Actor(c.user) == nil || slices.Contains(users, c.user)) {
 				deleted = "user '" + c.user + "' is deleted"
 			}

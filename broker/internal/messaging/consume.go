@@ -111,7 +111,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 		if stream, err = ch.newStreamConsumer(ctx, q, &m); err != nil {
 			return err
 		}
-	} else if m.Stream != nil {
+	} else if m.Stream != nil { // The client wants a stream, so another kind of queue counts as missing.
 		return topology.NoSuchQueue(q.Vhost, q.Name)
 	}
 	ch.withoutAcks = ch.withoutAcks || m.NoAck
@@ -123,6 +123,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	}
 	s.channelQueue.window = s.newWindow()
 	if stream != nil {
+		// The stream protocol gets whole chunks, and never acks them.
 		s.noAck, s.channelQueue.stream = stream.WholeChunks || m.NoAck, stream
 		ch.run(ctx, func(ctx context.Context) error { return s.attachToStream(ctx, started) })
 		return nil
@@ -178,7 +179,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		if c.isObserved() {
 			c.consumers.announceConsumer(s)
 		}
-		if s.stream == nil {
+		if s.stream == nil { // For a stream, attachToStream does this after it has started the pump.
 			s.beginPulling()
 		}
 		return nil
@@ -195,8 +196,8 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 // also pauses if its client keeps adding consumers without reading.
 func (s *consumer) economize() {
 	c := s.channel.conn
-	isCongested := c.service.held.width() == narrow
-	isCrowded := c.service.crowd() > c.service.crowdBudget()/4
+	isCongested := c.service.held.width() == narrow            // Much output is unread.
+	isCrowded := c.service.crowd() > c.service.crowdBudget()/4 // The broker has many channels and consumers.
 	if (isCongested || isCrowded) && c.consumers.countConsumers() > 1 {
 		s.maxUnwritten = minUnwritten
 	}
@@ -234,6 +235,7 @@ func keptArguments(arguments amqp.Table) amqp.Table {
 // consumerPriority returns the argument x-priority, or 0 if it is absent.
 func consumerPriority(arguments amqp.Table) int32 {
 	n, _ := amqp.Integer(arguments["x-priority"])
+	// The lowest priority is reserved for a migration's bridge.
 	return int32(min(max(n, queue.BridgePriority+1), 1<<31-1))
 }
 

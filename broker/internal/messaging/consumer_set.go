@@ -138,7 +138,8 @@ func (cs *consumerSet) consumerByTag(ch *Channel, tag string) *consumer {
 	return ch.out.tags[tag]
 }
 
-// consumerOf returns the current consumer of a channel's subscription, or nil if it has none.
+// consumerOf returns the consumer with acks that serves a subscription now, or nil. A relocation replaces a
+// consumer, but its subscription stays the same.
 func (cs *consumerSet) consumerOf(ch *Channel, of subscription) *consumer {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

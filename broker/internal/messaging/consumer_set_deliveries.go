@@ -32,6 +32,7 @@ func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
 			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
 		}
+		// If the channel has a shared prefetch, a delivery that needs an ack may have to wait for room in it.
 		if to.noAck || to.channel.prefetch.global.Load() == 0 {
 			cs.outbox.PutDelivery(next)
 		} else {
@@ -120,6 +121,7 @@ func (cs *consumerSet) deliverFromStream(ctx context.Context, to *consumer, at *
 		return false
 	}
 	r := to.stream
+	// Hand the batch's bytes to the writer, which counts r.unwritten down.
 	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
 	r.credit.Add(-int64(len(at.Items)))
 	for i, item := range at.Items {

@@ -44,7 +44,7 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	if out.tags[s.tag] == s {
 		cs.dropTag(s.channel, s.tag)
 		cs.tellCancelled(s.channel, s.tag)
-		s.channel.watchCancel(why, true)
+		s.channel.watchCancel(why, true) // The protocol may close the channel if the client overlooks the cancel.
 	}
 }
 
@@ -53,7 +53,7 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 	// The bodies of a queue in another broker's memory can't be fetched any more.
 	s.lostBodies.Store(s.channel.conn.service.declaring.IsElsewhere(s.queue))
-	lost := s.whyLost(unseen)
+	lost := s.whyLost(unseen) // It is nil after an ordinary deletion.
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
@@ -64,6 +64,7 @@ func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 	cs.liftWindow(s)
 	s.channel.prefetch.shared.remove(s.tag)
 	cs.dropTag(s.channel, s.tag)
+	// This channel is deleting the queue, and must get the answer to that before the cancel.
 	if out.deleting == s.queue.ID {
 		out.cancelled = append(out.cancelled, s.tag)
 		return

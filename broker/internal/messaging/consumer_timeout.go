@@ -80,6 +80,8 @@ func (ch *Channel) endIfOverdue(from *channelQueue, timeout time.Duration) {
 func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	c, of := ch.conn, from.subscription
 	s := c.consumers.consumerOf(ch, of)
+	// Without a consumer, the deliveries came from Get or from a cancelled consumer. The leader is then told the id
+	// 0, and has nothing to pause.
 	paused := make(chan struct{})
 	if s == nil {
 		from.buffer.group.Call(gateway.NewTimeOut(of.queue, 0), func(*gateway.Message) { close(paused) })

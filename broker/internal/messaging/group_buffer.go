@@ -101,6 +101,7 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
 		last := &b.confirms[n-1]
+		// Extend the last range if this publish continues it, both in its tags and in its ops.
 		if last.to == to && last.shared == nil && last.mandatory == mandatory && last.last+1 == tag && last.op+int(tag-last.first) == op {
 			last.last = tag
 			return
@@ -120,14 +121,16 @@ func (b *groupBuffer) flush() {
 		b.settled = settled
 	}
 	var settlements []gateway.Settlement
-	var relocated []relocatedAcks
-	var ackers []*Channel
+	var relocated []relocatedAcks // the acks that must follow their queue to another group
+	var ackers []*Channel         // the channels whose close must wait for this submission
 	// Acks may be delayed, because no client waits for them, except during AwaitStored (submitter.promises).
 	// Requeues must not be delayed, because a requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
+	// The submission may take effect before its fsync only if each of its publishes and settlements may.
 	early := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
-		s.listed, early = false, early && s.early
+		s.listed = false
+		early = early && s.early
 		ackers = s.appendAcker(ackers)
 		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0
 		if b.ops == nil {
@@ -147,13 +150,14 @@ func (b *groupBuffer) flush() {
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
+	// MayWait lets the publishes linger, if their publishers send on without waiting for confirms.
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
 		MayLinger: mayLinger, MayWait: b.submitter.inFlight.arePipelining(confirms), Delays: delays, Early: early,
 	}}
 	if !b.submitter.promises {
-		b.pace.begin(s)
+		b.pace.begin(s) // The publishes may also linger if the client redeclares its queue before each.
 	}
 	b.submitAsReader(s)
 }

@@ -132,6 +132,7 @@ func (s *Service) closeHolders() {
 // closeQuietHolders closes connections whose clients have sent almost nothing of a large message for quietTime, but
 // only if memory is short. Connections that wait for something inside this broker call this method periodically.
 func (s *Service) closeQuietHolders() {
+	// Incoming is the budget for large contents, and Input is the budget for the buffers of large frames.
 	lacksContents, lacksInput := !s.held.Incoming.HasRoom(), !s.held.Input.HasRoom()
 	if !lacksContents && !lacksInput {
 		return

@@ -68,12 +68,14 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
 func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
 	contents := &h.service.held.Incoming
-	// count ignores its argument, which is false if the wait has ended without room.
+	// count also runs if the wait ends without room, because the connection is ending. It ignores the argument that
+	// says so.
 	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
 		h.contents.Add(int64(size))
 		contents.Add(int64(size))
 	}
 	reserved = contents.HasRoom()
+	// A further content of the same connection is counted even without room, but then has no reservation.
 	if reserved || h.contents.Load() > 0 {
 		count(reserved)
 	} else {

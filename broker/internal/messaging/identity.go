@@ -70,6 +70,8 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	ids.follow(d.to)
 	id := entry.Identity{Queue: d.to.queue.ID, Group: d.to.channelQueue.buffer.id, LostBrokers: ids.lostBrokers, Message: d.message}
 	available := ids.available
+	// For a queue on disk, the identity includes the session of a gateway that submitted to the message's log entry.
+	// A queue in memory has no log entries.
 	if available && id.Group < entry.Volatile {
 		if id.Session, err = w.bodies.Session(id.Group, d.ref); err != nil {
 			return content, err

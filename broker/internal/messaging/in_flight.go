@@ -56,11 +56,11 @@ func (f *inFlight) complete(s *submission, v verdict) {
 			f.counters.sum.counts.Confirm += r.last - r.first + 1
 		}
 	}
-	for _, ch := range s.ackers {
+	for _, ch := range s.ackers { // These channels have acks in the submission, and their close waits for those.
 		ch.out.acks.complete(s, v)
 	}
 	f.failed = f.failed || v.failed
-	f.refused = f.refused || v.untold
+	f.refused = f.refused || v.untold // "untold" is a refusal that no nack reports.
 	s.buffer.provisional = s.buffer.provisional || v.provisional
 	s.buffer.window.Release(s.size)
 	if len(f.marks) > 0 {
@@ -113,6 +113,7 @@ func (f *inFlight) arePipelining(publishes []confirmRange) bool {
 	all := true
 	for _, r := range publishes {
 		c := r.to
+		// IsPipelining also records the number of unconfirmed publishes, so it must run for every range.
 		all = c.pace.IsPipelining(r.to.published.Load()-c.total) && all
 	}
 	return all
@@ -127,6 +128,7 @@ func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult
 	defer f.outbox.Unlock()
 	results = slices.Clone(results)
 	for i, result := range results {
+		// Both lists are in the order of the ops. Skip the ranges that end before this result's op.
 		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < result.Op {
 			ranges = ranges[1:]
 		}

@@ -27,7 +27,8 @@ type inputBuffer struct {
 // InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its slot.
 func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
 
-// inputBudget implements buffers.Budget.
+// inputBudget implements buffers.Budget. Await waits until the reader may have a large buffer, and counts that
+// buffer. Count records whether the reader has one.
 type inputBudget struct{ c *Connection }
 
 func (b inputBudget) MayReadAhead() bool {
@@ -44,7 +45,7 @@ func (b inputBudget) Await() {
 		b.Count(true)
 		return
 	}
-	// The buffer is counted even if the wait ends without room, because the connection is ending.
+	// The wait ends without room if the connection is ending. The buffer is then counted all the same.
 	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
 	c.cpu.wait(func() { c.outbox.AwaitRoom(&budget.Waiter{Wake: c.outbox.Wake}, input, 0, count) })
 }

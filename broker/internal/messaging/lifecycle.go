@@ -53,6 +53,7 @@ func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now(
 
 // Fail implements Connection.Fail.
 func (l *lifecycle) Fail(e *amqp.Error) {
+	// An internal error is the broker's fault, so the client's consumers don't leave by choice.
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}

@@ -48,7 +48,7 @@ func (requester) Journaled() {}
 
 func (r requester) Author() journal.Author {
 	c := r.conn
-	if c.essential {
+	if c.essential { // The broker acts on its own, as when it publishes a will.
 		return journal.Author{Via: journal.ViaBroker}
 	}
 	_, remote := c.peer.Addresses()

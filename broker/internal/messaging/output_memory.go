@@ -99,6 +99,7 @@ func (s *Service) closeStalledReaders() {
 // lacksRoomForHeaders reports whether a delivery must wait. The writer never waits while its protocol keeps messages
 // (HoldOutput), because their memory is freed only when this writer sends them.
 func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
+	// If the protocol has encoded the whole message as one body, the headers go in pieces with it.
 	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)
 	return areLarge && !w.service.held.Output.HasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
 }

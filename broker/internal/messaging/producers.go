@@ -70,11 +70,14 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.isLocalLink {
 		user = queue.MoveUser
 	}
+	// An op before the name may say how the group recognizes a retry: for MQTT by each queue's own record, and for a
+	// link also by the message's checksum.
 	if p.isTracked(o) {
 		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
 	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}
+	// The name gets its suffix only if the publish goes to several queues that can be relocated.
 	if r.Movable > 1 && (t.Arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
 		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.Arrival), o.Sequence)

@@ -14,6 +14,7 @@ func (p *Publisher) checkProperties(properties amqp.RawProperties) error {
 		return nil
 	}
 	c := p.parts
+	// A migration's bridge passes on other users' messages, so it may name any user, as an impersonator may.
 	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.IsImpersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}
@@ -29,6 +30,7 @@ const maxExpiration = 315_360_000_000
 // checkExpiration checks that an expiration is a whole number of milliseconds. The error texts are
 // copied from RabbitMQ, where they contain Erlang terms from string:to_integer.
 func checkExpiration(s string) error {
+	// The number is an optional sign and the digits after it.
 	digits := len(s)
 	for i, r := range s {
 		if (r < '0' || r > '9') && (i > 0 || (r != '+' && r != '-')) {

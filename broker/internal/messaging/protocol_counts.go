@@ -22,7 +22,7 @@ func (all protocolCounts) add(c *Connection, sum *totals) {
 func (r *connections) countedByProtocol() ([]*Connection, protocolCounts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedAs)
+	return slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedByProtocol)
 }
 
 // CountProtocols returns the counts of each protocol that has had a client, by its label. O(channels).

@@ -37,6 +37,7 @@ func (p *Publisher) Expects() (next Part, got, size uint64) {
 func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := p.parts
 	c.alarm.willPublish()
+	// Submit the buffered acks that free deduplication keys, because this publish may use such a key again.
 	c.submitter.flushFreedKeys()
 	r, err := p.parts.verifier.Find(exchange, key, p.isAnswered())
 	if err != nil {
@@ -44,6 +45,7 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 		return err
 	}
 	in := &p.incoming
+	// A late publish is never returned, because its channel is closed.
 	in.expects, in.mandatory, in.Route = PropertiesPart, mandatory && !p.late, r
 	return nil
 }
@@ -96,6 +98,7 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 		options.MinQuorum = c.service.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
 	in.keepOptions(options)
+	// If a link or the MQTT server has set the producer's headers, they are not stored.
 	if options.Sequence > 0 {
 		properties = c.producers.withoutLinkProducer(properties, options.Producer)
 	}
@@ -114,7 +117,7 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 		return err
 	}
 	if c.bridge && len(in.Route.Exchange) == 0 {
-		properties = p.takeBridgeHeader(properties)
+		properties = p.takeBridgeHeader(properties) // Restore the message's original exchange, key and delivery count.
 	}
 	if options.MayDelay {
 		properties = p.takeDelay(properties)
@@ -150,7 +153,7 @@ func (p *Publisher) AddBody(piece []byte) error {
 	if in.large > 0 {
 		p.parts.holding.countArrived(len(piece))
 	}
-	if in.assembled != nil {
+	if in.assembled != nil { // It is nil if the body is not needed: see assemble.
 		in.grow(len(piece))
 		in.assembled = append(in.assembled, piece...)
 		p.holdContent()
@@ -161,7 +164,7 @@ func (p *Publisher) AddBody(piece []byte) error {
 	// Keep the memory reserved between the last piece and the submission.
 	p.parts.service.held.addHuge(in.large)
 	defer p.parts.service.held.removeHuge(in.large)
-	if in.target != nil {
+	if in.target != nil { // The body was assembled inside its op.
 		p.enqueueAssembled()
 		return nil
 	}
@@ -223,8 +226,9 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	case len(r.Targets) == 0:
 		p.unroutable(r, mandatory, tag, properties, body)
 		return nil
-	case in.Unrefreshed && (options.Sequence > 0 || tag != 0): // A group would take the retry of a stored number for a duplicate.
-		// So a publish that may have missed a queue is not stored at all, and its retry reaches every queue.
+	case in.Unrefreshed && (options.Sequence > 0 || tag != 0):
+		// The publish may have missed a queue, so it can't be confirmed. It is not stored at all: if a group stored
+		// its sequence number, it would drop the retry as a duplicate, also for the missed queue.
 		c.inFlight.failPublish(&p.confirms, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):
@@ -263,6 +267,8 @@ func (p *Publisher) refuseLate(tag uint64) { p.parts.inFlight.failPublish(&p.con
 // submitted at once, but is appended to the group's other ops.
 func (p *Publisher) enqueueAssembled() {
 	in, c := &p.incoming, p.parts
+	// If a relocation has changed the route while the body arrived, the op is outdated. Take the body out of it, and
+	// encode the publish again.
 	if r := c.router.Follow(in.Route); r != in.Route {
 		in.Route, in.target = r, nil
 		body := in.assembled[len(in.assembled)-int(in.size):]

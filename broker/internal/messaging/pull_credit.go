@@ -92,6 +92,7 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 	if !s.mayAnswer() {
 		return dst
 	}
+	// A drain ends by using up the credit for which there were no messages.
 	if l.drain {
 		l.credit.Use(l.credit.Left)
 	}
@@ -136,8 +137,9 @@ func (s *consumer) beginPulling() {
 //  3. It takes credit back if the client drains, or has lowered its credit.
 func (s *consumer) regulate() {
 	l, grant := s.channel.pull, 0
-	free := s.isCurrent() && !s.asking && !s.exhausted
-	if wanted := min(l.left(), s.maxUnwritten); free && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
+	// The group's credit stays as it is while a Reclaim is unanswered, and after a drain has emptied the queue.
+	mayChange := s.isCurrent() && !s.asking && !s.exhausted
+	if wanted := min(l.left(), s.maxUnwritten); mayChange && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
 		grant = max(wanted-s.granted, 0)
 	}
 	s.granted += grant
@@ -147,7 +149,9 @@ func (s *consumer) regulate() {
 		s.channelQueue.buffer.group.Credit(s.id, grant, s.unsettled)
 	}
 	s.unsettled = nil
-	if coming := s.granted - s.stale; free && coming > 0 && (l.drain || s.granted > l.left()) {
+	// "coming" is the credit for which the group may still deliver. If the group has more credit than the client has
+	// left, it must not drain, because it would deliver too many messages.
+	if coming := s.granted - s.stale; mayChange && coming > 0 && (l.drain || s.granted > l.left()) {
 		s.reclaim(l.drain && s.granted <= l.left())
 	}
 }
@@ -157,8 +161,12 @@ func (s *consumer) reclaim(drain bool) {
 	s.asking = true
 	ch := s.channel
 	done := func() {
-		ch.conn.SendInOrder(0, func(dst []byte) []byte { // All deliveries are appended by now, or held back, so only the held-back ones still count as granted. If a drain has left credit unused, the queue had no more messages.
-			s.asking, s.exhausted, s.granted = false, drain && ch.pull.drain && s.granted > s.stale, s.stale
+		ch.conn.SendInOrder(0, func(dst []byte) []byte {
+			// By now, each delivery is appended or held back, and s.stale counts the held-back ones. Any granted
+			// credit beyond those is unused. After a drain, that shows that the queue had no more messages.
+			s.asking = false
+			s.exhausted = drain && ch.pull.drain && s.granted > s.stale
+			s.granted = s.stale
 			return ch.ResumeCredit(dst)
 		})
 	}

@@ -32,12 +32,12 @@ func (q *quota) addConnection() *amqp.Error {
 // undoAddConnection stops counting the connection for its vhost and user.
 func (q *quota) undoAddConnection() { q.changeUse(-1, 0, noLimit) }
 
-// removeConnection stops counting a listed connection toward the limits of the broker, the vhost and the
-// user. Later calls do nothing.
+// removeConnection stops counting a connection toward the limits of the broker, the vhost and the user. Later calls
+// do nothing. REQUIRES: connections.add has accepted the connection.
 func (q *quota) removeConnection() {
 	if !q.removed {
 		q.removed = true
-		q.service.connections.freePlace()
+		q.service.connections.removeClient()
 		q.undoAddConnection()
 	}
 }
@@ -125,6 +125,7 @@ func (q *quota) limited() (l limited) {
 // changeUse adjusts the counts of the connection's vhost and user, unless the callback returns an
 // error.
 func (q *quota) changeUse(connections, channels int, check func(limited) *amqp.Error) *amqp.Error {
+	// The broker's own connections are exempt from the limits of users and vhosts.
 	if q.client.inProcess {
 		return nil
 	}

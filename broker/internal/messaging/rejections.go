@@ -21,6 +21,8 @@ type rejection struct {
 	waits    bool          // the queue's previous rejection went to another group and must finish first
 }
 
+// add appends a message to its queue's latest run. It begins a new run if the queue has none, or if the latest one
+// is for another group or is handed over already.
 func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last := r.latest[from.queue.ID]
 	if relocated := last != nil && last.from.buffer != from.buffer; relocated || last == nil || last.messages == nil {
@@ -40,12 +42,12 @@ func (r *rejections) handOver(slot *slots.Slot) {
 			c := p.from.channel.conn
 			c.stalls.wait(slot, c.inFlight.awaitDeadLetters)
 		}
-		p.from.buffer.submitAnnotations()
+		p.from.buffer.submitAnnotations() // The annotations must reach the group before their messages are dead-lettered.
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages, slot)
 		p.messages = nil
 	}
 	r.pending = nil
-	if len(r.latest) > maxChannelQueues {
+	if len(r.latest) > maxChannelQueues { // Bound the memory of a channel that uses ever new queues.
 		r.latest = nil
 	}
 }
@@ -58,7 +60,8 @@ type unfinishedRejections struct {
 
 // finishOne returns the callbacks that no longer have to wait.
 func (u *unfinishedRejections) finishOne() (waiting []func()) {
-	if u.count--; u.count == 0 {
+	u.count--
+	if u.count == 0 {
 		waiting, u.waiting = u.waiting, nil
 	}
 	return waiting

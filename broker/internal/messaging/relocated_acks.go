@@ -123,6 +123,7 @@ func (s *Service) forwardAcks(acks []relocatedAcks) error {
 // answered, so no message is still on its way from there.
 func (s *Service) forwardRejections(q *topology.Queue, messages []entry.Range, done func(error)) {
 	send := func(to Group, done func(error)) {
+		// The channel id is 0, because this group has not delivered the messages to the rejecting channel.
 		to.Call(gateway.NewDeadLetter(0, q.ID, messages), func(reply *gateway.Message) { done(reply.Err()) })
 	}
 	(&trail{service: s, queue: q}).follow(send, done)

@@ -83,9 +83,9 @@ func (s *consumer) followQueue() {
 	ch, c := s.channel, s.channel.conn
 	ch.Await() // A waiting request may be about to cancel the consumer.
 	q := c.service.routing.CurrentRecord(s.queue)
-	there := c.consumers.consumerByTag(ch, s.tag) == s
+	hasTag := c.consumers.consumerByTag(ch, s.tag) == s
 	b := c.submitter.buffer(q.Group)
-	if !there || !ch.IsOpen() || b == nil || b == s.channelQueue.buffer {
+	if !hasTag || !ch.IsOpen() || b == nil || b == s.channelQueue.buffer {
 		return
 	}
 	next := &consumer{
@@ -93,6 +93,7 @@ func (s *consumer) followQueue() {
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
 		channelQueue: ch.newChannelQueue(q, b, s.channelQueue.subscription.consumer, s.arguments),
 	}
+	// The unacked deliveries from the former group still count toward the prefetch.
 	next.channelQueue.window = s.channelQueue.window
 	if s.identities != nil {
 		next.identities = new(identities)
@@ -109,7 +110,7 @@ func (s *consumer) followQueue() {
 	done := ch.begin()
 	former.Leave(noConsumer, func() { // The sealed queue's last deliveries have arrived, so no new one overtakes them.
 		defer done()
-		if !c.consumers.transferTag(s, next) {
+		if !c.consumers.transferTag(s, next) { // The consumer was cancelled meanwhile.
 			leave(func() {})
 			return
 		}
@@ -117,6 +118,7 @@ func (s *consumer) followQueue() {
 			if err != nil {
 				c.supervisor.consumerCancelled(next.id, false) // The queue was deleted, or has an exclusive consumer.
 			}
+			// If the consumer pulls, its replacement gets the client's credit only once the former group has let go.
 			leave(next.beginPulling)
 		})
 	})

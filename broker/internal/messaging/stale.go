@@ -24,7 +24,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // holds the delivery back or skips it.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
-	if to.stale > 0 {
+	if to.stale > 0 { // Earlier deliveries to this consumer are held back, and this one must not overtake them.
 		w.holdBack(d)
 		return false
 	}
@@ -86,6 +86,7 @@ func (w *writer) encodeEnd(d *delivery) {
 // the message. It takes linear time, so it runs only on request: after a leader has answered, or when the client has
 // room for more deliveries.
 func (w *writer) writeStale() error {
+	// Start with nothing held back. encode holds a delivery back again if it must still wait.
 	stale := w.stale
 	w.stale = nil
 	w.bodies.Expect(new(upcoming(stale)))
@@ -111,16 +112,20 @@ func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i]
-		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil { // AMQP 1.0 has numbered its transfers already.
+		// These deliveries stay in the buffer. A stream's message has no owner, and for a consumer that pulls, AMQP
+		// 1.0 has numbered the transfer already.
+		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil {
 			w.written(e)
 			continue
 		}
 		d, to := e.delivery, e.delivery.to
+		// The answer to Cancel stays too, unless it must follow a held-back delivery.
 		if d.isEnd && to.stale == 0 {
 			continue
 		}
 		kept = append(kept, w.buffer[at:e.from]...)
 		at = e.to
+		// A delivery that awaits an ack gives its tag up, and gets a new one when it is encoded again.
 		if d.isEnd || to.noAck {
 			w.holdBack(d)
 		} else if _, unacked := to.channel.unacked.take(e.tag); unacked {

@@ -25,6 +25,7 @@ func isProvisional(o *raftgroup.Outcome) bool { return o.Err == nil && (o.Early 
 func refusesUnconfirmed(ranges []confirmRange, results []queue.OpResult) bool {
 	for i := range results {
 		op := results[i].Op
+		// Skip the ranges that end before the op. If the next range begins after it, the op has no confirm.
 		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < op {
 			ranges = ranges[1:]
 		}

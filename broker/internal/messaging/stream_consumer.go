@@ -69,6 +69,8 @@ type streamConsumer struct {
 func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *ConsumerSpec) (*streamConsumer, error) {
 	spec := m.Stream
 	if spec == nil {
+		// The consumer gets single messages, and its arguments say where it begins. Unless it pulls, its credit
+		// comes from its own prefetch and its acks, so it needs both.
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
 		switch {
 		case m.Puller != nil && refusal == nil:
@@ -121,7 +123,7 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 		r.end()
 		return service.noMajority(s.queue)
 	}
-	if r.start != nil {
+	if r.start != nil { // Without a start, the consumer reads nothing until ReadFrom.
 		start, err := s.source().Resolve(ctx, *r.start)
 		if err == nil {
 			err = r.Bookmark.Begin(ctx, s.source(), r.Marks, &start)
@@ -152,6 +154,7 @@ func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
 	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) {
 		if drain {
+			// An empty stream has nothing to drain. Nor does a failed request, which returns no offsets.
 			if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
 				r.pump.run(ctx, info.Next)
 			}
@@ -221,7 +224,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 		return entry.Content{Properties: stored}
 	}
 	decode := (*convert.Decoder).Decode
-	if d.to.channel.pull != nil {
+	if d.to.channel.pull != nil { // A client of AMQP 1.0 also gets the sections.
 		decode = (*convert.Decoder).DecodeWhole
 	}
 	m := decode(&r.decoder, stored, int64(d.message))
@@ -232,7 +235,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if d.to.identities != nil { // A stream gives no identities (identity.go), so a stored header would mislead.
 		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
 	}
-	if value, has := r.values[d.ref.Index]; has {
+	if value, has := r.values[d.ref.Index]; has { // A link gets the filter value as a header.
 		m.Properties = m.Properties.AppendWithText(nil, convert.FilterKey, value)
 	}
 	return entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Sections: m.Sections, Body: m.Body}
@@ -245,12 +248,13 @@ func (w *writer) writtenFromStream(d *delivery) {
 	to, messages := d.to, max(d.remaining, 1)
 	w.tally.of(&to.channel.counts).Deliver += uint64(messages)
 	to.uncredited += int(messages)
-	if to.stream.unwritten--; to.stream.unwritten == 0 {
+	to.stream.unwritten--
+	if to.stream.unwritten == 0 {
 		to.channelQueue.buffer.group.Credit(to.id, to.uncredited, nil)
 		to.uncredited = 0
 		signal(to.stream.written)
 		if to.channel.pull != nil {
-			w.list(to)
+			w.list(to) // The writer renews the pump's credit at the end of its batch.
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (p *pump) run(ctx context.Context, until uint64) {
 		if p.scanner.Await(ctx) != nil {
 			return
 		}
-		if !p.awaitTurn(ctx) {
+		if !p.awaitTurn(ctx) { // A single active consumer waits until it is sure that it still has its turn.
 			return
 		}
 		select {
@@ -94,13 +94,17 @@ func (p *pump) endRead(at *streams.Cursor) {
 		c.service.held.ReadAhead.Add(size)
 		defer c.service.held.ReadAhead.Add(-size)
 	}
+	// The loop ends when the batch is written or the consumer ends. The third case runs at most once.
 	for heldBack := r.heldBack; at != nil; {
 		select {
 		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
 			r.batch, r.values, at = nil, nil, nil
-		case <-r.context.Done(): // The writer may skip the deliveries, but until then they count toward maxStreamReads.
+		case <-r.context.Done():
 			at = nil
-			if c.outbox.AwaitQueued() && p.channel.pull == nil { // The writer may still need the batch if the consumer pulls.
+			// The consumer has ended, so the signal "written" may never come. Keep the place until the writer has
+			// written or skipped the queued deliveries. Then free the batch, unless the consumer pulls: the writer
+			// may still hold back some deliveries of such a consumer.
+			if c.outbox.AwaitQueued() && p.channel.pull == nil {
 				r.batch = nil
 			}
 		case <-heldBack:
@@ -118,7 +122,9 @@ func (p *pump) endRead(at *streams.Cursor) {
 func (p *pump) deliverBatch(ctx context.Context) (queued *streams.Cursor, err error) {
 	c := p.channel.conn
 	at, err := p.scanner.Next(ctx, p.stream.credit.Load(), c.service.held.batchLimit)
-	if p.channel.pull != nil { // The scanner is reused after a stop, so a dropped batch would leave a gap.
+	// A consumer that pulls goes on with the same scanner after its pump is stopped, so a dropped batch would leave
+	// a gap. Its batch is therefore queued unless the consumer itself has ended.
+	if p.channel.pull != nil {
 		ctx = p.stream.context
 	}
 	if at == nil || !c.consumers.deliverFromStream(ctx, p.consumer, at) {

@@ -62,7 +62,7 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 		if p.Name == "" {
 			return nil
 		}
-		p.claim = rand.Uint64() | 1
+		p.claim = rand.Uint64() | 1 // A claim is never 0.
 		_, err := group.SubmitAndWait(ctx, queue.AppendClaimProducer(raftgroup.TakeOps(), q.ID, p.Name, p.claim))
 		return err
 	})
@@ -87,7 +87,7 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	quorums := c.service.quorums.Load()
 	quorum := quorums.OfQueue(q)
 	if producer.claim != 0 {
-		quorum = quorums.OfNamedProducer(q)
+		quorum = quorums.OfNamedProducer(q) // The confirm must wait for the commit, which may refuse a replaced producer.
 	}
 	b.prepare(true, quorum, false)
 	// Only the op with a claim stores the entries' filter values. So a producer without a name uses that op too, if
@@ -106,7 +106,7 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	}
 	// The publish counts as mandatory, so that it is nacked if the stream is gone.
 	b.confirmTo(&p.confirms, tag, true, nil)
-	b.patient = b.patient || producer.Name != ""
+	b.patient = b.patient || producer.Name != "" // A named producer's publish must not time out.
 	if len(b.ops) >= flushBytes {
 		b.flush()
 	}

@@ -49,7 +49,7 @@ type stuckConsumer struct {
 func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	left := u.mu.count
+	left := u.mu.count // the deliveries whose consumers this call has not met yet
 	for _, c := range u.mu.chunks {
 		if left <= 0 {
 			break
@@ -57,7 +57,7 @@ func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 		if c == nil {
 			continue
 		}
-		for live := c.live; live != 0; live &= live - 1 {
+		for live := c.live; live != 0; live &= live - 1 { // Each set bit stands for an unacked delivery.
 			from := c.entries[bits.TrailingZeros64(live)].channelQueue
 			if from.pace.last.Equal(now) {
 				continue

@@ -34,7 +34,7 @@ type submission struct {
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size(), s.complete
-	b.submitter.service.held.addHuge(s.size)
+	b.submitter.service.held.addHuge(s.size) // A huge submission counts toward the memory of incoming messages until its answer.
 	// A dead connection still submits the acks and publishes that it has read.
 	flight := b.submitter.inFlight
 	if !flight.tryReserve(&b.window, s.size, counted) {
@@ -115,6 +115,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if err == nil && s.needsQueue && (o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)) {
 		err = errRefused
 	}
+	// A refusal in a transaction is never "untold", because s.result reports it.
 	from.inFlight.complete(s, verdict{
 		nacksAll:    o.Err != nil,
 		failed:      o.Err != nil || slices.ContainsFunc(o.Ops, cameLate),

@@ -76,6 +76,7 @@ func (t *tally) appended(ch *channelCounts, messages, size uint64) {
 func (t *tally) entry(ch *channelCounts, exchange *routing.ExchangeCounts) *tallied {
 	if n := len(t.entries); n > 0 {
 		last := &t.entries[n-1]
+		// A nil exchange matches any, because such counts include no publish to an exchange.
 		if last.channel == ch && (last.exchange == exchange || exchange == nil || last.exchange == nil) {
 			last.exchange = cmp.Or(last.exchange, exchange)
 			return last

@@ -85,7 +85,7 @@ func moreKeys(p amqp.RawProperties, bcc entry.Keys) (keys []string) {
 	headers, _ := p.Headers()
 	cc, _ := headers.Lookup(queueargs.CC)
 	for field, rest, ok := amqp.CutField(cc.Bytes); ok; field, rest, ok = amqp.CutField(rest) {
-		if field.Type == 'S' {
+		if field.Type == 'S' { // 'S' is AMQP's type of a string.
 			keys = append(keys, string(field.Bytes))
 		}
 	}
@@ -120,9 +120,9 @@ func (x *entryMatcher) match(e chunks.Entry, found func(int, *traces.Traced)) {
 	}
 	x.messages = e.Messages(x.messages[:0])
 	for i, stored := range x.messages {
-		d := x.decoder.Decode(stored, -1)
+		d := x.decoder.Decode(stored, -1) // With -1, the message gets no header for its offset.
 		m := traces.Message{Exchange: d.Exchange, RoutingKey: d.RoutingKey, Properties: d.Properties, Body: d.Body, IsArriving: x.arriving}
-		if m.RoutingKey == nil {
+		if m.RoutingKey == nil { // A message of the stream protocol has no key, so the stream's name stands in.
 			m.RoutingKey = x.stream
 		}
 		if traced := x.scope.Match(&m); traced != nil {

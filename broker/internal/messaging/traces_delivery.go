@@ -32,7 +32,7 @@ func (tr *tracer) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 		return
 	}
 	m := traces.Message{Exchange: c.Exchange, RoutingKey: c.RoutingKey, Properties: c.Properties, Body: body, Client: tr.client.clientID}
-	if scope.HasFirehose() && !m.IsOfFirehose() {
+	if scope.HasFirehose() && !m.IsOfFirehose() { // The firehose must not copy its own copies.
 		tr.copyToFirehose(traces.Copy{Message: m, Queue: to.queue.Name, Redelivered: d.redelivered}, c.BCC)
 	}
 	traced := scope.Match(&m)

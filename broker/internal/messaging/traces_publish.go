@@ -25,6 +25,8 @@ func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, 
 	}
 	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}
 	m.Client = tr.client.clientID
+	// A link may pass on one of the firehose's copies, which must not be copied again. IsArriving exempts all other
+	// publishers from this check, whatever headers they send.
 	if m.IsOfFirehose() {
 		return
 	}

@@ -105,6 +105,7 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	}
 	tx.unproved.Add(from.incoming.Unproved)
 	tx.fansOut = tx.fansOut || r.Movable > 1
+	// An unrefreshed publish may have missed a queue, so the commit must fail.
 	switch {
 	case !from.incoming.Unrefreshed:
 	case len(r.Targets) == 0:
@@ -175,15 +176,17 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	// The settlements that must wait for the publishes move to a second transaction, which is nil if there are none.
 	later := tx.takeDependent(ch.conn.service)
 	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
-	ch.conn.submitter.beginCommit()
-	within := func(ctx context.Context) (context.Context, context.CancelFunc) {
+	ch.conn.submitter.beginCommit() // Relocations now wait until all parts are submitted.
+	// Each submission gets the time of one call. A commit with later settlements gets the time of one more, and goes
+	// on briefly if its client leaves.
+	withTimeout := func(ctx context.Context) (context.Context, context.CancelFunc) {
 		limit := time.Duration(max(tx.entries(), 1)) * gateway.CallTimeout
 		if later != nil {
 			return outlastClient(ctx, limit+gateway.CallTimeout)
 		}
 		return context.WithTimeout(ctx, limit)
 	}
-	ch.runWithin(ctx, within, func(ctx context.Context) error {
+	ch.runWithin(ctx, withTimeout, func(ctx context.Context) error {
 		defer ch.conn.Hold(-tx.bytes)
 		switch err := tx.commitBefore(ctx, ch, later); {
 		case err == errRefused:
@@ -209,7 +212,7 @@ func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tal
 	var channelQueues []*channelQueue
 	for _, s := range tx.settled {
 		from := s.delivery.channelQueue
-		if from.empty() {
+		if from.empty() { // This is its first settlement, so each channelQueue is added once.
 			channelQueues = append(channelQueues, from)
 		}
 		from.add(s.delivery.message, s.to)
@@ -294,10 +297,11 @@ func (p *txPart) submit(unproved routing.UnprovedRoutes, result func(txResult)) 
 		s := &submission{result: result, unproved: unproved, needsQueue: p.needsQueue, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
-		if i == len(p.full) {
+		if i == len(p.full) { // The settlements' ops are in the last submission.
 			s.Settlements = p.settlements
 			s.relocated = p.relocated
 		}
+		// This goroutine holds no CPU slot and has counted nothing, so it passes an empty slot and tally.
 		p.buffer.submit(s, new(slots.Slot), new(tally))
 	}
 }

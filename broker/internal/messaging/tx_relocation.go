@@ -53,15 +53,17 @@ func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp,
 	}
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {
+		// For a deleted queue, CurrentRecord returns its argument, so that queue counts as not relocated.
 		q := c.service.routing.CurrentRecord(&topology.Queue{ID: id, Group: from.buffer.id})
 		if (q.Group != from.buffer.id) != relocated {
 			continue
 		}
 		b := c.submitter.buffer(q.Group)
-		if b == nil {
+		if b == nil { // This broker can't reach the new group.
 			b = from.buffer
 		}
-		to[b], held = append(to[b], id), held || q.Next != 0
+		to[b] = append(to[b], id)
+		held = held || q.Next != 0
 	}
 	for _, b := range slices.SortedFunc(maps.Keys(to), func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) }) {
 		p := tx.part(b)

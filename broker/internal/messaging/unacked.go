@@ -33,6 +33,8 @@ type chunk struct {
 // as all its deliveries are settled, even in the middle of the list. One delivery that is never
 // acked therefore keeps one chunk in memory, plus an 8-byte slot in the list for every 64 later
 // deliveries.
+//
+// The methods call tag/64 the tag's word, and tag%64 its bit.
 type unacked struct {
 	mu struct {
 		sync.Mutex
@@ -76,6 +78,7 @@ func (u *unacked) put(tag uint64, e unackedDelivery, now int64) {
 	if len(u.mu.chunks) == 0 {
 		u.mu.base = word
 	}
+	// Extend the list until it covers the word. Only restore brings a tag that lies before the list.
 	for ; word < u.mu.base; u.mu.base-- {
 		u.mu.chunks = append([]*chunk{nil}, u.mu.chunks...)
 	}
@@ -84,7 +87,8 @@ func (u *unacked) put(tag uint64, e unackedDelivery, now int64) {
 	}
 	c := u.mu.chunks[word-u.mu.base]
 	if c == nil {
-		if c, u.mu.spare = u.mu.spare, nil; c == nil {
+		c, u.mu.spare = u.mu.spare, nil
+		if c == nil {
 			c = new(chunk)
 		}
 		u.mu.chunks[word-u.mu.base] = c
@@ -94,6 +98,7 @@ func (u *unacked) put(tag uint64, e unackedDelivery, now int64) {
 	}
 	c.live |= 1 << (tag % unackedChunk)
 	c.entries[tag%unackedChunk] = e
+	// Count the delivery for the detection of stuck consumers, and for its consumer's prefetch.
 	e.channelQueue.pace.delivered++
 	e.channelQueue.window.count(1)
 	u.mu.count++
@@ -140,12 +145,14 @@ func (u *unacked) clear(c *chunk, word, bit uint64) {
 	}
 	u.mu.chunks[word-u.mu.base] = nil
 	u.mu.spare = c
+	// Drop the freed chunks at the front, so that chunks[0] is never nil.
 	empty := 0
 	for empty < len(u.mu.chunks) && u.mu.chunks[empty] == nil {
 		empty++
 	}
 	if empty == len(u.mu.chunks) {
-		if u.mu.chunks = u.mu.chunks[:0]; cap(u.mu.chunks) > unackedChunk {
+		u.mu.chunks = u.mu.chunks[:0]
+		if cap(u.mu.chunks) > unackedChunk { // Reuse only a short list.
 			u.mu.chunks = nil
 		}
 		return
@@ -166,9 +173,10 @@ func (u *unacked) takeUpTo(tag uint64, fn func(uint64, unackedDelivery)) bool {
 	case u.chunk(tag) == nil && tag > u.mu.expired:
 		return false
 	}
-	for len(u.mu.chunks) > 0 && u.mu.base*unackedChunk <= tag {
+	for len(u.mu.chunks) > 0 && u.mu.base*unackedChunk <= tag { // u.clear drops each emptied chunk from the front.
 		c, word := u.mu.chunks[0], u.mu.base
 		live := c.live
+		// If the tag lies within this chunk, take only the bits up to the tag's own.
 		if over := tag - word*unackedChunk; over < unackedChunk-1 {
 			live &= 1<<(over+1) - 1
 		}

@@ -20,6 +20,7 @@ func (ch *Channel) failedDeliveries() map[*groupBuffer]gateway.Failed {
 	if len(ch.groups) == 0 {
 		return nil
 	}
+	// Each group gets at least an empty set, because a nil set would stand for all messages.
 	failed := make(map[*groupBuffer]gateway.Failed, len(ch.groups))
 	for _, b := range ch.groups {
 		failed[b] = gateway.Failed{}

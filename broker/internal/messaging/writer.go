@@ -115,6 +115,8 @@ func (w *writer) write(out *outgoing) error {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
+	// RecheckStale asks the writer to retry the output that it has held back. That output is older than the batch,
+	// so it goes first.
 	var err error
 	if out.RecheckStale {
 		err = w.writeUnfinished()
@@ -122,7 +124,7 @@ func (w *writer) write(out *outgoing) error {
 	if out.RecheckStale && err == nil {
 		err = w.writeStale()
 	}
-	w.bodies.Expect((*upcoming)(&out.Deliveries))
+	w.bodies.Expect((*upcoming)(&out.Deliveries)) // Announce the bodies, so that they can be read ahead.
 	if err == nil {
 		err = w.writeSegments(out)
 	}
@@ -182,9 +184,12 @@ func (w *writer) encode(d *delivery) error {
 		w.encodeEnd(d)
 		return nil
 	}
+	// After a pause of this process, the message may belong to another consumer. And no delivery may overtake one
+	// that is held back for its consumer. If stillOwned returns false, it has held the delivery back or skipped it.
 	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
 		return nil
 	}
+	// The delivery also waits while a client that pulls has no room, or the consumer's prefetch is used up.
 	if (channel.pull != nil && !channel.pull.HasRoom()) || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
@@ -206,7 +211,7 @@ func (w *writer) encode(d *delivery) error {
 		if goesOn, err := w.awaitOutputRoom(); !goesOn {
 			return err
 		}
-		return w.encode(d)
+		return w.encode(d) // The wait has freed the content, so start over.
 	}
 	if isLarge || len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
@@ -231,7 +236,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody [
 	} else {
 		e.tag = channel.unacked.add(to.channelQueue, d.message, w.now)
 	}
-	if d.deliveries > 0 || d.acquired > 0 {
+	if d.deliveries > 0 || d.acquired > 0 { // The message has come back to its queue before.
 		content.Properties = d.withCounts(content.Properties)
 	}
 	if w.service.isTapped() {
@@ -385,7 +390,7 @@ func (w *writer) written(e *encoded) {
 		if to.written != nil {
 			to.written()
 		}
-		to.channel.conn.supervisor.watch(to.timeout())
+		to.channel.conn.supervisor.watch(to.timeout()) // The consumer timeout applies to a Get too.
 		return
 	case to.noAck:
 		to.unsettled = entry.AppendID(to.unsettled, d.message)

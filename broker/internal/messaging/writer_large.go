@@ -81,7 +81,7 @@ func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err er
 	if err != nil || !d.isEncoded(&content) {
 		return content, stored, err
 	}
-	w.growBody(2 * int(d.ref.Size))
+	w.growBody(2 * int(d.ref.Size)) // The stored message and its encoding are in memory together.
 	content.Body = d.to.channel.pull.Encode(Delivery{
 		Redelivered: d.redelivered, Exchange: content.Exchange, RoutingKey: content.RoutingKey,
 		Sections: content.Sections, Properties: d.withCounts(content.Properties), Body: content.Body, of: d,
@@ -94,9 +94,10 @@ func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err er
 func (w *writer) appendLargeBody(u unfinished) error {
 	defer func() { w.large.bytes = nil }()
 	channel := u.delivery.to.channel
-	for w.large.timeout = bodyTime; u.from < u.size; {
+	w.large.timeout = bodyTime
+	for u.from < u.size {
 		if channel.pull != nil && !channel.pull.HasRoomForPiece() {
-			u.delivery = new(*u.delivery) // The batch's memory is reused.
+			u.delivery = new(*u.delivery) // Copy the delivery, because the batch's memory is reused.
 			w.unfinished = append(w.unfinished, u)
 			u.delivery.to.noteHeldBack()
 			return nil
@@ -114,6 +115,8 @@ func (w *writer) appendLargeBody(u unfinished) error {
 		u.from += w.appendPiece(&u, w.large.bytes[u.from:])
 	}
 	if !u.isBare {
+		// The next flush counts the delivery as written. Its range in the buffer is empty, because a partly written
+		// delivery can't be taken out again.
 		w.encoded = append(w.encoded, encoded{u.delivery, u.tag, len(w.buffer), len(w.buffer)})
 	}
 	return nil
@@ -148,7 +151,7 @@ func (w *writer) writeUnfinished() error {
 // reloadBody loads a body that was freed.
 func (w *writer) reloadBody(u *unfinished) error {
 	beat := w.client.heartbeat / 2
-	if w.client.wholeBodies {
+	if w.client.wholeBodies { // The protocol allows no heartbeat within a body.
 		beat = 0
 	}
 	if err := w.reserveBody(int(u.delivery.ref.Size), beat); err != nil {
@@ -211,6 +214,7 @@ func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func(
 		if isOver {
 			return err
 		}
+		// A heartbeat is due. Send it, and wait again at the same place in the line.
 		w.buffer = w.peer.AppendHeartbeat(w.buffer)
 		if err := w.flush(); err != nil {
 			window.Leave(place)

@@ -69,9 +69,9 @@ func (a *Checker) SetIdentity(id *login.Identity) {
 	}
 	a.identity = id
 	if id.HasOwnRights() {
-		// The right to the vhost starts as granted but old (false), so that it holds even if the backend fails
-		// later.
-		a.grants = &grants{given: map[login.Question]bool{{Vhost: a.Vhost}: false}} // Connect checks the vhost.
+		// The cache starts with the right to the vhost, which the login checks with CheckVhost. The value false
+		// means granted but old: the backend is asked again, and the right holds if the backend is unavailable.
+		a.grants = &grants{given: map[login.Question]bool{{Vhost: a.Vhost}: false}}
 	}
 }
 
@@ -84,6 +84,8 @@ func (a *Checker) Version() uint64 { return a.changes }
 
 // CheckVhost returns nil if the vhost exists and the user may use it. It may wait for a remote backend.
 func (a *Checker) CheckVhost() (refusal *amqp.Error) {
+	// The topology refuses a missing vhost for every user. For an existing vhost, a user with own rights is checked
+	// by its login instead, outside the lock.
 	exists := false
 	a.Topology.View(func(s *topology.State) {
 		if _, exists = s.Vhost(a.Vhost); !exists || a.grants == nil {

@@ -88,7 +88,7 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	go func() { // Nobody joins it: it ends with the backend's request, at the latest when the broker stops.
 		refusal, answered := id.May(context.Background(), q)
 		g.asking.Add(-1)
-		if !answered {
+		if !answered { // An unavailable backend revokes nothing.
 			refusal = nil
 		}
 		select {
@@ -108,7 +108,7 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 // age drops the cached answers if there are too many, or if a late refusal has set g.revoked. Once g.until has
 // passed, it marks all answers as old. It returns true after a late refusal or such an expiry.
 func (g *grants) age() (aged bool) {
-	revoked := g.revoked.Load() && g.revoked.Swap(false)
+	revoked := g.revoked.Load() && g.revoked.Swap(false) // The Load spares the usual call an atomic write.
 	if revoked || len(g.given) >= maxPermits {
 		// A full cache keeps the right to the vhost, whose question has no Kind, because an outage of the backend
 		// would otherwise stop every operation.

@@ -67,7 +67,7 @@ func (d *Declarer) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 	c := d.Client
 	propose := c.Broker.Metadata.Change
 	if isNew {
-		propose = c.Broker.Metadata.Add
+		propose = c.Broker.Metadata.Add // Unlike Change, Add checks that there is room for a new object.
 	}
 	if replays {
 		propose = c.Broker.addUnlessAlarm
@@ -112,13 +112,14 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 		return false, false, err
 	}
 	c := d.Client
-	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
+	kind := topology.QueueKind
+	var badDestination *amqp.Error
 	if b.ToExchange {
-		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
+		kind, badDestination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
 	}
 	err = c.Access.FirstRefusal(
 		c.Access.Needs(users.Write, kind, b.Destination),
-		access.Always(destination),
+		access.Always(badDestination),
 		access.Always(topology.CheckNotDefaultExchange(b.Source)),
 		c.Access.Needs(users.Read, topology.ExchangeKind, b.Source),
 		func(s *topology.State) *amqp.Error {
@@ -144,7 +145,7 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 				}
 				return nil
 			}
-			if IsReplyQueue(b.Destination) {
+			if IsReplyQueue(b.Destination) { // Reply queues are hidden from clients.
 				return topology.NoSuchQueue(b.Vhost, b.Destination)
 			}
 			if q := s.Queue(b.Vhost, b.Destination); q != nil {

@@ -80,6 +80,7 @@ func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 	return d.change(ctx, c.Broker.Metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
 		if r.Code == topology.Exists { // Another client was faster. The result may lack the existing exchange, so look it up.
 			c.Broker.Metadata.View(func(s *topology.State) { x = s.Exchange(c.Vhost, m.Name) })
+			// If the exchange is deleted again by now, nothing conflicts, and wanted is compared with itself.
 			if err := d.checkExisting(cmp.Or(x, wanted), wanted, m.OnlyNew); err != nil {
 				return err
 			}

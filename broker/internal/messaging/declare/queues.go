@@ -70,7 +70,7 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 			}
 			refusal := topology.CheckQueueEquivalent(existing, &wanted)
 			switch {
-			case refusal == nil || d.checkNewQueue(s, &wanted) != nil:
+			case refusal == nil || d.checkNewQueue(s, &wanted) != nil: // There is no conflict, or the wanted queue couldn't be created anyway.
 				return refusal
 			case c.Broker.IsElsewhere(existing):
 				remote = existing
@@ -84,7 +84,7 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if err != nil {
 		return err
 	}
-	if orphan != nil && c.Broker.IsConnected(orphan.Owner) {
+	if orphan != nil && c.Broker.IsConnected(orphan.Owner) { // The owner has not left, so the conflict stands.
 		return topology.CheckQueueEquivalent(orphan, &wanted)
 	}
 	if m.Exclusive {
@@ -164,6 +164,7 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 		if err := d.queueDeclared(ctx, q, created, m, answer); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
+		// The topology has the queue, but its group does not. Remove the record, and declare the queue anew.
 		if err := metadata.UnregisterMissing(ctx, q); err != nil {
 			return err
 		}
@@ -199,6 +200,7 @@ func (d *Declarer) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 		return err
 	}
 	d.Channel.Run(ctx, func(ctx context.Context) error {
+		// If the queue's group no longer has it, remove its record, and try again with any new queue of that name.
 		for q != nil {
 			if err := d.queueDeclared(ctx, q, false, m, answer); !errors.Is(err, queue.ErrNoQueue) {
 				return err

@@ -24,7 +24,7 @@ func (m *Monitor) ClientHasLeft() {
 		m.client = clientLeft
 		m.closingSignal.Notify()
 		m.setOver()
-		m.checkRead.Store(true)
+		m.checkRead.Store(true) // MustPause now returns true.
 		m.room.Broadcast()
 	}
 }

@@ -23,7 +23,7 @@ func (o *Outbox[D, B]) AwaitReadable() (left bool) {
 		o.room.Wait()
 	}
 	left = o.client == clientLeft
-	o.checkRead.Store(left)
+	o.checkRead.Store(left) // MustPause returns this flag.
 	return left
 }
 

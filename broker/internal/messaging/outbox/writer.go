@@ -106,6 +106,7 @@ func (o *Outbox[D, B]) AwaitWritten() {
 	defer time.AfterFunc(WrittenTime, o.Wake).Stop()
 	o.Lock()
 	defer o.Unlock()
+	// The batch is done once the writer has stopped writing, or has taken the next one.
 	for taken := o.writer.takes; o.writer.writing && o.writer.takes == taken && !o.dead && time.Now().Before(until); {
 		o.room.Wait()
 	}

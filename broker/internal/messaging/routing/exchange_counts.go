@@ -48,6 +48,7 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *ExchangeCounts {
 // bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
 // CountExchanges drops such counts too, but it is never called if nobody monitors the broker.
 func (x *countedExchanges) bound(m Metadata, size int64) {
+	// The swap raises the threshold for the time of the cleanup, so that only one goroutine cleans up.
 	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
 		x.forgetDeleted(m)
 		x.room.Store(2*x.size.Load() + fewExchanges)

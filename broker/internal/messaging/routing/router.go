@@ -58,12 +58,15 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 		rt.Submitter.AdoptRelocations()
 		rt.version = version
 	}
+	// Rights from a remote backend expire. AgeGrants then changes Access.Version, and the cache is emptied below.
 	if rt.Access.HasOwnRights() {
 		rt.Access.AgeGrants()
 	}
 	if rt.weight > maxRoutes || rt.rights != rt.Access.Version() {
 		rt.empty()
 	}
+	// Try the last route, and then the cache. A route's basis is the parts of the topology from which it was
+	// computed, and it holds while none of them has changed.
 	if r := rt.last; r != nil && string(r.Exchange) == string(exchange) && string(r.Key) == string(key) && r.basis.Holds(rt.version) {
 		return r, nil
 	}
@@ -81,6 +84,7 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	// If a queue is about to change its group, wait and start over. A closing connection goes on without waiting.
 	if r.Relocating && rt.Submitter.AwaitRelocation(r.Relocations) {
 		return rt.Find(exchange, key)
 	}
@@ -113,6 +117,7 @@ func (rt *Router) dropSoon() { rt.weight = maxRoutes + 1 }
 // the broker's total.
 func (rt *Router) count(r *Route, sign int) int64 {
 	rt.weight += sign * (1 + int(r.Fanout))
+	// The names count twice, because both the route and the map's key hold them.
 	bytes := int64(sign * (routeBytes + 2*len(rt.scratch) + r.size()))
 	rt.counted += bytes
 	return rt.Broker.Memory.Add(bytes)
@@ -138,6 +143,7 @@ func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperti
 		}
 		return t
 	}
+	// Compute the route again after each wait for a relocation.
 	for {
 		var basis topology.Basis
 		m.Basis = &basis
@@ -167,8 +173,9 @@ func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 	name := topology.StripName(string(exchange))
 	r := &Route{Exchange: []byte(name), Key: append([]byte(nil), m.Key...), Relocations: rt.Broker.Metadata.Relocations()}
 	var varies bool
-	rt.passed, m.Deduplicated = nil, &rt.passed
-	var routing error
+	rt.passed = nil
+	m.Deduplicated = &rt.passed // RouteMessage fills it.
+	var routeErr error
 	err := rt.Access.FirstRefusal(rt.Access.Needs(users.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
 		x := s.Exchange(rt.Vhost, name)
 		if x == nil {
@@ -179,10 +186,10 @@ func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 			return refusal
 		}
 		r.ExchangeType = countedTypeOf(x)
-		rt.queues, varies, routing = s.RouteMessage(rt.Vhost, r.Exchange, m, rt.queues[:0])
+		rt.queues, varies, routeErr = s.RouteMessage(rt.Vhost, r.Exchange, m, rt.queues[:0])
 		return nil
 	})
-	if err = cmp.Or(err, routing); err != nil {
+	if err = cmp.Or(err, routeErr); err != nil {
 		return nil, err
 	}
 	defer clear(rt.queues)
@@ -237,6 +244,7 @@ func (rt *Router) Follow(r *Route) *Route {
 		for i := range r.Targets {
 			for _, id := range r.Targets[i].Queues {
 				group := r.Targets[i].Buffer.GroupID()
+				// For a deleted queue, CurrentRecord returns its argument, so that queue keeps its group.
 				q := rt.Broker.CurrentRecord(&topology.Queue{ID: id, Group: group})
 				same = same && q.Group == group && q.Next == 0
 				if rt.addQueue(&next, q) != nil {

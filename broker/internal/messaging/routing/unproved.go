@@ -46,7 +46,9 @@ func (u *UnprovedRoutes) Add(r UnprovedRoute) {
 		u.named.add(r.route)
 		return
 	}
-	if u.proof != r.proof && u.IsProved() { // A long transaction need not keep all its routes.
+	// A new proof begins, and the earlier routes are proved. Forget them, so that a long transaction need not keep
+	// all its routes.
+	if u.proof != r.proof && u.IsProved() {
 		*u = UnprovedRoutes{named: u.named}
 	}
 	u.ahead.add(r.route)

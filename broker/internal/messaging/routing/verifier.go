@@ -17,7 +17,8 @@ type Verifier struct {
 	PromisesAll bool // an answer may promise publishes without confirms, as a receipt of STOMP does
 	InProcess   bool // the client is the broker itself
 
-	refresh, proved refresh
+	refresh refresh // the latest refresh
+	proved  refresh // the latest proof, which the same type holds
 }
 
 // Reader is the goroutine that reads a connection's input.
@@ -63,7 +64,7 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
 	r := in.Route
 	hasMoreKeys := len(more) > 0
-	var cover *refresh
+	var cover *refresh // a refresh or a proof that began after the publish arrived
 	switch {
 	case !v.isNeeded(isAnswered):
 		return v.routeByHeaders(in, more, properties)
@@ -91,7 +92,7 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 	}
 	// During a network partition, most publishes stop waiting soon. But a publish to a durable queue needs a
 	// majority anyway. Such a publish keeps waiting if a failure would make its client repeat it.
-	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys
+	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys // Movable counts the queues on disk.
 	mayBeRepeated := isAnswered || in.Options.Sequence > 0
 	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)
 	return v.routeAgain(in, more, properties)

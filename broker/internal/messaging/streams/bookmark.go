@@ -17,14 +17,20 @@ import (
 //
 // The stored offset names the last handled message, as with the stream protocol's clients. A reader that begins
 // at offset 0 has handled none, so it stores 0 minus 1, which wraps around to the largest uint64.
+//
+// A mark is a delivery without a message, which tells a consumer its position: see marks.go.
+//
+// The stream keeps an epoch for each name. The epoch rises when an operator sets the name's offset, or when a single
+// active consumer of that name begins its turn. Because of the latter, the stream's fields and ops call it "Turn".
 
 // Bookmark is the state of a named reader. A nil value stands for a reader without a name.
 type Bookmark struct {
 	name string
-	// reconnects says that the client knows its place, which may be ahead of the stored offset.
-	reconnects bool
-	formerTurn int64           // the turn in which it has reached that place
-	turn       queue.KnownTurn // set before the first delivery
+	// reconnects says that the client has read before, and asks to go on at its own position. That position may be
+	// ahead of the stored offset.
+	reconnects  bool
+	formerEpoch int64           // the name's epoch when the client reached that position
+	turn        queue.KnownTurn // the name's epoch at Begin; each stored offset carries it
 
 	// The connection's reader owns these fields.
 	next  uint64 // the offset after the acked deliveries
@@ -42,31 +48,40 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 		const text = "invalid arg 'x-stream-reader' for queue '%s' in vhost '%s': expected a name of 1 to %d bytes, and x-stream-marks"
 		return nil, amqp.PreconditionFailed(text, q.Name, q.Vhost, queue.MaxStreamName).OfKind(amqp.KindInvalidArgument)
 	}
-	turn, reconnects := amqp.Integer(arguments["x-stream-reconnect"])
-	return &Bookmark{name: name, reconnects: reconnects, formerTurn: turn}, nil
+	epoch, reconnects := amqp.Integer(arguments["x-stream-reconnect"])
+	return &Bookmark{name: name, reconnects: reconnects, formerEpoch: epoch}, nil
 }
 
-// Begin changes the start, which is a result of Source.Resolve, to the message after the stored offset. A reader
-// that reconnects usually keeps its own start. For a new name, Begin stores the start instead. Otherwise a reader
-// that begins at "next", and fails at its first message, would skip that message after its restart.
+// Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve. The first
+// of these cases applies:
+//
+//  1. A reader that reconnects keeps its own start, unless the name has a stored offset and a later epoch.
+//  2. If the name has a stored offset, the reader begins after it.
+//  3. The name is new, so Begin stores the reader's start at once. Without that, a reader that begins at "next" and
+//     fails at its first message would begin at a later "next" after its restart, and skip that message.
 func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil
 	}
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, b.name)
-	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
-	marks.turn = new(int64(info.Turn))
-	// An operator may have set the offset while the reader was disconnected, which begins a new turn. That offset
-	// then wins over the reader's own.
-	wasSet := info.HasOffset && int64(info.Turn) > b.formerTurn
-	if err != nil || (b.reconnects && !wasSet) {
+	if err != nil {
 		return err
+	}
+	// Own makes the stream ignore all of this reader's offsets once the name has a later epoch.
+	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
+	// The marks tell the client the epoch, and the client sends it back in x-stream-reconnect.
+	marks.turn = new(int64(info.Turn))
+	// An operator may have set the offset while the reader was disconnected, which begins a new epoch. That offset
+	// then wins over the reader's own.
+	wasSet := info.HasOffset && int64(info.Turn) > b.formerEpoch
+	if b.reconnects && !wasSet {
+		return nil
 	}
 	offset := start.Offset
 	switch {
 	case info.HasOffset:
 		offset = info.Offset + 1
-	case marks.fromFirst:
+	case marks.fromFirst: // The consumer has asked for the oldest message.
 		offset = info.First
 	case start.Kind == queueargs.StartTime:
 		offset = s.locate(ctx, *start, info)
@@ -76,7 +91,9 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 		return amqp.PreconditionFailed(text, b.name, offset, s.Queue.Name, info.Next)
 	}
 	*start = queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: offset}
+	// The start is a fixed offset now. If retention has removed that message, a mark must report the gap.
 	marks.fromFirst = false
+	// Only a new name stores its start. If ctx has ended, locate may have given up with too early an offset.
 	if info.HasOffset || ctx.Err() != nil {
 		return ctx.Err()
 	}

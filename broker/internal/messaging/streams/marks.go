@@ -24,7 +24,7 @@ type Marks struct {
 	removed   uint64 // the missed messages since the last mark
 	due       bool   // a mark is due, whatever the offset is
 	ended     bool   // a mark has reported the end
-	turn      *int64 // a named reader's turn, or nil; the client sends it back when it reconnects
+	turn      *int64 // the epoch of a reader's name (see Bookmark), or nil; the client sends it back when it reconnects
 }
 
 // MarksFor reads a consumer's arguments.
@@ -44,6 +44,7 @@ func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStar
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
 	m.end = info.Next
 	if start.Kind == queueargs.StartOffset {
+		// A consumer that wants the oldest message is not located yet, so Reach counts no message as missed.
 		m.located, m.due = !m.fromFirst, true
 		m.Reach(start.Offset, info.First)
 		start.Offset = max(start.Offset, info.First)

@@ -71,6 +71,8 @@ func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) 
 	share := float64(all.Rate) * float64(runtime.GOMAXPROCS(0)) / float64(all.pausing.Add(1))
 	defer all.pausing.Add(-1)
 	now, cost := time.Now(), time.Duration(float64(work)/share*float64(time.Second))
+	// Add the cost to the time that is still owed from earlier batches. That time is negative if the replay has left
+	// some of its share unused.
 	pause := min(max(r.paidTill.Sub(now), -replayBurst)+cost, maxReplayPause)
 	r.paidTill = now.Add(pause)
 	if pause > 0 {

@@ -83,7 +83,7 @@ func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cu
 	switch {
 	case len(at.Items) == 0:
 		return nil, nil
-	case at.Size() > limit.Run:
+	case at.Size() > limit.Run: // The run is too large to keep, so the batch gets copies.
 		return at.detach(), nil
 	}
 	return at, nil
@@ -109,8 +109,11 @@ func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 			at.smallBytes += len(stored)
 		}
 	}
-	for unpacked := false; len(at.Stored) < n; {
+	decompressed := false // the entry that this call unpacked last was compressed
+	for len(at.Stored) < n {
 		switch {
+		// A batch may not keep a run beyond limit.Run, and gets copies of its small messages instead. Filter values
+		// are always copied. limit.Copies bounds each kind of copy.
 		case at.smallBytes >= limit.Copies && at.Size() > limit.Run, at.valueBytes >= limit.Copies:
 			return
 		case s.Marks.IsDue(s.Offset):
@@ -121,26 +124,29 @@ func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 				s.noteValue(at)
 				add(at.messages[0], at.next, 0)
 			}
-			if at.messages, at.next = at.messages[1:], at.next+1; len(at.messages) == 0 {
+			at.messages = at.messages[1:]
+			at.next++
+			if len(at.messages) == 0 {
 				at.next = at.end // An entry that can't be unpacked yields one message for all its offsets.
 			}
 			s.Offset = max(s.Offset, at.next)
-		case unpacked && len(at.Stored) > 0: // This bounds the memory of unpacked entries.
+		case decompressed && len(at.Stored) > 0: // A batch keeps at most one decompressed entry in memory.
 			return
 		case len(at.entries) > 0:
 			var e chunks.Entry
 			e, at.entries, _ = chunks.CutEntry(at.entries)
 			at.value = at.values.Next()
-			if at.end = at.next + uint64(e.Records()); at.end > s.Offset {
+			at.end = at.next + uint64(e.Records())
+			if at.end > s.Offset { // The entry has messages that the consumer has not passed.
 				at.unpack(e)
-				unpacked = at.isUnpacked
+				decompressed = at.isUnpacked
 			} else {
 				at.next = at.end
 			}
 		case len(at.chunks) > 0:
 			var c chunks.Chunk
 			c, at.chunks = chunks.Split(at.chunks)
-			s.Marks.Reach(s.Offset, c.First())
+			s.Marks.Reach(s.Offset, c.First()) // A gap before the chunk makes a mark due.
 			switch {
 			case !s.Filter.MayMatch(c):
 				s.Offset = c.Next()

@@ -49,7 +49,7 @@ func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queue
 		return start, nil
 	case queueargs.StartTime:
 		offset, since, err := s.Leader.SearchStream(ctx, s.Queue.ID, start.Time)
-		if since == 0 {
+		if since == 0 { // The leader has found the exact offset.
 			start.Kind = queueargs.StartOffset
 		}
 		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: since}, err
@@ -101,6 +101,7 @@ func (s Source) Reread(ctx context.Context, offset uint64, wholeChunk bool) (sto
 	if wholeChunk && c.First() == offset {
 		return c.Delivered(), cap(run), nil
 	}
+	// Only the first message from the offset on can be the wanted one.
 	for found, stored := range c.Messages(offset) {
 		if found == offset && !wholeChunk {
 			return stored, cap(run), nil
