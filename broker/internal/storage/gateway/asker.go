@@ -83,6 +83,7 @@ func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 // number, and returns false if it is lost. The answer must be passed to ReceiveWhole.
 func (a *Asker) AskWith(ctx context.Context, to string, send func(call uint64) bool) ([]byte, error) {
 	call := a.NextCall()
+	// This Message is never sent. It only holds the number by which Receive finds the question.
 	answer, err := a.await(ctx, Question{To: to, Request: &Message{Call: call}}, func() bool { return send(call) })
 	return answer.Bytes, err
 }
@@ -101,6 +102,8 @@ func (a *Asker) await(ctx context.Context, q Question, send func() bool) (Answer
 	if !send() {
 		return Answer{}, ErrLaneBroken
 	}
+	// Each piece signals progress, and so restarts the timeout. The loop takes the signal's channel before it checks
+	// isDone, so that it misses no signal.
 	for progress := p.progress.Next(); !a.isDone(p); progress = p.progress.Next() {
 		var silence <-chan time.Time
 		if q.Patience > 0 {
@@ -128,6 +131,7 @@ func (a *Asker) Receive(from string, m *Message) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.mu.pending[m.Call]
+	// Ignore the piece unless a caller still waits for this broker's answer to this very request.
 	if p == nil || p.To != from || p.isDone || !m.Answers(p.Request) {
 		return
 	}

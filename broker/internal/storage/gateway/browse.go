@@ -32,11 +32,14 @@ func NewBrowseReply(refs []entry.Ref) *Message {
 // queue. A queue that the group does not have counts as empty.
 func (r Requests) Browse(ctx context.Context, q entry.QueueID, limit int) (refs []entry.Ref, err error) {
 	m, err := r.leader.callAndWait(ctx, NewBrowse(q, limit))
+	if err != nil {
+		return nil, err
+	}
 	for n := range slices.Chunk(m.numbers, 3) {
 		if len(n) < 3 {
 			return nil, ErrMalformed
 		}
 		refs = append(refs, entry.Ref{Index: n[0], Offset: uint32(n[1]), Size: uint32(n[2])})
 	}
-	return refs, err
+	return refs, nil
 }

@@ -16,6 +16,7 @@ type call struct {
 
 // channelID returns the channel that the call refers to, or 0 if there is none.
 func (w *call) channelID() queue.ChannelID {
+	// A MsgAttach names its channel in the field Consumer. Other calls use the field Channel.
 	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
 }
 
@@ -23,7 +24,7 @@ func (w *call) channelID() queue.ChannelID {
 type callTable struct {
 	table[uint64, *call]
 	order []uint64 // call numbers in order; may include answered calls
-	last  uint64
+	last  uint64   // the number of the latest call
 }
 
 // add numbers a call in m.Call, and keeps a copy of it.

@@ -65,7 +65,9 @@ type Client struct {
 	// Requests has the calls that change nothing in the Client, such as Count and Purge.
 	Requests Requests
 
-	gone atomic.Bool // set by MarkGone; can be true only in the state "disconnected"
+	// gone is set by MarkGone, when an in-memory group is lost with its only broker. It can be true only in the
+	// state "disconnected".
+	gone atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -76,13 +78,13 @@ type Client struct {
 		state      clientState
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
 		waiting    []*Message          // messages that wait for room on the lane, and held acks
-		held       heldAcks
-		greetings  uint64    // sequence number of the last MsgHello
-		checkedAt  time.Time // when the pending checkSession began, or zero
-		greetedAt  time.Time
-		timeout    time.Duration // how long to wait for the answer to MsgHello
-		epoch      uint32        // the value of Pause.Epoch at the last MsgHello or successful checkSession
-		ownerships ownerships
+		held       heldAcks            // describes the acks that wait so that they can be sent together
+		greetings  uint64              // sequence number of the last MsgHello
+		checkedAt  time.Time           // when the pending check of the session after a pause began, or zero
+		greetedAt  time.Time           // when the Client last tried to send MsgHello
+		timeout    time.Duration       // how long to wait for the answer to MsgHello
+		epoch      uint32              // Pause.Epoch, which each pause raises, at the last MsgHello or successful check
+		ownerships ownerships          // tells which deliveries the channels still own after a pause
 
 		submissions  submissionList
 		calls        callTable
@@ -154,7 +156,7 @@ func (c *Client) Stop(err error) {
 	c.accepted.Broadcast()
 	c.mu.Unlock()
 	for _, s := range unconfirmed {
-		if s != nil {
+		if s != nil { // A completed submission leaves nil in the list.
 			s.end(raftgroup.Outcome{Err: err})
 		}
 	}
@@ -196,6 +198,7 @@ func (c *Client) AwaitLeader(ctx context.Context) error { return c.awaitLeader(c
 
 // awaitLeader waits until the named broker has accepted the Client. An empty name matches any broker.
 func (c *Client) awaitLeader(ctx context.Context, broker string) error {
+	// A sync.Cond can't wait for a context, so the end of ctx wakes the loop below. The deferred call cancels that.
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()
 		c.accepted.Broadcast()

@@ -38,6 +38,8 @@ func (c *Client) hold(s *Submission) bool {
 		return false
 	}
 	isNeeded := func(n Settlement) bool { return h.needsAck(n, c.mu.channels, &c.mu.consumers) }
+	// Send the acks now if none were sent recently, or if the leader needs them. That starts a new period of
+	// holding.
 	if !s.since.Before(h.until) || slices.ContainsFunc(s.Settlements, isNeeded) {
 		h.until = s.since.Add(ackHold)
 		return false
@@ -67,6 +69,7 @@ func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *cons
 	// f is the consumer that received the channel's unacked messages from this queue, or nil for basic.get. If
 	// ch.others has the queue, several consumers received them, so the ack may belong to any of those.
 	f := consumers.all[ch.by[n.Queue]]
+	// The calculation below needs one known consumer with a prefetch, and a no-ack consumer has no prefetch.
 	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}

@@ -17,8 +17,9 @@ type channel struct {
 	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// The field "by" holds, for each queue, the consumer that received the unacked messages, except for those
-	// in the field "others". The consumer 0 stands for basic.get.
+	// The next two fields say which consumer received each unacked message. Most channels have one consumer for a
+	// queue, so the field "by" names one receiver for each queue. The field "others" lists the messages that went to
+	// any other receiver. The consumer 0 stands for basic.get.
 	by     map[entry.QueueID]queue.ConsumerID
 	others map[entry.QueueID]map[entry.MessageID]queue.ConsumerID // has no empty maps
 }
@@ -34,7 +35,7 @@ func (t channelTable) open(id queue.ChannelID) *channel {
 }
 
 // delivered records a delivery as unacked. The flag is true if the delivery answers basic.get.
-func (t channelTable) delivered(d *queue.Delivery, got bool) {
+func (t channelTable) delivered(d *queue.Delivery, isGet bool) {
 	ch := t.open(d.Channel)
 	s := ch.unacked[d.Queue]
 	if s == nil {
@@ -42,21 +43,22 @@ func (t channelTable) delivered(d *queue.Delivery, got bool) {
 		ch.unacked[d.Queue] = s
 	}
 	receiver := d.Consumer
-	if got {
+	if isGet {
 		receiver = 0
 	}
 	if s.Empty() {
 		ch.by[d.Queue] = receiver
 	} else if ch.by[d.Queue] != receiver {
 		others := ch.others[d.Queue]
+		// base.Put creates a map that is still nil, so the inner map must be stored again.
 		base.Put(&others, d.Message, receiver)
 		base.Put(&ch.others, d.Queue, others)
 	}
 	s.Add(d.Message)
 }
 
-// settled removes settled messages from their channel's unacked set. It usually runs before the Client sends the
-// submission that settles them. The group may skip a settlement with the flag Dependent, so for such a settlement
+// settled removes settled messages from their channel's unacked set. For an ordinary settlement, it runs before the
+// Client sends the submission. The group may skip a settlement with the flag Dependent, so for such a settlement
 // this method runs only after the group has removed the messages.
 func (t channelTable) settled(n Settlement) {
 	if ch := t[n.Channel]; ch != nil {
@@ -70,6 +72,7 @@ func (t channelTable) settled(n Settlement) {
 // on the queue's next delivery.
 const keptQueues = 16
 
+// remove forgets a range of a queue's unacked messages, and their receivers.
 func (ch *channel) remove(q entry.QueueID, r entry.Range) {
 	s := ch.unacked[q]
 	if s == nil {

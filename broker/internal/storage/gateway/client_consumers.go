@@ -42,7 +42,9 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		return
 	}
 	uncredited := 0
-	// A consumer that pulls begins without credit: it counts as having the maximum of unwritten deliveries.
+	// The leader delivers only while a consumer has fewer than MaxUnwritten "uncredited" deliveries, for which
+	// Credit has not been called yet. A consumer that pulls must get nothing until it asks, so it begins at that
+	// limit.
 	if consumed.Pulls {
 		uncredited = int(consumed.MaxUnwritten)
 	}
@@ -96,13 +98,15 @@ func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 // settleWritten settles a no-ack consumer's written messages. REQUIRES: mu held.
 func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 	f.unwritten.RemoveAll(written)
+	// A detached consumer was kept only until its last delivery is written.
 	if f.detached && f.unwritten.Empty() {
 		c.mu.consumers.remove(f.ID)
 	}
 	c.submitLocked(settlement(f.Channel, f.Queue, written))
 }
 
-// settlement returns a submission that settles messages delivered with no-ack.
+// settlement returns a submission that settles messages delivered with no-ack. No client waits for its result. So it
+// never times out, it may linger, and it may be applied before its fsync (Early).
 func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
 	return &Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true, Early: true,
@@ -134,6 +138,7 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
 			done(GetReply{Err: err})
 			return
+		// The leader reports an empty queue as ErrNoMessage. Any other reply without a delivery counts as empty too.
 		case err != nil || len(m.Deliveries) != 1:
 			done(GetReply{})
 			return
@@ -159,7 +164,9 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
-			if c.mu.channels.forgetClosed(id) { // Resuming the session may have reopened the channel on the leader.
+			// A closed channel is kept until its last rejected message is dead-lettered. If the session has resumed
+			// meanwhile, the Client has reported that channel as open. So close it at the leader again.
+			if c.mu.channels.forgetClosed(id) {
 				c.toLeader(NewClose(id))
 			}
 		}
@@ -189,6 +196,7 @@ func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, do
 	for _, n := range c.mu.consumers.keysOf(id) {
 		c.mu.consumers.remove(n)
 	}
+	// These are the channel's pending gets and attaches. They fail below, outside the lock.
 	withdrawn := c.mu.calls.withdraw(id)
 	connected := c.mu.state != disconnected
 	if connected {

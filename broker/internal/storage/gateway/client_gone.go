@@ -41,6 +41,7 @@ func (c *Client) EndGone() {
 	unconfirmed, calls := c.mu.submissions.takeAll(), c.mu.calls.takeAll()
 	cancelled := c.mu.consumers.all
 	c.mu.consumers = consumerTable{}
+	// The unacked messages were lost with the group, so forget them and their receivers.
 	for id, ch := range c.mu.channels {
 		ch.unacked, ch.by = make(map[entry.QueueID]*idset.Set), make(map[entry.QueueID]queue.ConsumerID)
 		ch.others = nil
@@ -48,7 +49,7 @@ func (c *Client) EndGone() {
 	}
 	c.mu.Unlock()
 	for _, s := range unconfirmed {
-		if s != nil {
+		if s != nil { // A completed submission leaves nil in the list.
 			s.end(raftgroup.Outcome{Gone: true})
 		}
 	}
@@ -58,6 +59,7 @@ func (c *Client) EndGone() {
 		w.answer(NewReply(queue.ErrNoQueue))
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
+		// The argument true says that the queue ended while the consumer was attached to no leader.
 		if f := cancelled[id]; !f.detached {
 			f.to.Cancelled(id, true)
 		}

@@ -24,6 +24,7 @@ func (c *Client) checkSession(now time.Time) {
 	// the session is alive.
 	c.callLocked(NewHasMember(0), func(answer *Message) {
 		if answer != nil && c.confirmSession(greeting, epoch) {
+			// Tell the connections, which have held their deliveries back since the pause.
 			c.OnOwnership()
 		}
 	})
@@ -39,6 +40,7 @@ func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
 		return false
 	}
 	c.mu.epoch, c.mu.checkedAt = epoch, time.Time{}
+	// From now on, OwnershipOf can answer for the deliveries from before the pause.
 	c.mu.ownerships.finish(epoch)
 	return true
 }

@@ -29,8 +29,8 @@ func (c *Client) Receive(from string, m *Message) {
 	case MsgHello:
 		if c.mu.state != disconnected { // If the lane has broken, ignore the answer: a new MsgHello follows.
 			c.mu.state = greeting
-			if m.greeting() == c.mu.greetings {
-				// Set the timeout so that the next answer may be as slow as this answer was.
+			if m.greeting() == c.mu.greetings { // After the answer to an older MsgHello, the Client keeps waiting.
+				// Give the next MsgHello twice the time that this one took, within the bounds.
 				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
 			}
 		}
@@ -46,10 +46,10 @@ func (c *Client) Receive(from string, m *Message) {
 	case MsgResumed:
 		// The leader has now said which unacked messages the channels still own. If that was unknown since a pause
 		// of this process, tell the connections, which hold deliveries back meanwhile.
-		news := !c.mu.ownerships.known(c.mu.epoch)
+		wasUnknown := !c.mu.ownerships.known(c.mu.epoch)
 		c.mu.ownerships.finish(c.mu.epoch)
 		c.mu.Unlock()
-		if news {
+		if wasUnknown {
 			c.OnOwnership()
 		}
 	case MsgReply:
@@ -84,6 +84,7 @@ func (c *Client) cancelled(id queue.ConsumerID) {
 	c.mu.consumers.remove(id)
 	c.mu.Unlock()
 	if f != nil {
+		// f.resuming is set if the leader has refused the consumer when the session resumed.
 		f.to.Cancelled(id, f.resuming)
 	}
 }
@@ -101,6 +102,7 @@ func (c *Client) answered(m *Message) *call {
 	c.mu.calls.remove(m.Call)
 	if w != nil && w.message.Kind == MsgGet {
 		// Record the delivery under the same lock, so that resuming the session can't miss the delivery.
+		// The epoch lets the connection notice a pause of this process between now and its write to the socket.
 		m.epoch = c.mu.epoch
 		for i := range m.Deliveries {
 			c.mu.channels.delivered(&m.Deliveries[i], true)
@@ -112,6 +114,7 @@ func (c *Client) answered(m *Message) *call {
 // deliver passes deliveries to their connections. Adjacent deliveries for the same connection are
 // passed as one batch. REQUIRES: mu held. deliver unlocks mu.
 func (c *Client) deliver(m *Message) {
+	// A part is m.Deliveries[start:end]. If its receiver is nil, those deliveries are dropped.
 	type part struct {
 		to         *Receiver
 		start, end int
@@ -129,6 +132,7 @@ func (c *Client) deliver(m *Message) {
 		if f.NoAck {
 			f.unwritten.Add(d.Message)
 		}
+		// The connection calls Client.Credit when it has written the delivery, which lowers this count again.
 		f.uncredited++
 		if n := len(parts); n > 0 && parts[n-1].to == f.to {
 			parts[n-1].end = i + 1

@@ -57,6 +57,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 		}
 	}
 	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
+		// Leave out the rejected messages. Split the rest into those that count as failed, and those that don't.
 		held := ch.unacked[q].Clone()
 		held.RemoveAll(rejected[q])
 		counted := failed.among(q, held.Ranges())
@@ -67,7 +68,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	if len(s.Settlements) > 0 {
 		c.submitLocked(s)
 	} else {
-		raftgroup.GiveOps(s.Ops)
+		raftgroup.GiveOps(s.Ops) // Return the unused buffer to its pool.
 	}
 	c.mu.channels.forgetClosed(id)
 }

@@ -69,13 +69,18 @@ func (c *Client) Tick() (idle bool) {
 		if paused {
 			c.checkSession(now)
 		}
+	// The Client is disconnected, or its MsgHello has no answer. Try again.
 	case now.Sub(c.mu.greetedAt) >= c.mu.timeout:
 		if c.mu.state == greeting {
 			c.mu.timeout = min(2*c.mu.timeout, maxHelloTimeout)
 		}
 		c.resume()
 	}
-	timedOut, gone, ends := c.mu.submissions.takeTimedOut(now, c.Timeout), c.IsGone(), c.takeDetachAndCloseCalls()
+	timedOut := c.mu.submissions.takeTimedOut(now, c.Timeout)
+	gone := c.IsGone()
+	// While the Client is disconnected, detaches and closes succeed without a leader. The session will resume
+	// without those consumers and channels.
+	ends := c.takeDetachAndCloseCalls()
 	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.submissions.unconfirmed) == 0 && !gone && !paused)
 	c.mu.Unlock()
 	for _, w := range ends {
@@ -112,6 +117,7 @@ func (c *Client) connect(leader string) func(*Message) bool {
 		return true
 	}
 	return func(m *Message) bool {
+		// This lets the Server pass results to the Client by a direct call.
 		m.local = c
 		return srv.OnLoopFor(m, func() { srv.Receive(leader, answer, m) })
 	}
@@ -165,13 +171,18 @@ func (c *Client) sendCalls(chosen func(*Message) bool) {
 // sendConsumers sends the consumers with their unacked messages, and then each channel's prefetch
 // and remaining unacked messages. REQUIRES: mu held.
 func (c *Client) sendConsumers() {
+	// attaching holds the call numbers of the consumers whose first MsgAttach has no answer yet. The repeated
+	// MsgAttach carries that number, so that its reply answers the call. All other consumers are sent with the
+	// number 0.
 	attaching := make(map[queue.ConsumerID]uint64)
 	for n, w := range c.mu.calls.all {
 		if w.message.Kind == MsgAttach {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
+	// The first loop removes the messages that it reports for consumers with acks. The second loop reports the rest.
 	unreported := c.mu.channels.unackedByReceiver()
+	// attached holds the channels of the consumers with acks whose MsgAttach has reported messages.
 	attached := make(map[queue.ChannelID]bool)
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
@@ -179,6 +190,7 @@ func (c *Client) sendConsumers() {
 			continue // Messages not yet written to this consumer's socket are reported below, with the consumer's channel.
 		}
 		var held []entry.Range
+		// A no-ack consumer holds a message only until it is written to the socket.
 		if f.NoAck {
 			held = slices.Clone(f.unwritten.Ranges())
 		} else if of := unreported[OwnershipKey{f.Channel, f.Queue}]; of[id] != nil {
@@ -195,7 +207,9 @@ func (c *Client) sendConsumers() {
 		}
 	}
 	for id, ch := range base.InKeyOrder(c.mu.channels) {
-		if ch.prefetch > 0 || !attached[id] { // The leader has to learn that the channel is open.
+		// MsgLimit carries the prefetch. It also tells the leader that the channel is open, so it is sent even
+		// without a prefetch, unless a MsgAttach with unacked messages has named the channel.
+		if ch.prefetch > 0 || !attached[id] {
 			c.toLeader(NewLimit(id, ch.prefetch))
 		}
 		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {

@@ -45,8 +45,8 @@ type Submission struct {
 	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
 	// this broker, that leader may still be reading the ops, so their buffer is not reused.
 	resubmitted bool
-	seq         uint64
-	since       time.Time
+	seq         uint64    // the sequence number within the session
+	since       time.Time // when Submit was called
 }
 
 // Settlement says that a channel has acked, rejected or requeued messages.
@@ -93,7 +93,9 @@ func (c *Client) Submit(s *Submission) {
 // not stopped.
 func (c *Client) submitLocked(s *Submission) {
 	c.mu.submissions.add(s, c.Now())
+	// A quorum above 1 is a number of replicas. It is weak if it is at most half of the voters.
 	s.weak = (s.Quorum == replicate.QuorumLeader && c.Voters > 1) || (s.Quorum > 1 && int(s.Quorum) <= c.Voters/2)
+	// Acks may be held back briefly, so that several are sent together. A timer or the next message sends them.
 	held := c.hold(s)
 	for _, n := range s.Settlements {
 		if !n.Dependent {
@@ -146,6 +148,7 @@ func (c *Client) sendWaiting() {
 			c.disconnect()
 		}
 	}
+	// No ack is held back on purpose any longer, so the count of held acks starts again.
 	c.mu.waiting, c.mu.held.messages = slices.Delete(c.mu.waiting, 0, sent), 0
 }
 
@@ -160,7 +163,7 @@ func (c *Client) Writable(broker string) {
 
 // completed handles the result of a submission. The leader of the given term sent that result.
 func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
-	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused yet.
+	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused: it has only reached its weak quorum.
 		c.weaklyConfirmed(term, seq)
 		return
 	}
@@ -194,14 +197,12 @@ func (t channelTable) settleDependent(s *Submission, o raftgroup.Outcome) {
 func (c *Client) weaklyConfirmed(term, seq uint64) {
 	c.mu.Lock()
 	s := c.submission(term, seq)
-	if s != nil && s.finished {
-		s = nil
-	}
-	if s != nil {
+	completes := s != nil && !s.finished // The callback Done must run only once.
+	if completes {
 		s.finished = true
 	}
 	c.mu.Unlock()
-	if s != nil {
+	if completes {
 		s.complete(raftgroup.Outcome{})
 	}
 }

@@ -90,6 +90,7 @@ func (r Requests) Ahead(ctx context.Context, of func(context.Context) (time.Time
 		if err != nil {
 			return 0, err
 		}
+		// Milliseconds truncates, so add 1 to keep the result from being too small.
 		milliseconds = min(milliseconds, ours.Sub(theirs).Milliseconds()+1)
 		if time.Since(began) <= goodReading {
 			break

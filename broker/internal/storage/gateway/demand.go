@@ -27,6 +27,7 @@ func (m *Message) Demand() bool { return m.flag(0) }
 //
 // Errors: queue.ErrNoQueue, also if the queue has left for another group; ctx.Err().
 func (r Requests) AwaitDemand(ctx context.Context, q entry.QueueID, known bool) (bool, error) {
+	// After an error, m is an empty message, so the demand is false.
 	m, err := r.leader.callAndWait(ctx, NewDemand(q, known))
 	return m.Demand(), err
 }

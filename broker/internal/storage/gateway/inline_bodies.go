@@ -30,8 +30,8 @@ type UpcomingBodies interface {
 // one Message share its memory, so they are dropped together, oldest Message first.
 type inlineBodies struct {
 	bodies   map[entry.Ref]inlineBody
-	messages []*inlineMessage
-	bytes    int
+	messages []*inlineMessage // oldest first; some may have no bodies left
+	bytes    int              // the sum of the messages' bytes
 }
 
 type inlineBody struct {
@@ -52,6 +52,7 @@ type inlineMessage struct {
 func (b *inlineBodies) put(m *Message) {
 	from := &inlineMessage{refs: make([]entry.Ref, 0, len(m.Bodies))}
 	for i, body := range m.Bodies {
+		// This delivery came without its body.
 		if len(body) == 0 {
 			continue
 		}
@@ -72,7 +73,9 @@ func (b *inlineBodies) put(m *Message) {
 	if from.kept == 0 {
 		return
 	}
-	if len(b.messages) > 2*len(b.bodies)+16 { // Without this cleanup, a body that is never taken would keep all later entries in the slice.
+	// trim removes empty messages only from the front. So one body that is never taken would keep all later messages
+	// in the list. Remove the empty ones when they are the majority.
+	if len(b.messages) > 2*len(b.bodies)+16 {
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}
 	b.messages = append(b.messages, from)
@@ -97,6 +100,7 @@ func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 	delete(b.bodies, ref)
 	known.from.kept--
 	if known.from.kept == 0 {
+		// All bodies of the message are taken, so drop need not look for any.
 		known.from.refs = nil
 		b.drop(known.from)
 		b.trim()

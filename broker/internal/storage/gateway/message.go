@@ -130,7 +130,7 @@ type Message struct {
 	// local points to the sending Client if that Client runs on the leader's own broker. The field is
 	// not encoded.
 	local *Client
-	// early is Submission.Early. It is not encoded.
+	// early is Submission.Early: the ops may be applied before their fsync. It is not encoded.
 	early bool
 }
 
@@ -267,6 +267,7 @@ func ParseMessage(b []byte) (*Message, error) {
 	for range bodies {
 		m.Bodies = append(m.Bodies, r.Bytes())
 	}
+	// The input must be used up exactly. Bodies is either empty, or has one element for each delivery.
 	if r.Failed() || r.Len() > 0 || (len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries)) {
 		return nil, fmt.Errorf("%w: kind %d, size %d bytes", ErrMalformed, m.Kind, len(b))
 	}

@@ -238,6 +238,7 @@ func (m *Message) expiries(n int) (left []uint64, retries []queue.RetryState, er
 		return nil, nil, ErrMalformed
 	}
 	retries = make([]queue.RetryState, n)
+	// The first n numbers are the lifetimes. If more follow, they are a pair for each message.
 	for i, more := 0, m.numbers[n:]; 2*i < len(more); i++ {
 		retries[i] = queue.RetryState{Acquired: uint16(more[2*i]), Pause: time.Duration(more[2*i+1])}
 	}

@@ -131,7 +131,7 @@ func NewCountAs(q entry.QueueID, r Reading) *Message {
 	return m
 }
 
-// Reading returns the reading of a MsgCount.
+// Reading returns the reading of a MsgCount. The mask keeps the flags 1 to 3; Forecast includes the bit of Leased.
 func (m *Message) Reading() Reading { return Reading(m.n) & (Forecast | OfClients) }
 
 // NewCountNow asks for the leader's current counts of queues.
@@ -144,6 +144,7 @@ func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 
 // NewCountReply returns the reply to a MsgCount. The error is nil or queue.ErrNoQueue.
 func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err error) *Message {
+	// request.m is the number of values that the sender knows for each queue.
 	m, fields := NewReply(err), min(max(request.m, minCountFields), countFields)
 	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(fields))
 	for _, q := range request.Queues() {
@@ -159,6 +160,7 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 // Counts reads the reply to a MsgCount into the given slice, which has an element for each queue.
 // The values that an older leader does not know are 0.
 func (m *Message) Counts(counts []QueueCounts) error {
+	// The reply doesn't say how many values it has for each queue, so derive that from its length.
 	fields := max(len(m.numbers)/max(len(counts), 1), minCountFields)
 	if len(m.numbers) != fields*len(counts) {
 		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))

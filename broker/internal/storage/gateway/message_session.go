@@ -45,7 +45,8 @@ func NewSubmit(s *Submission) *Message {
 }
 
 // submission reads a MsgSubmit. The flags 0 to 2 are weak, MayLinger and MayWait. The result "weak" is true if the
-// submission's ack quorum is smaller than a majority.
+// submission's ack quorum is smaller than a majority. KeepOps tells the loop that the Client still needs the ops, to
+// resubmit them to the next leader.
 func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
 	return &raftgroup.Submission{
 		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),

@@ -39,11 +39,11 @@ const maxRefusals = 16
 // and claims its channels' unacked messages. Each pause starts a new epoch.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
-	// partial holds the refusals received since o.epoch last changed. It includes refusals from epochs
-	// in which the leader did not answer all claims. Each refusal keeps its own epoch. Example: the
-	// Client claims messages 1 and 2 in epoch 1. The leader refuses message 1, and then the broker is
-	// paused again. In epoch 2 the Client claims only message 2. Message 1 may have been delivered again
-	// in between, and the refusal from epoch 1 must not apply to that delivery.
+	// partial collects refusals until a leader has answered all claims. The method finish then moves them to the
+	// list "finished", from which OwnershipOf answers. A further pause may interrupt the answers, so each refusal
+	// keeps its own epoch. Example: the leader refuses a message in epoch 1, and then delivers it to the same
+	// channel again. The broker is paused again, and the answers are complete only in epoch 2. The refusal from
+	// epoch 1 must not apply to the second delivery.
 	partial  []refusals
 	finished []refusals // in ascending order of epoch
 }
@@ -93,6 +93,7 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 		return Unknown
 	}
 	for _, r := range o.finished {
+		// A refusal applies only to a delivery that arrived before the refusal's epoch began.
 		if s := r.messages[key]; r.epoch > arrived && s != nil && s.Has(message) {
 			return Reassigned
 		}
@@ -103,10 +104,11 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 // reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
 // REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
+	// c.mu.epoch is the epoch in which the Client made its claims, and c.Pause.Epoch() is the current one.
 	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
-		// The process was paused while the Client was resuming its session. A refusal in the old epoch
-		// would not cover the deliveries that are held now, so the Client repeats its claims in the
-		// new epoch.
+		// The process was paused after the claims. The old epoch is already finished, and a refusal in it would not
+		// cover the deliveries that the connections hold back now. So the Client repeats its claims in the new
+		// epoch.
 		c.resume()
 		return
 	}
@@ -116,6 +118,7 @@ func (c *Client) reassigned(m *Message) {
 			ch.remove(m.Queue, r)
 		}
 	}
+	// The channel's no-ack consumers also record their unwritten messages. Remove the refused ones there too.
 	for _, id := range c.mu.consumers.keysOf(m.Channel) {
 		f := c.mu.consumers.all[id]
 		if f.Queue != m.Queue || !f.NoAck {
@@ -130,7 +133,8 @@ func (c *Client) reassigned(m *Message) {
 				}
 			}
 		}
-		// The connection drops these deliveries, and gives no credit for them.
+		// The connection drops these n deliveries, and gives no credit for them. So give that credit here, or they
+		// would count against the consumer's limit of unwritten deliveries forever.
 		if n = min(n, f.uncredited); n > 0 {
 			f.uncredited -= n
 			c.toLeader(NewCredit(f.ID, n, nil))

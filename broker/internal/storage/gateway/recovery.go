@@ -78,6 +78,8 @@ func (srv *Server) Recovering() bool {
 func (srv *Server) awaitingSessions() bool {
 	r, now := &srv.recovery, srv.loop.Now()
 	srv.giveUpNeverReached()
+	// The previous leader has a shorter deadline, which is checked once. If that broker has shown a sign of life, it
+	// is awaited like any other from then on.
 	if len(r.awaited) > 0 && r.suspect != "" && !now.Before(r.suspectUntil) {
 		if !srv.alive(r.suspect, now) && !srv.hasReportedAll(r.suspect) {
 			delete(r.awaited, r.suspect)
@@ -87,6 +89,7 @@ func (srv *Server) awaitingSessions() bool {
 	if len(r.awaited) == 0 || now.Before(r.until) {
 		return len(r.awaited) > 0
 	}
+	// RecoveryTimeout has passed. Keep waiting only for brokers that are alive, or whose reports are complete.
 	for broker := range r.awaited {
 		if !srv.hasReportedAll(broker) && !srv.alive(broker, now) {
 			srv.loop.Logger().Warn("not waiting any longer for a broker to report its unacked messages", "group", srv.loop.Name(), "broker", broker)
@@ -115,6 +118,7 @@ func (srv *Server) giveUpNeverReached() {
 // alive reports whether a broker was heard from so recently that the leader still waits for that broker's session.
 // The wait ends MaxRecoveryTimeout after the recovery began, however alive the broker is.
 func (srv *Server) alive(broker string, now time.Time) bool {
+	// recovery.until lies RecoveryTimeout after the start of the recovery.
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }
 
@@ -144,10 +148,11 @@ func (srv *Server) runDeferred() {
 	}
 }
 
-// othersResumed reports whether all awaited sessions are in the state "contesting": they have
-// resumed, but their claims to unacked messages are not decided yet. In that case, the sessions wait
-// only for one another.
+// othersResumed reports whether all sessions that are still awaited are in the state "contesting". Such a session
+// has reported its state, but claims messages that an earlier leader may have given to others. So it waits for all
+// other sessions. If only such sessions are left, their claims can be decided.
 func (srv *Server) othersResumed() bool {
+	// This call only serves to drop the overdue sessions.
 	srv.awaitingSessions()
 	for broker := range srv.recovery.awaited {
 		if s := srv.find(broker); s == nil || s.gone() || s.state != contesting {

@@ -13,7 +13,9 @@ import (
 // Client.Stream and Client.SearchStream are not here, because connections call them through messaging.Group.
 type Requests struct{ leader caller }
 
-// caller sends a call to a group's leader, and waits for the answer. Client implements it.
+// caller sends a call to a group's leader, and waits for the answer. Client implements it. With an error,
+// callAndWait returns an empty message, never nil. So a method may decode the answer without checking the error, and
+// gets zero values.
 type caller interface {
 	callAndWait(context.Context, *Message) (*Message, error)
 }
@@ -97,6 +99,7 @@ func (r Requests) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty
 			return 0, ErrDeadLettering
 		}
 		if err == nil {
+			// The last argument says that the wait is over, so the leader doesn't answer ErrDeadLettering again.
 			m, err = r.leader.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, true))
 		}
 	}

@@ -28,6 +28,7 @@ func newResult(seq uint64, o raftgroup.Outcome) Result {
 		r.failed = o.Err.Error()
 		return r
 	}
+	// At most one of the two lists has elements: o.Topology for the topology, or o.Ops for a group of queues.
 	for _, op := range o.Topology {
 		r.ops = varint.AppendBytes(append(r.ops, byte(op.Code)), op.Name)
 	}

@@ -32,8 +32,8 @@ type Server struct {
 	group   entry.GroupID
 	handler Handler
 	peers   Peers
-	living  func() []string
-	grace   time.Duration // see SetGrace
+	living  func() []string // returns the reachable brokers that have clients
+	grace   time.Duration   // see SetGrace
 
 	sessions []*Session // ascending by broker
 	recovery recovery
@@ -115,7 +115,8 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 // the reply is lost. The callback must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
-	// This broker is elected, but still applies the entries of earlier terms. Keep the message until Lead is called.
+	// l.Term() is 0 until this broker serves as the leader. If it is elected, but still applies the entries of
+	// earlier terms, keep the message until Lead is called.
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
 		srv.early = append(srv.early, earlyMessage{from, send, m})
 		return
@@ -126,6 +127,8 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	}
 	s := srv.find(from)
 	if s == nil || s.gone() || m.Term != s.term {
+		// No session can serve the message. MsgNotLeader makes the Client send a new MsgHello. A message from
+		// another term is ignored, unless it is a MsgHello, whose Client waits for an answer.
 		if m.Kind == MsgHello || m.Term == l.Term() {
 			send(NewNotLeader(srv.group, m.Term))
 		}
@@ -134,11 +137,12 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	switch {
 	case s.state == resuming || s.state == ready:
 		s.serve(m)
+	// The session has finished its report, but is not ready yet. Its messages wait until it is.
 	case len(s.backlog) < maxBacklog:
 		s.backlog = append(s.backlog, m)
 	default:
-		// Tell the Client to resume. Without this answer, a Client that has nothing more to send
-		// would wait for SuspendTimeout.
+		// The backlog is full, so the message is dropped. Tell the Client to resume. Without this answer, a Client
+		// that has nothing more to send would wait for SuspendTimeout.
 		s.Send(NewNotLeader(srv.group, s.term))
 		srv.suspend(s)
 	}
@@ -149,6 +153,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
 	earlier := srv.find(from)
+	// Another id means that the broker has restarted, so the earlier session's clients are gone.
 	if earlier != nil && earlier.id != m.Session {
 		srv.dismiss(earlier)
 		earlier = nil
@@ -249,6 +254,7 @@ func (srv *Server) BrokerLost(broker string) {
 	l.After(func() {
 		now := l.Now()
 		switch {
+		// Do nothing if this broker no longer leads, the session has ended or was replaced, or its broker is back.
 		case l.Err() != nil || l.Term() != s.term || srv.find(broker) != s || slices.Contains(srv.living(), broker):
 		case now.Sub(since) > SuspectTimeout:
 			s.suspendedUntil = now.Add(AliveTime)

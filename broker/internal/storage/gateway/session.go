@@ -38,7 +38,7 @@ type Session struct {
 	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
 	results []Result // results to send at the end of this round
-	data    any
+	data    any      // belongs to the Handler: see SetData
 }
 
 // sessionState is a session's progress in resuming. Suspension does not change it.
@@ -85,10 +85,11 @@ func (s *Session) expired() bool {
 	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
 }
 
-// remind asks the Client to resume, once its session has been suspended for remindAfter. A Client usually resumes
+// remind asks the Client to resume, once its session has been suspended for remindAfter. A Client also resumes
 // unasked, when it learns of the broken lane. But its MsgHello may reach the loop before the Server's own report of
 // that break. The report then suspends the new session, and the Client would wait for its results forever.
 func (s *Session) remind() {
+	// The suspension began suspendTimeout before suspendedUntil, so the time left tells how long it has lasted.
 	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
 		s.reminded = true
 		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package lanes repeats it.
@@ -137,7 +138,8 @@ func (s *Session) finishResume() {
 	if len(s.claims) > 0 {
 		s.state = contesting
 		if !srv.othersResumed() {
-			// The session's broker may have been unreachable when this broker became the leader.
+			// Server.AfterRound calls finishResume again when the others have resumed. Deliveries must wait until
+			// then, so mark this broker as awaited. It is not yet marked if it was unreachable at the election.
 			srv.recovery.awaited[s.broker] = true
 			return
 		}
@@ -168,6 +170,7 @@ func (s *Session) finishResume() {
 func (s *Session) isClaim(m *Message) bool {
 	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)
+	// Once one message waits, all later ones wait behind it, so that they keep their order.
 	return s.state != ready && (len(s.claims) > 0 || (claims && s.server.handler.MayBeReassigned(s.id)))
 }
 
@@ -185,6 +188,7 @@ func (s *Session) Send(m *Message) {
 		return
 	}
 	m.Group, m.Term = s.server.group, s.term
+	// If a delivery lacks its body, the Client's broker reads the body from its own replica, if it has one.
 	if len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, func(b []byte) bool { return b == nil })) {
 		s.server.peers.TellCommits(s.broker) // The Client's broker must apply an entry before it can read the body.
 	}

@@ -33,6 +33,7 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence),
 		numbers: []uint64{i.First, i.Next, i.LastChunk, uint64(i.Newest), i.Bytes, i.Segments, i.Offset, i.Sequence},
 	}
+	// The last number is optional: streamInfo reads a missing one as 0.
 	if i.Turn > 0 {
 		m.numbers = append(m.numbers, i.Turn)
 	}
@@ -44,6 +45,7 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error) {
+	// After an error, m is an empty message, which decodes to zero values.
 	m, err := c.callAndWait(ctx, NewStream(q, name))
 	return m.streamInfo(), err
 }
@@ -77,6 +79,7 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
 	m, err := c.callAndWait(ctx, NewStreamSearch(q, since))
+	// After an error, m is an empty message without flags, so one of the last two returns passes the error on.
 	if m.flag(2) {
 		return m.m, int64(m.seq), nil
 	}

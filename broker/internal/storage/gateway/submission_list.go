@@ -65,6 +65,7 @@ func (l *submissionList) takeTimedOut(now time.Time, timeout time.Duration) (tim
 		if s == nil {
 			continue
 		}
+		// The list is ordered by age, so if this submission is not overdue, no later one is.
 		if now.Sub(s.since) < timeout || now.Sub(l.progress) < timeout {
 			break
 		}

@@ -37,6 +37,7 @@ type Turn struct {
 // state of an attached consumer. The leader sends it to start the consumer (Turn.Active is true) or to stop it.
 func NewTurn(id queue.ConsumerID, t Turn) *Message {
 	m := &Message{Kind: MsgTurn, Consumer: queue.Consumer{ID: id}, text: t.Name, m: t.Partition, seq: t.Joined, n: flagBits(t.Active)}
+	// The epoch is optional: Message.Turn reads a missing one as 0.
 	if t.Epoch > 0 {
 		m.numbers = []uint64{t.Epoch}
 	}
@@ -83,6 +84,7 @@ func (c *Client) EndTurn(id queue.ConsumerID) {
 func (c *Client) turnChanged(m *Message) {
 	defer c.mu.Unlock()
 	f, start := c.mu.consumers.all[m.Consumer.ID], m.Turn().Active
+	// Ignore the message if the consumer is gone, takes no turns, is already stopping, or is in the requested state.
 	if f == nil || f.turn == nil || f.turn.ending || f.turn.Active == start {
 		return
 	}

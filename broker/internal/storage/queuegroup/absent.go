@@ -99,6 +99,7 @@ func (a *absence) nextCheck() (at time.Time, any bool) { return a.graceEnd, len(
 // endOrphans acts once all brokers are back or the grace is over. It passes each orphan that still has no consumer
 // to Metadata.LastConsumerGone, which deletes the queue if it is auto-delete.
 func (a *absence) endOrphans() {
+	// Each orphan is also in a.missed. That map must be cleared at the end even if there are no orphans.
 	if len(a.missed) == 0 || a.awaitsBroker() {
 		return
 	}

@@ -26,10 +26,10 @@ type attachments struct {
 	autoDelete  *autoDelete
 }
 
-// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet
-// written to its socket. The argument held lists the messages that the consumer got from an earlier
-// leader. For a no-ack consumer, the last argument is the set of messages that, as this leader
-// already knows, are not yet written to the socket.
+// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet written to its
+// socket. The argument held lists the messages that the gateway reports for the consumer. The argument unwritten is
+// empty unless the consumer replaces a record that this leader had. It then holds that record's no-ack deliveries
+// that are not yet written to the socket.
 func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if a.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -46,6 +46,7 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	_, c.ofStream = a.replica.State.Stream(spec.Queue, "")
 	a.consumers.add(c)
 	a.autoDelete.noteConsumer(c)
+	// Reattach sets the number of unwritten deliveries, which limits how many more the consumer may get.
 	a.replica.Dispatcher.Reattach(c.ID, uint32(inFlight))
 	// A session that is still resuming gets no deliveries until FinishResume.
 	if !s.gateway.Ready() {
@@ -56,6 +57,7 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 		a.requeues.pauseUntilApplied(c.ID)
 	}
 	refused := a.restoreUnacked(s, c.ID, c.Channel, c.Queue, held)
+	// A no-ack consumer holds only messages that are not written yet. It keeps those that were not refused.
 	if c.NoAck {
 		for _, r := range held {
 			c.unwritten.AddRange(r)
@@ -82,11 +84,15 @@ func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) err
 		return nil
 	}
 	var unwritten idset.Set
-	if c != nil { // The answer to the gateway's request to detach this consumer was lost, so the gateway repeats the request.
+	// If c exists, the leader has detached it, but the gateway has not learned that, and still reports it. So
+	// replace the record with an attached one. If the gateway had asked for the detach, it repeats that request
+	// later.
+	if c != nil {
 		a.consumers.remove(c)
 		unwritten = c.unwritten
 	}
 	err := a.attach(s, m.Consumer, m.Uncredited(), m.Ranges, unwritten)
+	// After a failure, put the old record back, because it tracks the unwritten messages.
 	if err != nil && c != nil {
 		a.consumers.add(c)
 	}
@@ -146,6 +152,7 @@ func (a *attachments) credit(m *gateway.Message) {
 		return
 	}
 	c.unwritten.RemoveAll(m.Ranges)
+	// This removes the record only if the consumer is detached, and its last delivery is now written.
 	a.consumers.forget(c)
 }
 

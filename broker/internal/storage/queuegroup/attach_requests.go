@@ -29,6 +29,7 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 		})
 		return
 	}
+	// A consumer doesn't wait if it is reattaching, or if the leader knows it already and the call is a repetition.
 	if m.Call == 0 || a.consumers.byID[m.Consumer.ID] != nil {
 		a.tryAttach(s, m, reply)
 		return
@@ -46,6 +47,8 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 // tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
 func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from := s.gateway // s.gateway may change later: see BeginResume.
+	// attachOrFollow attaches the consumer. If only a relocation's exclusive use of the queue prevents that, it
+	// accepts the consumer all the same, without deliveries.
 	err := a.relocations.attachOrFollow(s, m)
 	switch {
 	case err == nil:
@@ -61,15 +64,16 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 		}
 		from.AfterReadIndex(func() { a.deletions.afterDeletion(from, m.Consumer.Queue, again) })
 	default:
-		// The consumer is reattaching after a change of leader. If its queue is deleted, cancel the
-		// consumer now. If the deletion is only proposed, confirm leadership first: another leader
-		// may keep the queue.
+		// The consumer was reattaching, so no call waits for a refusal. It is cancelled instead.
 		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && a.sessions.trustsReportOf(from) {
-			// The earlier leader has cancelled this consumer at its client's request, and has then admitted a
-			// consumer that excludes it. The channel still keeps the cancelled consumer's unacked messages.
+			// No leader has dismissed this session, and yet another consumer excludes this one. So the earlier
+			// leader has cancelled this consumer at its client's request, and has then admitted the other. The
+			// channel keeps the unacked messages, without a consumer (id 0).
 			a.restoreUnacked(s, 0, m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 		}
 		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
+		// If the queue's deletion by x-expires is only proposed, confirm leadership first: another leader may keep
+		// the queue.
 		if a.ttl.isDeleting(m.Consumer.Queue) {
 			from.AfterReadIndex(cancelled)
 		} else {
@@ -80,12 +84,15 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 
 // serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.
 func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
-	// Propose any lingering acks now.
+	// The consumer's last acks may linger, waiting for more ops to share their entry. Propose them now.
 	a.replica.Loop.Flush()
 	switch follows, allClients := m.Detach(); {
+	// The queue is being relocated, so this group stops delivering to its clients.
 	case allClients:
 		a.relocations.expel(m.Consumer.Queue)
 		done()
+	// The consumer has not acked in time. It is only paused here: its broker requeues its messages, and then
+	// detaches it.
 	case m.IsTimeOut():
 		a.replica.Dispatcher.Pause(m.Consumer.ID)
 		a.recorder.CountConsumerTimeout(m.Consumer.Queue)
@@ -98,7 +105,7 @@ func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, don
 			a.relocations.noteDeparture(c.Queue)
 		}
 		// A consumer that follows its queue to another group was not ended by its client, which matters for
-		// auto-delete.
+		// auto-delete. So parting(true) is withBroker, and parting(false) is byClient.
 		a.detach(m.Consumer.ID, parting(follows), done)
 	}
 }

@@ -73,6 +73,7 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 	if !info.Settings.HadConsumer {
 		a.replica.OwnOps = queue.AppendNoteConsumer(a.replica.OwnOps, c.Queue)
 	}
+	// A session that is not ready is resuming, so its broker may have just returned: see returnGrace.
 	if !c.session.gateway.Ready() {
 		c.graceEnd = max(c.graceEnd, a.replica.Time()+int64(returnGrace))
 	}
@@ -123,6 +124,7 @@ func (a *autoDelete) applied(fx *queue.Effects) {
 		a.watchQueue(q)
 	}
 	for _, q := range fx.Configured {
+		// A queue that x-expires is already deleting needs no wait for a consumer.
 		if !a.ttl.isDeleting(q) {
 			a.watchQueue(q)
 		}
@@ -134,6 +136,7 @@ func (a *autoDelete) applied(fx *queue.Effects) {
 func (a *autoDelete) endNow(q entry.QueueID, done func()) {
 	answer := sync.OnceFunc(a.onLoop(done))
 	timeout := time.AfterFunc(leaveTimeout, answer)
+	// Replace the queue's timer with one that is due now.
 	a.unconsumed.forget(q)
 	a.unconsumed.watch(q, 0)
 	a.unconsumed.queues[q].ended = func() {
@@ -153,6 +156,8 @@ func (a *autoDelete) deleteUnconsumed() {
 		a.unconsumed.checkAt(q, now.Add(consumerWait)) // Applying the deletion removes the timer.
 		info, _ := a.replica.State.Queue(q.id)
 		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) {
+			// The group has deleted the queue, and LastConsumerGone now removes it from the topology. q.ended is set
+			// by endNow, so without it the queue has waited for a consumer in vain.
 			if q.ended != nil {
 				a.metadata.LastConsumerGone(q.id, q.ended)
 				return
@@ -182,7 +187,9 @@ func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
 	switch {
 	case !there || a.replica.Dispatcher.Consumers(c.Queue) > 0 || a.replica.Loop.Err() != nil:
 		done()
-	// This case and the next include the in-memory auto-delete queues, which only the topology can recognize.
+	// In this case and the next, the queue may be an in-memory auto-delete queue, which only the topology can
+	// recognize. If an unreachable broker may still have a consumer, the queue is an "orphan", and the call of
+	// LastConsumerGone is postponed.
 	case !info.Settings.AutoDelete && a.absence.leavesOrphan(c.Queue):
 		a.absence.addOrphan(c.Queue)
 		done()

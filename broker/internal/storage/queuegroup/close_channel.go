@@ -15,7 +15,7 @@ import (
 // closingChannel is a channel that waits for finishClosing.
 type closingChannel struct {
 	id   queue.ChannelID
-	how  parting
+	how  parting // whether the client or its broker has ended the channel
 	done func()
 	gone []*consumer // the consumers that end with the channel; set by removeChannels
 }
@@ -42,6 +42,8 @@ func (cl *closings) closeChannel(channel queue.ChannelID, how parting, done func
 func (cl *closings) finishClosing() {
 	if len(cl.waiting) > 0 {
 		closed, requeued := cl.removeChannels()
+		// A gateway requeues the messages that it has received before it closes a channel. So the remaining ones
+		// never reached it, and don't count as failed deliveries.
 		cl.requeues.requeue(requeued, cl.requeues.requeueUnreceived)
 		cl.channelsGone(closed)
 	}
@@ -64,6 +66,7 @@ func (cl *closings) removeChannels() (closed []closingChannel, requeued []abando
 				requeued = append(requeued, abandoned{Change: queue.Change{Queue: c.Queue, Ranges: unwritten}})
 			}
 			c.unwritten = idset.Set{}
+			// The end of a detached consumer was handled when it was detached.
 			if !c.detached {
 				closed[i].gone = append(closed[i].gone, c)
 			}
@@ -83,6 +86,8 @@ func (cl *closings) channelsGone(closed []closingChannel) {
 		}
 	}
 	for _, ch := range closed {
+		// The callback runs after one call of Done for each consumer, and one after the loop. The extra call covers
+		// a channel without consumers.
 		wait := base.NewCountdown(len(ch.gone)+1, ch.done)
 		for _, c := range ch.gone {
 			if last[c.Queue] == c {

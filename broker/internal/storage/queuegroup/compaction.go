@@ -28,9 +28,9 @@ type compaction struct {
 
 	// released holds the entries that are dropped after the current round of the loop.
 	released []uint64
-	// retained is set once dropUnusedEntries has done its work, after a restart or a new checkpoint.
-	retained bool
-	freed    freedMemory
+	// droppedUnused is set once dropUnusedEntries has done its work, after a restart or a new checkpoint.
+	droppedUnused bool
+	freed         freedMemory
 }
 
 // applied notes the entries that have lost their last message.
@@ -38,13 +38,15 @@ func (c *compaction) applied(fx *queue.Effects) { c.released = append(c.released
 
 // installed releases the entries that the state of a new checkpoint doesn't need.
 func (c *compaction) installed() {
-	c.retained = false
+	c.droppedUnused = false
 	c.dropUnusedEntries()
 }
 
 // freeSpace runs at the end of each round. It frees the memory and the entries of removed messages, and lets the
 // checkpointer write a checkpoint if one is due.
 func (c *compaction) freeSpace() {
+	// After a large removal, the state frees the messages in small steps, one in each round. Wake asks for the next
+	// round.
 	isFreeing := c.replica.State.IsFreeing()
 	if isFreeing {
 		c.released = append(c.released, c.replica.State.Free()...)
@@ -52,7 +54,7 @@ func (c *compaction) freeSpace() {
 	}
 	c.releaseBodies()
 	if isFreeing {
-		return // The state frees removed messages in small steps. A snapshot would finish that work at once, and stall the loop.
+		return // A checkpoint would take all remaining steps at once, and stall the loop.
 	}
 	if c.checkpoints != nil {
 		c.checkpoints.AfterRound(c.replica.Loop)
@@ -69,8 +71,8 @@ const (
 
 // freedMemory describes the state since the last call of Config.OnFreed.
 type freedMemory struct {
-	peakWeight    int64
-	removedBefore uint64
+	peakWeight    int64  // the state's highest Weight since that call
+	removedBefore uint64 // the state's RemovedBytes at that call
 }
 
 // reportFreed calls Config.OnFreed once the state has shrunk by minReportedBytes, and no checkpoint still holds that memory.
@@ -100,6 +102,7 @@ func (c *compaction) thinEntries() {
 	if t == nil || !t.IsDue(c.replica.State, floor) || c.captures.AnyOpen() || c.tracer.examining || c.keepsFormerState() {
 		return
 	}
+	// A starting broker may not have raised the format level yet. No pass begins before it has.
 	if c.replica.MayUseFormats() {
 		t.Begin(c.replica.State, floor)
 	}
@@ -107,8 +110,9 @@ func (c *compaction) thinEntries() {
 
 // dropUnusedEntries releases the entries that a restored state doesn't need, once.
 func (c *compaction) dropUnusedEntries() {
-	if !c.retained && !c.keepsFormerState() {
-		c.retained = true
+	if !c.droppedUnused && !c.keepsFormerState() {
+		c.droppedUnused = true
+		// Keep an entry if it has a message in a queue, or if a backup holds it. That backup releases it later.
 		c.replica.Bodies.Retain(func(index uint64) bool { return c.replica.State.Live(index) || c.captures.Postpone(index) })
 	}
 }

@@ -37,8 +37,9 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Ready += stream.Next - stream.First
 	c.Bytes += stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
+	// A mirror has no dispatcher, so it knows none of the figures below this block.
 	if cs.replica.Dispatcher == nil {
-		if c.Delayed > 0 { // Only the leader may read the group's clock.
+		if c.Delayed > 0 { // Only the leader may read the group's clock, so use the wall clock.
 			c.DueIn = time.Duration(max(info.NextDue-cs.replica.WallTime().UnixNano(), 0))
 		}
 		return c
@@ -50,6 +51,8 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Unacked = cs.replica.Dispatcher.Unacked(q)
 	// An "expelled" consumer was detached by a relocation, and has yet to follow the queue. It still counts.
 	c.Consumers = cs.replica.Dispatcher.Consumers(q) + cs.relocations.expelled(q)
+	// HeldKeys counts the keys that consumers hold in a queue that is ordered by key. WaitsFor names the resource,
+	// such as memory, that the queue's dead letters wait for.
 	c.HeldKeys, c.WaitsFor = cs.replica.Dispatcher.HeldKeys(q), cs.deaths.Lacks(q)
 	c.QueueTraffic = cs.recorder.Traffic(q)
 	return c

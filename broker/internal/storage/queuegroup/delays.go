@@ -15,7 +15,7 @@ import (
 // A delayed message becomes ready through an op in the log, which the leader proposes when the message is due.
 
 // dueBehind is how overdue a message must be for the group to count as behind. The op that makes the message ready
-// is then proposed without waiting as acks do: see proposeDue.
+// then lingers only briefly: see proposeDue.
 const dueBehind = 15 * time.Millisecond
 
 // prepareAfter postpones the work of prepareEntries, so that a broker that starts serves its clients first.
@@ -65,6 +65,7 @@ func (d *Delays) readEntries(indexes []uint64) {
 		_, buffer, _ = d.replica.Bodies.ReadPart(entry.Ref{Index: index}, buffer) // The read for a consumer reports errors.
 	}
 	d.replica.Loop.CallReadOnly(func() {
+		// More such entries may have been applied during the reads.
 		d.preparing = false
 		d.prepareEntries()
 	})
@@ -80,7 +81,7 @@ func (d *Delays) proposeDue() {
 	}
 	now := d.replica.Time()
 	if wait := time.Duration(at - now); wait > 0 {
-		// The loop's tick would come up to a whole interval late.
+		// No message is due yet. If one is due before the loop's next tick may come, ask for a round at that time.
 		if wait < raftgroup.TickInterval {
 			d.replica.Loop.WakeBy(d.replica.Loop.Now().Add(wait))
 		}
@@ -90,6 +91,7 @@ func (d *Delays) proposeDue() {
 	d.proposed = true
 	d.replica.Loop.SubmitInternal(&raftgroup.Submission{
 		Ops: d.replica.Dispatcher.AppendDue(raftgroup.TakeOps()), OnApplied: []func(){d.dueApplied},
+		// MayLinger allows the long wait of acks, and MayWait only a brief one.
 		MayLinger: time.Duration(now-at) < dueBehind, MayWait: true,
 	})
 }

@@ -43,6 +43,7 @@ type Deletions struct {
 // queue are being dead-lettered, it refuses the first request. The gateway must then wait until
 // the dead-lettering has finished, and ask again.
 func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	// deadLettered is set in the second request, after that wait.
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
 		d.afterDeletion(from, m.Queue, func() {
@@ -75,6 +76,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 		_, there := d.replica.State.Queue(q)
 		switch {
 		case !isCommitted(o): // No reply: the next leader may commit the deletion, and the gateway asks that leader.
+		// The queue has survived the op, so it has got a ready message meanwhile.
 		case ifEmpty && there:
 			reply(gateway.NewReply(gateway.ErrNotEmpty))
 		default:
@@ -86,6 +88,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 		}
 	}}
 	if ifEmpty {
+		// Only ready messages forbid the deletion. The log doesn't know which are unacked, so the op lists those.
 		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.replica.Dispatcher.NotReady(q))
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
@@ -102,7 +105,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 	d.replica.Loop.SubmitInternal(s)
 }
 
-// afterDeletion runs f once the queue has no pending deletion, usually at once. If by then the
+// afterDeletion runs f once the queue has no pending deletion, which may be at once. If by then the
 // gateway has resumed its session or the leader has changed, f is dropped: the gateway asks again.
 func (d *Deletions) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) {
 	if waiting, deleting := d.pending[q]; deleting {
@@ -119,19 +122,20 @@ func (d *Deletions) afterDeletion(from *gateway.Session, q entry.QueueID, f func
 // Safe from any goroutine.
 func (d *Deletions) Discard(record *topology.Queue) {
 	q := record.ID
-	holds := func() bool {
+	mayDelete := func() bool {
 		_, there := d.replica.State.Queue(q)
 		return there && d.replica.Loop.Term() != 0 && d.replica.Loop.Err() == nil
 	}
 	d.replica.Loop.Call(func() {
-		if !holds() {
+		if !mayDelete() {
 			return
 		}
+		// The topology no longer has the record, but the queue's last dead letters need it for their routing.
 		d.deaths.KeepRecord(record)
 		d.replica.Loop.After(func() {
 			d.deliveries.removeDeadNow()
 			d.deaths.AfterJobs(q, func() {
-				if holds() {
+				if mayDelete() {
 					d.replica.OwnOps = queue.AppendDelete(d.replica.OwnOps, q, false)
 				}
 			})

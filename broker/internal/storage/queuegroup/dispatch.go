@@ -120,6 +120,8 @@ const maxInlineToCopy = 16 << 10
 // are in memory, up to gateway.MaxInlineBytes, and only if the lane has room. The receiver fetches
 // the rest, or reads them from its replica.
 func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
+	// Votes tells whether the receiving broker has a complete replica. The leader's own broker then reads even small
+	// bodies from that replica. An in-memory group sends no bodies along.
 	if ds.cluster == nil || (ds.cluster.Votes(ds.replica.ID, to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
 		return nil
 	}

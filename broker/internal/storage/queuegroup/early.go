@@ -31,7 +31,8 @@ type earlyEntries struct {
 	hadEarly bool // an applied entry may not be on disk yet
 }
 
-// allowsEarly reports whether the entry that is being proposed may be early.
+// allowsEarly reports whether the entry that is being proposed may be early. It checks the first three rules: the
+// entry has none of the group's own ops, no channel needs durable messages, and the broker is standalone.
 func (e *earlyEntries) allowsEarly() bool {
 	early := len(e.replica.OwnOps) == 0 && len(e.consumers.needDurable) == 0 && e.cluster != nil && e.cluster.Alone()
 	e.hadEarly = e.hadEarly || early

@@ -20,7 +20,7 @@ const forecastBudget = 1024
 type forecast struct {
 	// complete is set once all submissions from before the forecast's start are applied.
 	complete  bool
-	budget    int
+	budget    int             // the rest of forecastBudget
 	publishes []comingPublish // in the order of the log
 	queues    map[entry.QueueID]comingCounts
 }
@@ -66,10 +66,12 @@ func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
 		if f.budget--; f.budget < 0 {
 			break
 		}
-		p := comingPublish{from.ID(), m.SubmittedSeq(), q, certain && from.Ready()} // A resubmission may be a duplicate.
+		// A session that is not ready resubmits. Its publishes may be duplicates, so they are not certain.
+		p := comingPublish{from.ID(), m.SubmittedSeq(), q, certain && from.Ready()}
 		f.publishes = append(f.publishes, p)
 		f.count(p, 1)
 	}
+	// The submission itself counts too. If the loop above has stopped early, this drops the incomplete forecast.
 	if f.budget--; f.budget < 0 {
 		fc.current = nil
 	}
@@ -89,6 +91,7 @@ func (fc *forecaster) applied(results []queue.Result) {
 	}
 }
 
+// count adds a publish to its queue's counts if n is 1, and removes it if n is -1.
 func (f *forecast) count(p comingPublish, n int) {
 	c := f.queues[p.queue]
 	if p.certain {

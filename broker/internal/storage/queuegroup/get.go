@@ -39,8 +39,10 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			return
 		}
 		gs.ttl.used(q)
+		// Wait once for the pending ops of the queue. Requeued messages must come first, and a deletion by x-expires
+		// decides whether the queue still exists. AfterReadIndex also waits until those ops are applied.
 		if (gs.requeues.isPending(q) || gs.ttl.isDeleting(q)) && !leadershipConfirmed {
-			from.AfterReadIndex(func() { take(true) }) // Wait for pending requeues, because their messages come first.
+			from.AfterReadIndex(func() { take(true) })
 			return
 		}
 		gs.deliveries.removeDeadNow() // A queue above its length limit must drop its oldest messages rather than deliver them.
@@ -57,8 +59,8 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			one := []queue.Delivery{d}
 			reply(gateway.NewGetReply(one, gs.deliveries.inlineBodies(from, one), remaining))
 		case remaining > 0 && !gs.relocations.isArriving(q):
-			// The next message is above the delivery high-water mark: commit a higher mark, then
-			// retry.
+			// Messages are ready, but the next one is above the high-water mark. Commit a higher mark (the op
+			// Reserve), then retry. A queue that is still arriving from another group is left to the cases below.
 			gs.replica.OwnOps = gs.replica.Dispatcher.AppendReserves(gs.replica.OwnOps)
 			if len(gs.replica.OwnOps) > 0 {
 				gs.replica.ProposeOwn()

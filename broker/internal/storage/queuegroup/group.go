@@ -42,7 +42,7 @@ type Group struct {
 
 	// These parts know the sessions and send them messages.
 	consumers   *consumers
-	ttl         *queueTimers
+	ttl         *queueTimers // the timers for x-expires
 	sessions    *sessionLog
 	absence     *absence
 	early       *earlyEntries

@@ -12,7 +12,7 @@ import (
 // those queues are never reported.
 //
 // Call it before Discard, which deletes the queues and cancels their consumers, so that the report comes first. Safe
-// from any goroutine.
+// from any goroutine. REQUIRES: the group is in memory, so this broker leads it.
 func (d *Deletions) ReportLost(unregistered []*topology.Queue) {
 	var own []*topology.Queue
 	for _, q := range unregistered {

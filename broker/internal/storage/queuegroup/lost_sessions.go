@@ -21,7 +21,9 @@ func (g *Group) Release(from *gateway.Session) {
 	// First finish the ordinary closes that are pending, so that their messages don't count as lost with this
 	// broker.
 	g.closings.finishClosing()
+	// Propose the lingering submissions now, such as the session's last acks.
 	g.loop.Flush()
+	// lost collects the queues that lose a client's consumer.
 	lost := make(map[entry.QueueID]bool)
 	for _, channel := range channelsOf(from).sorted() {
 		for _, c := range g.consumers.byChannel[channel] {
@@ -37,6 +39,7 @@ func (g *Group) Release(from *gateway.Session) {
 	g.autoDelete.expectReturn(func(q entry.QueueID) bool { return lost[q] })
 	g.absence.beginGrace()
 	g.tracer.traceAbandoned(requeued)
+	// This adds the session's removal to the group's own ops. The next call adds the requeues, and proposes both.
 	g.sessions.unlogSession(from)
 	g.requeues.requeue(requeued, g.requeues.requeueLost)
 	if len(g.Replica.OwnOps) > 0 { // Ops are left only if requeue had nothing to propose.
@@ -60,10 +63,12 @@ func (g *Group) PrepareDispatch() bool {
 				g.absence.miss(q)
 			}
 		}
+		// There are ops only if a session is missing. Its broker may still deliver to a stream's active consumer.
 		if ops := g.sessions.redeliverMissing(); len(ops) > 0 {
 			g.turns.hold()
 			g.sessions.proposeBeforeDispatch(ops)
 		}
+		// New consumers have waited until the leader knows the earlier ones. Attach them now.
 		g.sessions.serveNewcomers()
 	}
 	return !g.sessions.hasPendingOps()

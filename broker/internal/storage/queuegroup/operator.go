@@ -58,7 +58,9 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 		ahead := o.replica.Time() - o.replica.WallTime().UnixNano()
 		last = o.replica.State.LastDelayed(q)
 		o.replica.State.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
-			m.Due = min(m.Due, math.MaxInt64+min(ahead, 0)) - ahead // The latest due time must not overflow.
+			// Subtract "ahead" to get the time on the wall clock. If "ahead" is negative, that raises the time, so
+			// cap it first to prevent an overflow.
+			m.Due = min(m.Due, math.MaxInt64+min(ahead, 0)) - ahead
 			list = append(list, m)
 			return len(list) < limit
 		})
@@ -114,6 +116,7 @@ func (o *Operator) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop
 	var answered atomic.Bool // set by the first answer, or when the caller gives up, so that f can't claim messages later
+	// answer ends the call, once. Without an error, it runs f first.
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {
 			return
@@ -161,12 +164,14 @@ func (o *Operator) leading(ctx context.Context, confirm bool, f func()) error {
 		case err := <-done:
 			return err
 		case <-deposed: // A leader that steps down drops its pending callbacks.
+			// A nil channel disables this case. The next pass reads the first answer, which may be an earlier one.
 			deposed = nil
 			answer(cmp.Or(o.replica.Loop.EndCause(), raftgroup.ErrNotLeader))
 		case <-ctx.Done():
 			if answered.CompareAndSwap(false, true) {
 				return context.Cause(ctx)
 			}
+			// An answer came first, so f may be running. Wait for its end.
 			return <-done
 		}
 	}

@@ -52,6 +52,8 @@ func (ps *Policies) proposeSettings(queues []*topology.Queue) {
 	for _, q := range queues {
 		info, there := ps.replica.State.Queue(q.ID)
 		wanted := ps.metadata.Settings(q)
+		// Some settings of an existing queue can't change. Configured returns the settings that the op would
+		// produce.
 		if next := info.Settings.Configured(wanted); there && !reflect.DeepEqual(next, info.Settings) {
 			ops = queue.AppendConfigure(ops, q.ID, next)
 			ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)

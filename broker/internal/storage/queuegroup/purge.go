@@ -36,6 +36,7 @@ func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*gatew
 	if p.replica.Dispatcher == nil || !from.Served() {
 		return
 	}
+	// The op removes all ids up to "upto", except for those that must stay, such as the unacked ones.
 	upto, except := p.replica.Dispatcher.PurgeArguments(q)
 	p.replica.Loop.SubmitInternal(&raftgroup.Submission{
 		Ops: queue.AppendPurge(raftgroup.TakeOps(), q, upto, except),

@@ -53,6 +53,7 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 	}
 	// answer replies now. It adds the given number of publishes, which are not applied yet.
 	answer := func(coming uint64) {
+		// Only a strict answer may say that the queue is gone.
 		if !qs.deletions.isThereToStay(q) {
 			strictly(qs.countAlive)
 			return
@@ -61,9 +62,11 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 		c.Ready, c.Published = c.Ready+coming, c.Published+coming
 		reply(gateway.NewCountReply(m, func(entry.QueueID) gateway.QueueCounts { return c }, nil))
 	}
+	// afterCommits answers once the earlier publishes are applied, so it adds none.
 	afterCommits := from.IfServed(func() { answer(0) })
 	// forecast answers before the pending publishes are committed, if their effect is certain.
 	forecast := from.IfServed(func() {
+		// The forecast doesn't count requeues, so a pending one makes the answer wait.
 		if coming, known := qs.forecaster.of(q); known && !qs.requeues.isPending(q) {
 			answer(coming)
 		} else {
@@ -78,6 +81,7 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 			forecast()
 			qs.replica.Loop.RenewReadLease()
 		} else {
+			// Without the lease, wait for a ReadIndex round, but not for the pending publishes.
 			qs.replica.Loop.OnceLeading(forecast)
 		}
 	case m.Reading() == gateway.Leased && allowed.lease:
@@ -160,5 +164,7 @@ func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message
 		refs = append(refs, one.Ref)
 		return true
 	})
-	reply(gateway.NewBrowseReply(refs[max(len(refs)-m.BrowseLimit(), 0):])) // A queue may exceed its length limit during a relocation.
+	// Keep only the newest messages. The queue may have more than the caller expects, because it may exceed its
+	// length limit during a relocation.
+	reply(gateway.NewBrowseReply(refs[max(len(refs)-m.BrowseLimit(), 0):]))
 }

@@ -43,6 +43,7 @@ func (e *queueExpiry) applied(fx *queue.Effects) {
 	for _, q := range fx.DueChanged { // After a message has become due, consumers get the whole x-expires to fetch it.
 		e.ttl.used(q)
 	}
+	// New settings may have changed x-expires, so start the timer again, unless the deletion is already proposed.
 	for _, q := range fx.Configured {
 		if !e.ttl.isDeleting(q) {
 			e.ttl.forget(q)
@@ -63,6 +64,7 @@ func (e *queueExpiry) deleteUnused() {
 	}
 	// An unreachable broker may still have consumers, so every queue counts as used until this time: see absent.go.
 	assumed := e.absence.assumedUse(now)
+	// next returns a queue whose check is due. Each case postpones that check or ends it, so the loop advances.
 	for q := e.ttl.next(now); q != nil; q = e.ttl.next(now) {
 		if assumed.After(q.lastUsed) {
 			q.lastUsed = assumed

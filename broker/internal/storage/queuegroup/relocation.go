@@ -40,6 +40,7 @@ func (rel *relocations) follow() {
 	clear(rel.departing)
 }
 
+// isCarrier recognizes the carrier by its priority, which is below the priorities of all clients' consumers.
 func (c *consumer) isCarrier() bool { return c.Priority == gateway.RelocationPriority }
 
 // noteDeparture records that a queue's consumers have begun to follow it to another group.
@@ -61,6 +62,7 @@ func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) e
 	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.RelocationPriority || !rel.hasCarrier(spec.Queue) {
 		return err
 	}
+	// Only the carrier blocks this client's consumer. Record the consumer, unless an earlier request has done so.
 	if rel.consumers.byID[spec.ID] == nil {
 		rel.noteDeparture(spec.Queue)
 		rel.consumers.add(&consumer{
@@ -129,6 +131,7 @@ func (rel *relocations) arrived(fx *queue.Effects) {
 			rel.replica.Loop.After(f)
 		}
 	}
+	// fx.Relocated lists the messages that have just come. fx.Arrived lists the queues that now have all of theirs.
 	for _, m := range fx.Relocated {
 		wake(m.Queue)
 	}

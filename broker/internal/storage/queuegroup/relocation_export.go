@@ -53,6 +53,7 @@ func (rel *relocations) expiries(q entry.QueueID, ranges []entry.Range) (left []
 		for id := r.First; id <= r.Last; id++ {
 			n := uint64(0)
 			if at, expires := rel.replica.State.Expiry(q, id); expires {
+				// Round up to whole milliseconds, so that no message expires early.
 				n = uint64((max(time.Duration(at-now), 0)+time.Millisecond-1)/time.Millisecond) + 1
 			}
 			left, retries = append(left, n), append(retries, rel.replica.State.RetryState(q, id, now))

@@ -16,11 +16,17 @@ type handler struct {
 
 // Serve handles a gateway's requests, except MsgSubmit. For a submission, gateway.Session calls
 // NoteSettled to update the dispatcher, and then passes the submission to the raft loop.
+//
+// Two steps come first. Closes of channels are collected, because finishing them together is cheaper. So Serve
+// finishes them before any request that could observe those channels. It also notes the channels of links, whose
+// requeues don't count as failed deliveries.
+//
+// logSession lists a session in the log if it may hold messages, so that the next leader waits for its report.
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
 		g.closings.finishClosing()
 	}
-	if m.Consumer.OfLink { // MsgAttach or MsgUnacked
+	if m.Consumer.OfLink { // A MsgUnacked names its channel in m.Channel, and a MsgAttach in m.Consumer.Channel.
 		g.consumers.ofLinks[cmp.Or(m.Channel, m.Consumer.Channel)] = true
 	}
 	s := channelsOf(from)
@@ -32,11 +38,11 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgUnacked:
 		s.recordReported(m.Channel, m.Queue, m.Ranges)
 		g.sessions.logSession(from)
-		g.attachments.restoreUnacked(s, 0, m.Channel, m.Queue, m.Ranges)
+		g.attachments.restoreUnacked(s, 0, m.Channel, m.Queue, m.Ranges) // The id 0 stands for no consumer.
 	case gateway.MsgCredit:
 		g.attachments.credit(m)
 	case gateway.MsgLimit:
-		s.recordReported(m.Channel, 0, nil)
+		s.recordReported(m.Channel, 0, nil) // This only records that the channel is open.
 		g.Replica.Dispatcher.SetChannelPrefetch(m.Channel, m.Prefetch())
 	case gateway.MsgTurn:
 		g.turns.reportTurn(g.consumers.byID[m.Consumer.ID], m.Turn())
@@ -47,8 +53,9 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.sessions.logSession(from)
 		g.server.AfterRecovery(func() { g.gets.get(from, m, reply) })
 	case gateway.MsgClose:
-		g.loop.Flush()
+		g.loop.Flush() // Propose the channel's last acks now, instead of letting them linger.
 		delete(s.open, m.Channel)
+		// The second argument says whether the broker, and not the client, has ended the channel.
 		g.closings.closeChannel(m.Channel, parting(m.IsSentAway()), done)
 	case gateway.MsgCount:
 		g.questions.serveCount(from, m, reply)
@@ -75,6 +82,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgReclaim:
 		g.deliveries.serveReclaim(from, m)
 	case gateway.MsgStream:
+		// The figures about retention are only for display, so they need no confirmed leadership.
 		if offsets, asks := m.RetentionQuestion(); asks {
 			reply(g.streams.retentionReply(m.Queue, offsets))
 		} else {

@@ -39,6 +39,7 @@ func (r *requeues) noteRequeue(q entry.QueueID) {
 
 // pauseUntilApplied pauses a consumer until all earlier submissions are applied.
 func (r *requeues) pauseUntilApplied(id queue.ConsumerID) {
+	// Each term has its own dispatcher, and the callback must use this term's.
 	d := r.replica.Dispatcher
 	d.Pause(id)
 	r.replica.Loop.After(func() { d.Unpause(id) })

@@ -24,9 +24,9 @@ import (
 
 // resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
-	reported  bool // the gateway has mentioned the channel
-	held      map[entry.QueueID]*idset.Set
-	consumers map[queue.ConsumerID]struct{}
+	reported  bool                          // the gateway has mentioned the channel
+	held      map[entry.QueueID]*idset.Set  // the messages that it has reported
+	consumers map[queue.ConsumerID]struct{} // the consumers that it has reported
 }
 
 func (r *resumingChannel) has(q entry.QueueID, id entry.MessageID) bool {
@@ -109,6 +109,7 @@ func (rs *resumptions) BeginResume(from, was *gateway.Session) {
 // FinishResume is called when a gateway has finished its report, even if the gateway is new to this
 // leader. It resends the deliveries that were lost on the lane, and resumes delivering.
 func (rs *resumptions) FinishResume(from *gateway.Session) {
+	// From now on, the leader believes this session's claims to messages, and its broker no longer counts as absent.
 	rs.sessions.trust(from)
 	rs.absence.noteReturn()
 	if rs.cluster != nil && !rs.server.Recovering() {
@@ -118,8 +119,9 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	}
 	s, ok := from.Data().(*sessionChannels)
 	if !ok {
-		return
+		return // The session has had no channel in this group.
 	}
+	// The log must list each session that may get messages, so that the next leader waits for its report.
 	if len(s.open) > 0 {
 		rs.sessions.logSession(from)
 	}
@@ -135,7 +137,7 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	var resumed []queue.ChannelID
 	for _, channel := range slices.Sorted(maps.Keys(resuming)) {
 		switch {
-		case !s.isOpen(channel):
+		case !s.isOpen(channel): // A MsgClose has closed it already.
 		case !resuming[channel].reported: // The channel was closed meanwhile.
 			delete(s.open, channel)
 			rs.closings.closeChannel(channel, withBroker, func() {})
@@ -167,10 +169,10 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 // every cancelled consumer of the channel, it requeues the no-ack deliveries that were lost on the lane.
 func (rs *resumptions) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(rs.consumers.byChannel[channel]) {
-		_, told := r.consumers[c.ID]
+		_, reported := r.consumers[c.ID]
 		// A consumer that a relocation has detached ("expelled") is kept only while its gateway still reports it.
-		c.expelled = c.expelled && told
-		if !c.detached && told {
+		c.expelled = c.expelled && reported
+		if !c.detached && reported {
 			continue
 		}
 		if lost := r.lost(c.Queue, &c.unwritten); len(lost) > 0 {

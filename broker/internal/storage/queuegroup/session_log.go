@@ -135,6 +135,7 @@ func (l *sessionLog) redeliverMissing() (ops []byte) {
 			// The queue id 0 stands for all queues.
 			ops = queue.AppendMarkRedelivered(raftgroup.TakeOps(), 0)
 		}
+		// A session that has begun to resume, but has not finished, stays in the log.
 		if from == nil {
 			delete(l.term.logged, s)
 			ops = queue.AppendRemoveRecipient(ops, s)

@@ -39,6 +39,7 @@ type settlements struct {
 func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	st.forecaster.extend(from, m)
 	if !from.Ready() {
+		// The session is resuming. seq is the number of its last applied submission.
 		if seq, _, _ := st.replica.State.Session(from.ID()); m.SubmittedSeq() <= seq {
 			return
 		}
@@ -55,8 +56,10 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 		case s.Requeued:
 			st.replica.Dispatcher.Requeue(s.Channel, s.Queue, s.Ranges)
 			st.requeueUnwritten(s)
+		// The queue has no dead-letter exchange, so the messages are dropped. SettleAs returns their number.
 		case s.Rejected:
 			st.recorder.CountDropped(st.replica.Record(s.Queue), queue.Rejected, st.replica.Dispatcher.SettleAs(s.Channel, s.Queue, s.Ranges, figures.Rejected))
+		// The messages were delivered with no-ack, and are now written to the socket.
 		case s.NotByAck:
 			st.replica.Dispatcher.SettleAs(s.Channel, s.Queue, s.Ranges, figures.TakenWithoutAck)
 		default:

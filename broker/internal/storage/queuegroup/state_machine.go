@@ -22,6 +22,8 @@ func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	if skew := g.streams.skew(); skew != 0 {
 		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
 	}
+	// A queue that refuses publishes when it is full needs its number of unacked messages in the log. A recovering
+	// leader doesn't know that number yet.
 	if !g.server.Recovering() {
 		g.Replica.OwnOps = g.Replica.Dispatcher.AppendUnackedReports(g.Replica.OwnOps)
 	}
@@ -47,6 +49,8 @@ func (g *Group) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops 
 
 // Apply applies a committed entry.
 func (g *Group) Apply(term, index uint64, payload []byte) error {
+	// The applied bytes decide when a checkpoint is due. An in-memory group has no checkpoints, so it counts them
+	// for the Thinner, which frees the bodies of consumed messages.
 	if g.config.Checkpoints != nil {
 		g.config.Checkpoints.EntryApplied(term, index, len(payload))
 	} else if g.config.Thinner != nil {
@@ -72,6 +76,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.Deaths.Forget(q)
 	}
 	if g.Replica.Dispatcher != nil {
+		// Only the leader has a dispatcher. Its method Applied returns the consumers of deleted queues.
 		for _, c := range g.Replica.Dispatcher.Applied(fx) {
 			g.attachments.cancel(c)
 		}
@@ -86,6 +91,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	for i := range fx.Results {
 		r := &fx.Results[i]
 		g.loop.Complete(r.Session, r.Seq, index, raftgroup.Outcome{Ops: r.Ops, Index: index})
+		// A mirror may confirm its own broker's publishes, without waiting for the leader's result.
 		if g.Replica.Dispatcher == nil && g.config.Gateway != nil {
 			g.config.Gateway.AppliedAtMirror(term, g.config.Node.VoterCount(), r, index)
 		}
@@ -105,7 +111,8 @@ func (g *Group) Lead(term uint64) {
 	// After a takeover, the lost site may have delivered any message up to this index.
 	g.Replica.Dispatcher.Inherit(g.config.Inherited)
 	g.memory.lead()
-	// A sweep is an op that drops expired deduplication keys.
+	// A sweep is an op that drops expired deduplication keys. It waits until a starting broker has raised the format
+	// level.
 	g.Replica.Dispatcher.SweepIf(g.Replica.MayUseFormats)
 	g.compaction.releaseBodies()
 	g.startTimers()
@@ -192,6 +199,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	if !g.server.Idle() || len(g.Replica.OwnOps) > 0 || g.Deaths.HasDue() {
 		return time.Time{}, false
 	}
+	// note keeps the earliest deadline. noteGroupTime first converts one from the group's clock to the loop's.
 	note := func(at time.Time, any bool) {
 		if any && (due.IsZero() || at.Before(due)) {
 			due = at

@@ -97,6 +97,7 @@ func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) 
 	case m.AsksForNames():
 		reply(gateway.NewNamesReply(info, s.replica.State.StreamNames(m.Queue)))
 	case searches:
+		// The search needs the present on both clocks, to allow for a wall clock that has stepped back.
 		now := time.Duration(s.replica.Time())
 		wall := now + s.skew()
 		reply(gateway.NewSearchReply(s.replica.State.Search(m.Queue, since, wall.Milliseconds(), now.Milliseconds())))

@@ -59,6 +59,7 @@ func (t *queueTimers) watch(id entry.QueueID, unusedFor time.Duration) {
 func (t *queueTimers) forget(id entry.QueueID) {
 	if q := t.queues[id]; q != nil {
 		delete(t.queues, id)
+		// If the queue is being deleted, setDeleting has already taken it from the heap.
 		if !q.deleting {
 			heap.Remove(&t.checks, q.index)
 		}

@@ -57,6 +57,7 @@ type sharedStep struct {
 // newStep returns a step that happens now in the given queue. It returns nil if no trace follows the queue's
 // messages.
 func (t *tracer) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason) *sharedStep {
+	// If the topology has dropped the queue, the deaths.Tracker may still have its last record.
 	record := cmp.Or(t.replica.Record(q), t.deaths.KeptRecord(q))
 	if record == nil || record.IsHidden() {
 		return nil
@@ -87,6 +88,7 @@ func (t *tracer) traceLosses(fx *queue.Effects) {
 	var step *sharedStep
 	var last queue.Loss
 	for _, l := range losses.List {
+		// Consecutive losses with the same queue and reason share one step.
 		if l.Queue != last.Queue || l.Why != last.Why || l.WithQueue != last.WithQueue || l.Cancelled != last.Cancelled {
 			step, last = t.stepOf(l), l
 		}
@@ -116,6 +118,8 @@ func (t *tracer) stepOf(l queue.Loss) *sharedStep {
 	case figures.Rejected, figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit:
 		step.detail = figures.NoDeadLetterExchange.Explanation()
 	}
+	// Two losses count as purges, but traces name them: a cancelled delayed message, and a message of a deleted
+	// queue.
 	if l.Cancelled {
 		step.reason = traces.Cancelled
 	}
@@ -174,7 +178,7 @@ func (t *tracer) examine(batch []unexamined) {
 		if i == 0 || u.ref.Index != batch[i-1].ref.Index {
 			payload = t.payloadOf(u.ref.Index, &buffer)
 		}
-		encoded, _ := u.ref.In(payload) // Without the bytes, the next call fails too.
+		encoded, _ := u.ref.In(payload) // After an error, ParseContent fails too, and the message counts as missed.
 		c, err := entry.ParseContent(encoded)
 		if err != nil {
 			u.scope.Missed(1)

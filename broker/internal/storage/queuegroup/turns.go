@@ -86,6 +86,8 @@ func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 	}
 	key := team{c.Queue, turn.Name}
 	hasRival := slices.ContainsFunc(ts.consumers.teams.members[key], func(other *consumer) bool { return other != c && other.isActive() })
+	// The consumer believes that it is active. It was replaced if another member is active, or a later turn has
+	// begun.
 	if turn.Active && (hasRival || turn.Epoch < ts.epochOf(key)) {
 		ts.cancelReplaced(c)
 		return
@@ -139,25 +141,27 @@ func (ts *turns) passTurns() {
 	}
 }
 
-// passTurn takes one step towards making the right member of a team active. If the stream is a partition of a super
-// stream, the partition's number selects the right member. Otherwise the right member is the one that is active
-// already, or else the oldest. passTurn first stops any other member, then commits a new epoch, and then starts the
-// right one. It returns false if it must run again. Invariant: at most one member is active.
+// passTurn chooses a member of a team, and takes one step towards making it active. If the stream is a partition of
+// a super stream, the partition's number, counted from 1, selects the member. For any other stream, it chooses the
+// member that is active already, or else the oldest. passTurn first stops any other member, then commits a new
+// epoch, and then starts the chosen one. It returns false if it must run again. Invariant: at most one member is
+// active.
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
-	right := max(active, 0)
+	chosen := max(active, 0)
 	if partition := members[0].turn.Partition; partition > 0 {
-		right = int((partition - 1) % uint64(len(members)))
+		chosen = int((partition - 1) % uint64(len(members)))
 	}
 	switch {
 	case active >= 0:
 		// An empty Turn tells the member to stop. Its gateway reports when it has, and passTurn then runs again.
-		return active == right || members[active].tellTurn(gateway.Turn{})
+		return active == chosen || members[active].tellTurn(gateway.Turn{})
 	case ts.areHeld() || ts.consumers.teams.beginning[key]:
 		return false
 	}
-	next, epoch := members[right], ts.epochOf(key)
-	// The member may start only if the team's latest epoch was committed for it.
+	next, epoch := members[chosen], ts.epochOf(key)
+	// The member may start only if the team's latest epoch was committed for it. beginTurn stores the epoch that it
+	// has committed in the member's field "granted".
 	if next.granted == 0 || next.granted != epoch {
 		ts.beginTurn(key, next)
 		return false

@@ -52,19 +52,20 @@ func NewWatcher(r *replica.Replica) *Watcher {
 
 type subscriber struct {
 	Bound
-	queues map[entry.QueueID]*boundQueue
-	bytes  int64 // Invariant: it is the sum of the queues' counted bytes
+	queues  map[entry.QueueID]*boundQueue
+	counted int64 // Invariant: it is the sum of the queues' counted bytes
 }
 
 type boundQueue struct {
-	of        *subscriber
-	counted   int64 // the bytes that counted towards the bound at the last check
-	isWatched bool  // a look is scheduled
-	idleLooks int   // the looks since a message was last settled
+	of             *subscriber
+	counted        int64 // the bytes that counted towards the bound at the last check
+	hasLookPending bool  // a look is scheduled
+	idleLooks      int   // the looks since a message was last settled
 }
 
+// count sets the queue's counted bytes, and updates its subscriber's sum.
 func (b *boundQueue) count(bytes int64) {
-	b.of.bytes += bytes - b.counted
+	b.of.counted += bytes - b.counted
 	b.counted = bytes
 }
 
@@ -87,8 +88,8 @@ func (w *Watcher) add(q entry.QueueID, b Bound) {
 	w.queues[q] = s.queues[q]
 }
 
-// unbound stops watching a queue, and forgets a subscriber that has no queue left.
-func (w *Watcher) unbound(q entry.QueueID) {
+// unwatch stops watching a queue, and forgets a subscriber that has no queue left.
+func (w *Watcher) unwatch(q entry.QueueID) {
 	b := w.queues[q]
 	if b == nil {
 		return
@@ -107,7 +108,7 @@ func (w *Watcher) Applied(fx *queue.Effects) {
 		return
 	}
 	for _, q := range fx.Deleted {
-		w.unbound(q)
+		w.unwatch(q)
 	}
 	for _, c := range fx.Settled {
 		if b := w.queues[c.Queue]; b != nil {
@@ -141,13 +142,13 @@ func (w *Watcher) recount(q entry.QueueID, b *boundQueue) (hasOwnLimit bool) {
 // isFull reports whether a subscriber exceeds its bound. It recounts all the subscriber's queues before it returns
 // true, because they may have shrunk since their last checks.
 func (w *Watcher) isFull(s *subscriber) bool {
-	if s.bytes <= s.Bytes {
+	if s.counted <= s.Bytes {
 		return false
 	}
 	for q, b := range s.queues {
 		w.recount(q, b)
 	}
-	return s.bytes > s.Bytes
+	return s.counted > s.Bytes
 }
 
 // checkBound reports a queue's subscriber if it is stuck or exceeds its bound. Otherwise, if the queue is large,
@@ -163,12 +164,13 @@ func (w *Watcher) checkBound(q entry.QueueID, b *boundQueue) {
 		w.reportExceeded(b.of)
 		return
 	}
-	if holdsMuch && !b.isWatched {
-		b.isWatched = true
+	if holdsMuch && !b.hasLookPending {
+		b.hasLookPending = true
 		w.replica.Loop.CallLater(lookTime, func() { w.look(q, b) })
 	}
 }
 
+// reportExceeded calls Bound.Exceeded. It stops watching the subscriber's queues, so that it reports only once.
 func (w *Watcher) reportExceeded(s *subscriber) {
 	var messages uint64
 	var bytes int64
@@ -177,13 +179,14 @@ func (w *Watcher) reportExceeded(s *subscriber) {
 		info, _ := w.replica.State.Queue(q)
 		messages += info.Messages
 		bytes += w.memoryOf(q)
-		w.unbound(q)
+		w.unwatch(q)
 	}
 	s.Exceeded(queues, messages, bytes)
 }
 
+// look counts one more look without a settled message, and checks the queue again if it is still watched.
 func (w *Watcher) look(q entry.QueueID, b *boundQueue) {
-	b.isWatched = false
+	b.hasLookPending = false
 	b.idleLooks++
 	if w.queues[q] == b {
 		w.checkBound(q, b)

@@ -39,6 +39,7 @@ func (s *Set) unfollow(c *Capture) bool {
 		return false
 	}
 	s.followers = slices.Delete(s.followers, at, at+1)
+	// The capture gets no later messages, so it need not hold later entries.
 	c.hold.limit(c, s.replica.State.Applied())
 	return true
 }

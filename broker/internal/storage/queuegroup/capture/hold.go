@@ -16,8 +16,9 @@ type hold struct {
 	// owner is the open capture, or nil if there is none.
 	owner    *Capture
 	from, to uint64 // the range of held entries
-	// The entries that wait to be released, keyed by index / HoldChunk.
-	released map[uint64][]uint64
+	// postponed lists the held entries that have no live message any more. They are released when the reader has
+	// passed them. The key is the number of an entry's chunk, index / HoldChunk.
+	postponed map[uint64][]uint64
 }
 
 // HoldChunk is how many indexes are released together.
@@ -30,7 +31,7 @@ func (h *hold) begin(owner *Capture) bool {
 	if h.owner != nil {
 		return false
 	}
-	h.owner, h.from, h.to, h.released = owner, 0, math.MaxUint64, make(map[uint64][]uint64)
+	h.owner, h.from, h.to, h.postponed = owner, 0, math.MaxUint64, make(map[uint64][]uint64)
 	return true
 }
 
@@ -49,14 +50,15 @@ func (h *hold) limit(owner *Capture, to uint64) {
 	}
 }
 
-// releasable filters indexes in place, and returns the ones that may be released now.
+// releasable filters indexes in place, and returns the ones that may be released now. It records the others for
+// later release.
 func (h *hold) releasable(indexes []uint64) []uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner == nil {
 		return indexes
 	}
-	return slices.DeleteFunc(indexes, h.postponed)
+	return slices.DeleteFunc(indexes, h.postponeLocked)
 }
 
 // postpone is called for an entry that no longer has a live message. If a capture holds the entry,
@@ -64,15 +66,15 @@ func (h *hold) releasable(indexes []uint64) []uint64 {
 func (h *hold) postpone(index uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.owner != nil && h.postponed(index)
+	return h.owner != nil && h.postponeLocked(index)
 }
 
-// postponed is like postpone, but does not lock. REQUIRES: mu is held, and a capture is open.
-func (h *hold) postponed(index uint64) bool {
+// postponeLocked is like postpone, but does not lock. REQUIRES: mu is held, and a capture is open.
+func (h *hold) postponeLocked(index uint64) bool {
 	if index < h.from || index > h.to {
 		return false
 	}
-	h.released[index/HoldChunk] = append(h.released[index/HoldChunk], index)
+	h.postponed[index/HoldChunk] = append(h.postponed[index/HoldChunk], index)
 	return true
 }
 
@@ -81,17 +83,18 @@ func (h *hold) postponed(index uint64) bool {
 func (h *hold) advance(owner *Capture, from uint64) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if from -= from % HoldChunk; h.owner != owner || from <= h.from {
+	from -= from % HoldChunk // Round down to the start of a chunk.
+	if h.owner != owner || from <= h.from {
 		return nil
 	}
 	// Both branches release the chunks below "end". Walk the range of chunks or the map, whichever is shorter.
-	if first, end := h.from/HoldChunk, from/HoldChunk; end-first < uint64(len(h.released)) {
+	if first, end := h.from/HoldChunk, from/HoldChunk; end-first < uint64(len(h.postponed)) {
 		for n := first; n < end; n++ {
-			released = append(released, h.released[n]...)
-			delete(h.released, n)
+			released = append(released, h.postponed[n]...)
+			delete(h.postponed, n)
 		}
 	} else {
-		maps.DeleteFunc(h.released, func(n uint64, some []uint64) bool {
+		maps.DeleteFunc(h.postponed, func(n uint64, some []uint64) bool {
 			if n < end {
 				released = append(released, some...)
 			}
@@ -109,9 +112,9 @@ func (h *hold) end(owner *Capture) (released []uint64) {
 	if h.owner != owner {
 		return nil
 	}
-	for _, some := range h.released {
+	for _, some := range h.postponed {
 		released = append(released, some...)
 	}
-	h.owner, h.released = nil, nil
+	h.owner, h.postponed = nil, nil
 	return released
 }

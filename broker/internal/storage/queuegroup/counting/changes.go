@@ -50,6 +50,7 @@ func (c *Changes) Since(cursor gateway.Cursor, term uint64) gateway.Changes {
 	}
 	c.questions++
 	answer := gateway.Changes{Cursor: gateway.Cursor{Term: term, Question: c.questions}}
+	// The second condition catches a cursor that this leader has never given out.
 	answer.All = cursor.Term != term || cursor.Question >= c.questions || c.questions-cursor.Question > maxMissedQuestions
 	for q, after := range c.after {
 		if c.questions-after > maxMissedQuestions {

@@ -64,7 +64,7 @@ func (c *Counters) countDeaths(q *topology.Queue, why figures.Removal, fates *fi
 		disabled, enabled = figures.QuorumDisabled, figures.QuorumAtMostOnce
 		if queueargs.DeadLettersAtLeastOnce(q) {
 			enabled = figures.QuorumAtLeastOnce
-			withoutExchange -= fates.Discarded[figures.NoSuchExchange] // RabbitMQ would wait for the exchange.
+			withoutExchange -= fates.Discarded[figures.NoSuchExchange] // RabbitMQ would wait for the exchange, so these don't count as "disabled".
 			c.confirmed.Add(fates.DeadLettered)
 		}
 	}

@@ -68,6 +68,7 @@ func (rec *Recorder) countAdopted(fx *queue.Effects) {
 // inheritTotals raises a queue's counts to the totals that this broker has recorded from former leaders. It
 // remembers those starting values for SubtractInherited.
 func (rec *Recorder) inheritTotals(q entry.QueueID) {
+	// A queue without publishes and without recorded totals has nothing to inherit, and gets no record.
 	if info, _ := rec.replica.State.Queue(q); info.Published() > 0 || rec.counters.Totals.has(q) {
 		t := rec.TrafficOf(q)
 		rec.counters.Totals.raise(q, t)

@@ -36,6 +36,7 @@ func (rec *Recorder) countRemoved(fx *queue.Effects) {
 func (rec *Recorder) addRemoved(r queue.Removed) {
 	t := rec.TrafficOf(r.Queue)
 	t.Removed[r.Why] += r.N
+	// Two of the reasons also have fields of their own, which must stay equal to their counts.
 	t.Deduplicated, t.OverDeliveryLimit = t.Removed[figures.Duplicate], t.Removed[figures.OverDeliveryLimit]
 	rec.counters.removed[r.Why].Add(r.N)
 }
@@ -48,6 +49,7 @@ func (rec *Recorder) CountDropped(record *topology.Queue, why queue.Cause, n uin
 // CountFates counts dead messages, and logs the first message that a queue discards for each cause.
 // The record is nil if the queue is being deleted.
 func (rec *Recorder) CountFates(record *topology.Queue, why queue.Cause, fates figures.Fates) {
+	// Without a dispatcher, this broker no longer leads, so it doesn't count.
 	if rec.replica.Dispatcher == nil || record == nil || record.IsHistory() {
 		return
 	}

@@ -25,10 +25,10 @@ var keptBackoff = base.Backoff{Min: 500 * time.Millisecond, Max: 30 * time.Secon
 
 // keptMessages are the kept messages of one queue. While there are any, one retry is planned or under way.
 type keptMessages struct {
-	messages []keptMessage                  // in the order of their deaths
-	pause    time.Duration                  // the last pause, or 0 if a message has left since
-	turn     int                            // where the next batch other than the oldest begins: see goOnRetrying
-	warned   [len(figures.Discarded{})]bool // the causes for which a warning was logged
+	messages   []keptMessage                  // in the order of their deaths
+	pause      time.Duration                  // the last pause, or 0 if a message has left since
+	laterBatch int                            // where the next batch other than the oldest begins: see goOnRetrying
+	warned     [len(figures.Discarded{})]bool // the causes for which a warning was logged
 }
 
 type keptMessage struct {
@@ -39,6 +39,7 @@ type keptMessage struct {
 // keepRemaining notes the messages that a job has left.
 func (d *Tracker) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
 	left := d.remaining(j)
+	// If the queue has kept messages already, a retry is planned or under way.
 	if len(left) > 0 && len(l.kept.messages) == 0 {
 		d.planRetry(j.Queue, l, keptBackoff.Min)
 	}
@@ -85,8 +86,8 @@ func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, 
 }
 
 // goOnRetrying chooses the next retry, after kept.messages[from:to] were retried. The oldest messages come first, so
-// that most arrive in order. If none of them leaves, one later batch has its turn. Otherwise a few messages without
-// a route would hold up all others.
+// that most arrive in order. If none of them leaves, one later batch is tried. Without that step, a few messages
+// that have no route would hold up all others.
 func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 	kept := &l.kept
 	anyHasLeft := d.forgetSettled(q, kept, from, to)
@@ -99,15 +100,19 @@ func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int)
 			d.replica.Loop.Logger().Info("a queue has no kept dead letters left", "vhost", record.Vhost, "queue", record.Name)
 		}
 		*kept = keptMessages{}
+	// The retry has made progress, so go on at once. The following messages have moved up to the same index.
 	case anyHasLeft && from < length:
 		d.retryKept(q, l, from)
+	// The oldest batch is stuck. Try the next of the later batches; after the last one, begin with the first of
+	// them.
 	case from == 0 && to < length:
-		if kept.turn < to || kept.turn >= length {
-			kept.turn = to
+		if kept.laterBatch < to || kept.laterBatch >= length {
+			kept.laterBatch = to
 		}
-		d.retryKept(q, l, kept.turn)
+		d.retryKept(q, l, kept.laterBatch)
+	// The batch is stuck, or was the last one. Note where it ended, pause, and then begin with the oldest batch.
 	default:
-		kept.turn = to
+		kept.laterBatch = to
 		d.planRetry(q, l, keptBackoff.After(kept.pause))
 	}
 }
@@ -118,7 +123,8 @@ func (d *Tracker) forgetSettled(q entry.QueueID, kept *keptMessages, from, to in
 		_, there := d.replica.State.Message(q, m.id)
 		return !there
 	})
-	// Close the gap from the front, which costs nothing for the oldest batch.
+	// Close the gap by moving the messages before it towards the end, and then cut off the front. For the oldest
+	// batch, that moves no message outside the batch.
 	gone := to - from - len(staying)
 	copy(kept.messages[from+gone:], staying)
 	copy(kept.messages[gone:], kept.messages[:from])

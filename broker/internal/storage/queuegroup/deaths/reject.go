@@ -36,12 +36,14 @@ func (r *Rejections) Follow() { r.late = nil }
 // the message from whichever channel holds it now.
 func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func()) {
 	q, ranges := m.Queue, m.Ranges
+	// held lists the messages that the channel still had. If it had all of them, the rejection is not late.
 	held := r.replica.Dispatcher.Reject(m.Channel, q, ranges)
 	if len(held) > 0 && entry.Count(held) == entry.Count(ranges) {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, held)
 		r.tracker.answerLater(q, from.IfServed(done))
 		return
 	}
+	// Take the other messages too. Any that can't be taken yet are left to rejectLate below.
 	late, _ := r.replica.Dispatcher.RejectLate(q, ranges)
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
@@ -71,6 +73,7 @@ func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
 func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)
 	if len(taken) > 0 {
+		// The channel 0 means that the job belongs to no channel.
 		r.tracker.deadLetter(q, queue.Rejected, 0, taken)
 	}
 	if undecided {

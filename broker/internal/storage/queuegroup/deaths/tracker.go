@@ -118,8 +118,8 @@ type deadLetterJob struct {
 	size    uint64          // the number of messages
 	// isHandled is set once the worker is done. The jobs of a queue finish in order, and then call their callbacks.
 	isHandled bool
-	retried   func() // only for a retry
-	after     []func()
+	retried   func()   // runs when a retry has finished; nil for other jobs
+	after     []func() // the callbacks of AfterJobs
 }
 
 func (j *deadLetterJob) runAfter() {
@@ -176,7 +176,9 @@ func (d *Tracker) Lead() {
 	d.queues = make(map[entry.QueueID]*deadLetterJobs)
 	d.unregistered = make(map[entry.QueueID]*topology.Queue)
 	for _, run := range d.replica.Dispatcher.InheritDead() {
-		d.deadLetter(run.Queue, run.Cause, 0, run.Ranges).last = run.Last
+		j := d.deadLetter(run.Queue, run.Cause, 0, run.Ranges)
+		// These deaths have their numbers, so they are not logged again. New deaths get higher numbers.
+		j.last = run.Last
 		d.queues[run.Queue].last = run.Last
 	}
 }
@@ -195,11 +197,14 @@ func (d *Tracker) StartJobs() {
 	due := d.due
 	d.due = nil
 	for _, l := range due {
+		// lacks names the resource that the queue's dead letters wait for, if there is one.
 		lacks := d.Room.Lacks(d.sourceOf(l.queue))
 		if l.mustHoldBack(lacks) {
 			ops = l.holdBack(ops)
 			answers, l.answers = append(answers, l.answers...), nil
 		}
+		// Start the jobs in order, as far as the limits allow. If the ops fill a batch, submit them and begin
+		// another.
 		for ; l.mayStartNext(lacks != figures.LacksNothing); l.started++ {
 			if len(ops) >= raftgroup.MaxBatchBytes {
 				d.handOverAfter(ops, jobs)
@@ -211,6 +216,7 @@ func (d *Tracker) StartJobs() {
 		}
 	}
 	d.handOverAfter(ops, jobs)
+	// The rejections that are held back get their answers once the ops with their deaths are applied.
 	if len(answers) > 0 {
 		d.replica.Loop.After(func() { giveAnswers(answers) })
 	}
@@ -257,6 +263,8 @@ func (d *Tracker) deadLettered(j *deadLetterJob) {
 // remaining returns the messages of a job that are still in their queue, in the order of their deaths.
 func (d *Tracker) remaining(j *deadLetterJob) (left []keptMessage) {
 	for _, r := range j.Ranges {
+		// Each visits the queue's messages from r.First on, until the callback returns false. It may skip past
+		// r.Last.
 		d.replica.State.Each(j.Queue, r.First, func(m queue.Message) bool {
 			if m.ID <= r.Last {
 				left = append(left, keptMessage{m.ID, j.Cause})
@@ -291,6 +299,7 @@ func (d *Tracker) finishJobs(q entry.QueueID) {
 	if l.started < len(l.jobs) {
 		d.due = append(d.due, l)
 	}
+	// This has an effect only if the queue is deleted, and its last job has finished.
 	d.Forget(q)
 }
 
@@ -367,6 +376,7 @@ func (d *Tracker) KeptRecord(q entry.QueueID) *topology.Queue { return d.unregis
 // reach a later vhost of the same name. Call it after queuegroup.Deletions.Discard. Safe from any goroutine.
 func (d *Tracker) DiscardVhost(vhost string) {
 	d.replica.Loop.Call(func() {
+		// Without a queue's record, the worker can't route its dead letters.
 		maps.DeleteFunc(d.unregistered, func(_ entry.QueueID, q *topology.Queue) bool { return q.Vhost == vhost })
 	})
 }

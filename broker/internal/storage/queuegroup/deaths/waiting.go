@@ -71,17 +71,18 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 	}
 }
 
-// keepsMost reports whether the queue has reached maxKept.
-func (l *deadLetterJobs) keepsMost() bool { return len(l.kept.messages) >= maxKept }
+// hasMaxKept reports whether the queue has reached maxKept.
+func (l *deadLetterJobs) hasMaxKept() bool { return len(l.kept.messages) >= maxKept }
 
 // mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now.
 // While memory is short, it returns false once maxLoggedWaiting deaths are logged.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 	if lacks != figures.LacksMemory {
-		return lacks != figures.LacksNothing || l.keepsMost()
+		return lacks != figures.LacksNothing || l.hasMaxKept()
 	}
 	var logged uint64
 	for _, j := range l.jobs[l.started:] {
+		// j.last is the number of the job's last death. It is 0 until the deaths are logged.
 		if j.last > 0 {
 			logged += j.size
 		}
@@ -92,15 +93,17 @@ func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 // mayStartNext reports whether the first job that is not started may start.
 func (l *deadLetterJobs) mayStartNext(lacksRoom bool) bool {
 	switch {
+	// No job waits, or the started jobs have enough messages already.
 	case l.started == len(l.jobs), l.messages >= maxStartedDeaths:
 		return false
+	// A retry must start even at maxKept, because only retries reduce the kept messages.
 	case l.jobs[l.started].isRetry:
 		return true
 	case lacksRoom && l.started > 0:
 		// While room is short, one started job is enough. The others wait here, where they can still be merged.
 		return false
 	}
-	return !l.keepsMost()
+	return !l.hasMaxKept()
 }
 
 // holdBack sorts and merges the jobs that are not started. It appends the ops that log the deaths of rejected
@@ -117,7 +120,9 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 			ops = l.appendDeaths(ops, j)
 			j.channel = 0 // The rejection no longer depends on its gateway.
 		}
+		// The job may be merged away, so collect its callbacks of AfterJobs. They are attached again below.
 		after, j.after = append(after, j.after...), nil
+		// Merge the job into the previous one if possible, but never into a job that has started.
 		if len(l.jobs) == l.started || !l.jobs[len(l.jobs)-1].absorb(j) {
 			l.jobs = append(l.jobs, j)
 		}
@@ -130,7 +135,7 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 // only for the started jobs. A callback may delete the queue, and kept messages must never hold up that deletion.
 func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	awaited := l.jobs
-	if l.keepsMost() {
+	if l.hasMaxKept() {
 		awaited = l.jobs[:l.started]
 	}
 	if len(awaited) == 0 {
@@ -144,7 +149,8 @@ func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 }
 
 // rank orders the jobs that are held back. Retries come first, because they make room for the others. The logged
-// jobs follow, because jobs must finish in the order of their deaths' numbers.
+// jobs follow, because jobs must finish in the order of their deaths' numbers. A rejection counts as logged, because
+// holdBack is about to log it.
 func (j *deadLetterJob) rank() int {
 	switch {
 	case j.isRetry:
@@ -179,6 +185,7 @@ func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
 // room in a full target queue.
 func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 	lacks := d.Room.Lacks(d.sourceOf(q))
+	// The flag of the warning stays set until all kept messages have left, so it tells that a target was full.
 	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
 		return figures.LacksTargetRoom
 	}
