@@ -14,13 +14,13 @@ func (c *Cluster) Alone() bool { return c.Lanes.Alone() }
 // Open starts a backbone for a standalone broker, so that other brokers can join. The callback keep
 // must persist the change; the backbone is used only after that callback has succeeded. The clients
 // argument holds the URLs at which clients reach this broker.
-func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []string, keep func() error) error {
+func (c *Cluster) Open(ctx context.Context, settings backbone.Config, clients []string, keep func() error) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()
 	if !c.Alone() {
 		return placement.ErrNotAlone
 	}
-	before := c.Roster.settings.Swap(&link)
+	before := c.Roster.settings.Swap(&settings) // connect reads the settings from there.
 	started, err := c.connect(ctx)
 	if err == nil {
 		if err = keep(); err != nil {

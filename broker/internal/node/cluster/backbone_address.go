@@ -26,7 +26,9 @@ func (r *Roster) addressOf(b *memberlist.Member) string {
 		return cmp.Or(atStart, b.Backbone)
 	}
 	given, founders := r.given[b.Name], r.layout.Members().Founders
-	if (placement.IsFormerAddress(b, given) && !r.atFormerAddress) || (slices.Contains(founders, b.Name) && int(b.Number) > len(founders)) {
+	hasMovedAway := placement.IsFormerAddress(b, given) && !r.atFormerAddress               // case 1
+	reusesFounderName := slices.Contains(founders, b.Name) && int(b.Number) > len(founders) // case 2
+	if hasMovedAway || reusesFounderName {
 		return b.Backbone
 	}
 	// If b has never announced an address, a leader of release 0.2.0 may have set b.Backbone from its own flags.

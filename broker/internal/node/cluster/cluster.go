@@ -76,7 +76,10 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 // connect starts a backbone that has the current members as its peers, and this Cluster as its handler.
 func (c *Cluster) connect(ctx context.Context) (lanes.Backbone, error) {
 	config := c.Roster.backboneConfig()
+	// The backbone's periodic signs of life carry the heartbeats of quiescent groups (Beat). Watched names the
+	// brokers whose signs of life this broker needs.
 	config.Beat, config.Watched = c.heartbeats.QuietBeat, c.Elections.Watched
+	// Line tells the backbone which peers are standbys. A standby compresses its connections to the other site.
 	config.Line, config.Compresses = c.Sites.line, c.Layout.StandsBy()
 	config.Incarnation, config.Handler = c.Layout.Incarnation(), c
 	// A broken gateway lane refuses messages until LaneBroken reopens it, so that no message overtakes a lost one.
@@ -138,7 +141,8 @@ func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }
 // Bodies returns the source of message bodies, which reads from this broker and the others.
 func (c *Cluster) Bodies() *bodies.Source { return c.bodies }
 
-// Announced returns the announcements that this broker has received.
+// Announced returns the brokers' client addresses and highest number of groups, as they have announced them, and
+// the configured backbone addresses. The topology's leader writes these facts into the member list.
 func (c *Cluster) Announced() placement.Announced {
 	return placement.Announced{AMQP: c.Statuses.AMQPAddresses(), Groups: c.Peers.MostGroups(), Backbones: c.Roster.settings.Load().Peers}
 }

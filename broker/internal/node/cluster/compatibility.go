@@ -42,6 +42,7 @@ type Compatibility struct {
 // stops with an error, unless it gets the topology's member list within mismatchDelay.
 func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 	own := k.layout
+	// The other broker's replicas are 0 if its message has no numbers.
 	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
 		return // Once the topology has a member list (Version > 0), that list decides both numbers.
 	}
@@ -50,7 +51,7 @@ func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 	if !k.firstMismatch(name) {
 		return
 	}
-	isFatal := replicas != own.Replicas()
+	isFatal := replicas != own.Replicas() // The number of groups is no part of the raft ids.
 	k.Spawn(func() {
 		// An operator may have changed the numbers since the founding, while this broker has only now started. That
 		// is no error: this broker gets the member list, with the new numbers, during the delay.

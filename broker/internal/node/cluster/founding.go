@@ -38,7 +38,7 @@ type Founding struct {
 	log    Log
 	logger *slog.Logger
 
-	active  atomic.Bool
+	active  atomic.Bool   // see IsActive
 	changed chan struct{} // holds a token after this broker has accepted another, or was accepted
 
 	// rewriting is held during the method rewrite, and guards isRewritten.
@@ -51,6 +51,7 @@ type Founding struct {
 // REQUIRES: Cluster.Start has not been called.
 func (f *Founding) Begin() {
 	own := f.layout
+	// JoinedIncarnation is the data directory with which a broker has joined, according to the member list.
 	hasJoined := own.HasReplacementID() || own.JoinedIncarnation(own.Self()) == own.Incarnation()
 	f.changed = make(chan struct{}, 1)
 	f.active.Store(len(own.Names()) > 1 && !hasJoined && !hasEntries(f.log, entry.Topology))
@@ -100,14 +101,15 @@ func (f *Founding) wake() {
 func (f *Founding) Expects(name string, founders []string, identity uint64) bool {
 	members := f.layout.Members()
 	b := members.Named(name)
-	if b == nil || int(b.Number) > len(founders) || !slices.Equal(members.Founders, founders) { // Founders are numbered first.
+	// The founders have the lowest broker numbers, so a higher number means that the broker joined later.
+	if b == nil || int(b.Number) > len(founders) || !slices.Equal(members.Founders, founders) {
 		return false
 	}
 	known := f.peers.KnownIncarnations()[name]
 	if name == f.layout.Self() {
 		known = f.layout.Incarnation()
 	}
-	return known == 0 || known == placement.IncarnationOf(identity)
+	return known == 0 || known == placement.IncarnationOf(identity) // 0: no data directory is known for this name yet.
 }
 
 // JoinInstead makes this founding broker a member of an existing cluster. It returns ErrDataLost if it
@@ -167,8 +169,13 @@ func hasAnyEntries(log Log, layout *placement.Layout) bool {
 // the broker stores the cluster's list, and returns ErrDataLost to restart with it.
 func (f *Founding) CheckFirstMembers(m *memberlist.Members) error {
 	own := f.layout.Members()
+	// A group's Founders are the voters with which its log begins.
 	sameVoters := func(a, b memberlist.Placement) bool { return slices.Equal(a.Founders, b.Founders) }
-	if own.Version > 0 || f.lanes.Alone() || slices.EqualFunc(own.Groups, m.Groups[:min(len(own.Groups), len(m.Groups))], sameVoters) {
+	if own.Version > 0 || f.lanes.Alone() {
+		return nil // The groups come from a member list already, or there is no other founder.
+	}
+	// The cluster may have more groups than this broker has opened, but not fewer.
+	if slices.EqualFunc(own.Groups, m.Groups[:min(len(own.Groups), len(m.Groups))], sameVoters) {
 		return nil
 	}
 	return f.rewrite(func() error {

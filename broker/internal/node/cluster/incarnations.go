@@ -26,10 +26,11 @@ func (r *Replacements) receiveIncarnation(from, name string, incarnation uint64)
 	if name == r.layout.Self() || !slices.Contains(r.layout.Names(), name) || r.layout.JoinedIncarnation(name) != 0 {
 		return
 	}
-	known := r.peers.Record(name, incarnation)
+	known := r.peers.Record(name, incarnation) // the incarnation that was known before, or 0
 	switch {
 	case known == 0:
 		r.Spawn(r.peers.Save)
+	// A difference is expected if the broker was replaced, and only one side has learned of that yet.
 	case known != incarnation && !placement.IsReplacement(known) && !placement.IsReplacement(incarnation):
 		r.Logger.Error("two brokers disagree on a third broker's incarnation: one of the two first met the third broker after that broker had lost its data",
 			"broker", name, "incarnation known here", known, "reported incarnation", incarnation, "reported by", from)

@@ -26,7 +26,8 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	case len(payload) == 0:
 		err = gateway.ErrMalformed
 	case class != backbone.Gateway && c.Sites.isFullStandby():
-		// A standby with a disk alarm drops entries and checkpoints.
+		// A standby with a disk alarm drops entries and checkpoints. The checkpoint transfers with the sender
+		// must then end, as they do when a broken lane loses messages.
 		c.transfers.LaneBroken(from)
 		received.Consume()
 	case class == backbone.Replication:
@@ -35,7 +36,7 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 		err = c.transfers.Receive(from, payload)
 	case payload[0] == gateway.ToLeader:
 		err = c.receiveForLeader(from, payload[1:], received)
-	case peermsg.Is(payload[1:]):
+	case peermsg.Is(payload[1:]): // Messages that concern no group have the same first byte as those for a gateway.
 		var m peermsg.Message
 		if m, err = peermsg.Parse(payload[1:]); err == nil {
 			c.receiveFromPeer(from, m)
@@ -102,8 +103,8 @@ func (c *Cluster) receiveApplied(from string, a peermsg.Applied) {
 func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	if m.Kind == gateway.MsgFetched || m.Kind == gateway.MsgCopied {
 		c.asker.Receive(from, m)
-	} else if w := c.Gateways.Get(m.Group); w != nil {
-		w.Receive(from, m)
+	} else if client := c.Gateways.Get(m.Group); client != nil {
+		client.Receive(from, m)
 	}
 }
 
@@ -114,25 +115,25 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, received lanes.A
 	if err != nil {
 		return err
 	}
-	t := c.Servers.Get(m.Group)
+	server := c.Servers.Get(m.Group)
 	if m.Kind == gateway.MsgFetch {
 		c.bodies.Serve(from, m)
-		t = nil
+		server = nil
 	}
 	if m.Kind == gateway.MsgCopy {
 		c.bodies.ServeCopy(from, m)
-		t = nil
+		server = nil
 	}
-	if t == nil { // The request was served above, or this broker has no replica of the group.
+	if server == nil { // The request was served above, or this broker has no replica of the group.
 		received.Consume()
 		return nil
 	}
 	answer := func(m *gateway.Message) bool { return c.Lanes.SendToGateway(from, m) }
-	ok := t.OnLoopFor(m, func() {
-		t.Receive(from, answer, m)
+	isScheduled := server.OnLoopFor(m, func() {
+		server.Receive(from, answer, m)
 		received.Consume()
 	})
-	if !ok {
+	if !isScheduled { // The group's loop has ended.
 		received.Consume()
 	}
 	return nil

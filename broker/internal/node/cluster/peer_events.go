@@ -12,19 +12,19 @@ import (
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
 	defer c.Peers.NoteChange()
-	trusted, known := c.Peers.Up(name, incarnation)
+	trusted, expected := c.Peers.Up(name, incarnation)
 	switch {
 	case trusted:
 		c.welcome(name)
-		c.Founding.wake()
-	case known == 0: // The peer is a replacement, and this broker has no incarnation on record for it.
+		c.Founding.wake() // If this broker waits to found a cluster, it has just accepted another founder.
+	case expected == 0: // The peer is a replacement, and this broker has no incarnation on record for it.
 		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	case c.Layout.IsStandby(name):
 		c.Logger.Error("a standby has come back without its data: start it empty, with --standby --join", "broker", name)
 	default:
 		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
-			"broker", name, "old incarnation", known, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name)
+			"broker", name, "old incarnation", expected, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name)
 	}
 }
 
@@ -47,12 +47,13 @@ func (c *Cluster) welcome(name string) {
 // requeued, and the groups that it led elect new leaders.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
-	defer c.Lanes.NoteRoom()
+	defer c.Lanes.NoteRoom() // Wake the senders that wait for room on a lane to the peer.
 	defer c.Peers.NoteChange()
 	c.Peers.Down(name)
 	// If the lanes to all brokers broke at once, this process may have been paused without its clock showing it.
+	// Only the lanes within the active site count.
 	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.Peers.AllLanesBroke() {
-		c.Pause.Assume()
+		c.Pause.Assume() // Act as after a pause.
 	}
 	c.Statuses.PeerDown(name)
 	c.Compatibility.forget(name)
@@ -60,8 +61,8 @@ func (c *Cluster) PeerDown(name string) {
 	c.Applied.PeerDown(name)
 	c.Statuses.ApplyAlarms()
 	c.Elections.PeerDown(name)
-	if c.Routes.Lives(name) {
-		c.suspendSessions(name) // The peer is alive: leadership will be transferred, and its clients keep their deliveries.
+	if c.Routes.Lives(name) { // Other brokers still reach the peer, so only the route is broken.
+		c.suspendSessions(name) // Leadership will be transferred, and the peer's clients keep their deliveries.
 	} else {
 		for _, t := range c.Servers.All() {
 			t.OnLoop(func() { t.BrokerLost(name) })
@@ -103,6 +104,8 @@ func (c *Cluster) LaneBroken(class backbone.Class, to string) {
 		for _, w := range c.Gateways.All() {
 			w.LaneBroken(to)
 		}
+		// The lane refuses messages until it is reopened, so that none overtakes a lost one. The queued messages
+		// must not overtake either, so drop them first.
 		c.Lanes.Clear(to)
 		c.Lanes.Backbone().Reopen(class, to)
 		c.resumeGateways(to)
@@ -117,7 +120,7 @@ func (c *Cluster) LaneWritable(class backbone.Class, to string) {
 	case backbone.Transfer:
 		c.transfers.Writable(to)
 	case backbone.Gateway:
-		if !c.Lanes.Drain(to) {
+		if !c.Lanes.Drain(to) { // The queued messages go first, and may fill the lane again.
 			return
 		}
 		for _, w := range c.Gateways.All() {
@@ -147,7 +150,7 @@ func (c *Cluster) resumeGateways(name string) {
 	c.Statuses.Announce(name)
 	c.Broker.OnPeerUp()
 	for _, w := range c.Gateways.All() {
-		w.LaneBroken(name)
+		w.LaneBroken(name) // Only a disconnected gateway resumes, so disconnect it first.
 		w.LaneRestored(name)
 	}
 }

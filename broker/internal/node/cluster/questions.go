@@ -31,7 +31,7 @@ type Questions struct {
 		Answer([]byte) []byte
 	}
 
-	answering atomic.Int32 // see maxQuestions
+	answering atomic.Int32 // the number of requests being served
 }
 
 // Ask sends a request to another broker's HTTP API and waits for the answer. If the recipient is no member, such as
@@ -56,7 +56,7 @@ func (q *Questions) answer(from string, m peermsg.Question) {
 		reply(nil)
 		return
 	}
-	question := slices.Clone(m.Payload)
+	question := slices.Clone(m.Payload) // The payload points into the received message.
 	started := q.Spawn(func() {
 		answer := q.broker.Answer(question)
 		if len(answer) > maxAnswer {

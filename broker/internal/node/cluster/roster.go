@@ -58,7 +58,7 @@ func (r *Roster) start(settings backbone.Config) {
 // broker's vote may be needed. The wait lasts at least removedGrace, so that all brokers learn of the
 // removal.
 //
-// It returns the same errors as raftgroup.Ask.
+// It returns an error if this broker stops, or the topology's loop has ended.
 func (r *Roster) awaitRemoval(b memberlist.Member) error {
 	for {
 		if err := base.Sleep(r.Context, removedGrace); err != nil {
@@ -142,28 +142,31 @@ func (r *Roster) startDisconnect(removed memberlist.Member) {
 	}
 	r.Spawn(func() {
 		// Wait, and then disconnect. Repeat both if another broker of this name was removed during the wait.
-		for ends := false; !ends; removed, ends = r.finishDisconnect(removed) {
+		for isDone := false; !isDone; {
 			if r.awaitRemoval(removed) != nil {
 				return // This broker is stopping.
 			}
+			removed, isDone = r.finishDisconnect(removed)
 		}
 	})
 }
 
-// finishDisconnect finishes disconnecting a removed broker. If another broker of that name was
-// removed meanwhile, the results are that other broker and false. If a new member with the same name
-// and backbone slot is already connected, the new member keeps its connection.
-func (r *Roster) finishDisconnect(removed memberlist.Member) (next memberlist.Member, ends bool) {
+// finishDisconnect drops a removed broker from the backbone, and connects to a new member of the same name, if any.
+// If another broker of that name was removed meanwhile, the results are that other broker and false.
+func (r *Roster) finishDisconnect(removed memberlist.Member) (next memberlist.Member, isDone bool) {
 	name := removed.Name
 	r.changingPeers.Lock()
 	defer r.changingPeers.Unlock()
 	if next = r.disconnecting[name]; next.Number != removed.Number {
 		return next, false
 	}
+	// The backbone knows a peer by its name and by a small number, its slot. If a new member has the removed
+	// broker's name and slot, the peer stays, and the new member keeps the connection.
 	if m, b := r.member(name); b == nil || placement.BackboneSlot(m, b) != placement.BackboneSlot(m, &removed) {
 		r.changingPeers.Unlock() // A backbone callback may be waiting for this lock.
 		r.lanes.Backbone().RemovePeer(name)
 		r.changingPeers.Lock()
+		// Check again, because the lock was released.
 		if next = r.disconnecting[name]; next.Number != removed.Number {
 			return next, false
 		}
@@ -182,6 +185,8 @@ func (r *Roster) member(name string) (*memberlist.Members, *memberlist.Member) {
 	return m, m.Named(name)
 }
 
+// addPeer creates the local state for a broker, unless it exists. Unlike connectPeer, it doesn't touch the
+// backbone.
 func (r *Roster) addPeer(name string) {
 	r.lanes.Add(name)
 	r.peers.Add(name)
@@ -198,7 +203,7 @@ func (r *Roster) backboneConfig() backbone.Config {
 			continue
 		}
 		config.Peers[b.Name] = r.addressOf(b)
-		if !slices.Contains(members.Founders, b.Name) {
+		if !slices.Contains(members.Founders, b.Name) { // The backbone derives the founders' slots from their names.
 			config.Slots[b.Name] = placement.BackboneSlot(members, b)
 		}
 	}

@@ -109,6 +109,7 @@ func (c *Cluster) wireBodies() {
 	c.bodies = bodies.New(bodies.Config{
 		Runtime: c.Runtime, Groups: c.Groups, Gateways: c.Gateways, Peers: bodyPeers{c.Lanes, c.Peers, c.Elections},
 		Asker: c.asker, Throttle: c.transfers.Throttle,
+		// After a takeover, this is the index up to which a group's log comes from the former site.
 		Inherited: func(g entry.GroupID) uint64 { return c.Layout.Members().Inherited(g) },
 	})
 }

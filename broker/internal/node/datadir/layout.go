@@ -38,16 +38,16 @@ func OpenLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 	if err := data.sync(); err != nil {
 		return nil, err
 	}
-	m, members, err := ReadLayout(data, asked, identity, logged, logger)
-	if err != nil || members == "" {
+	m, toWrite, err := ReadLayout(data, asked, identity, logged, logger)
+	if err != nil || toWrite == "" {
 		return m, err
 	}
-	return m, data.write(membersFile, []byte(members))
+	return m, data.write(membersFile, []byte(toWrite))
 }
 
 // ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
 // write to membersFile, or "" if no write is needed.
-func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *placement.Layout, members string, err error) {
+func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *placement.Layout, toWrite string, err error) {
 	if recovering, _ := data.has(recoveryFile); recovering { // If the directory can't be read, the next data.has fails too.
 		return nil, "", fmt.Errorf("%s: %w", data.Path, errRecovering)
 	}
@@ -59,6 +59,7 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 	if err != nil {
 		return nil, "", err
 	}
+	// path names the file that the members come from, for error messages.
 	path, alone := data.pathOf(stateFile), known != nil && isAlone(known)
 	if known == nil { // No member list is stored yet, so compute the one with which the cluster was founded.
 		if replacement {
@@ -69,10 +70,11 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, "", err
 		}
-		made := foundingConfig(asked, string(content), logged)
-		known, alone = placement.FoundingMembers(made, identity), len(made.Cluster) == 0
-		if members = fileContent(known, alone); members == string(content) {
-			members = ""
+		founding := foundingConfig(asked, string(content), logged)
+		known, alone = placement.FoundingMembers(founding, identity), len(founding.Cluster) == 0
+		toWrite = fileContent(known, alone)
+		if toWrite == string(content) {
+			toWrite = ""
 		}
 	}
 	if placement.WasRemoved(known, asked.Self) {
@@ -85,7 +87,7 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 	if replacement {
 		m.UseReplacementID()
 	}
-	return m, members, nil
+	return m, toWrite, nil
 }
 
 // IsNew reports whether a data directory has no layout yet. It returns false for a directory that can't be read;
@@ -114,28 +116,28 @@ func foundingConfig(c placement.LayoutConfig, content string, logged int) placem
 	if content == "" {
 		return c
 	}
-	made := placement.LayoutConfig{Self: c.Self, Groups: max(logged, 1)}
+	founding := placement.LayoutConfig{Self: c.Self, Groups: max(logged, 1)}
 	for line := range strings.Lines(content) {
 		line = strings.TrimSpace(line)
 		key, value, _ := strings.Cut(line, " ")
 		n, _ := strconv.Atoi(value)
 		switch {
 		case n == 0: // A line without a number is a broker's name.
-			made.Cluster = append(made.Cluster, line)
+			founding.Cluster = append(founding.Cluster, line)
 		case key == "copies":
-			made.Replicas = n
+			founding.Replicas = n
 		case key == "groups":
-			made.Groups = max(made.Groups, n)
+			founding.Groups = max(founding.Groups, n)
 		}
 	}
-	made.Replicas = cmp.Or(made.Replicas, len(made.Cluster))
-	if slices.Equal(made.Cluster, []string{"alone"}) {
-		made.Cluster = nil
+	founding.Replicas = cmp.Or(founding.Replicas, len(founding.Cluster))
+	if slices.Equal(founding.Cluster, []string{"alone"}) {
+		founding.Cluster = nil
 	}
 	if logged < 0 {
-		made.Replicas, made.Groups = cmp.Or(c.Replicas, made.Replicas), cmp.Or(c.Groups, made.Groups)
+		founding.Replicas, founding.Groups = cmp.Or(c.Replicas, founding.Replicas), cmp.Or(c.Groups, founding.Groups)
 	}
-	return made
+	return founding
 }
 
 // checkConfig returns an error if the requested broker names differ from the stored names. It also logs
@@ -154,7 +156,7 @@ func checkConfig(c placement.LayoutConfig, m *memberlist.Members, alone bool, lo
 	if c.Replicas != 0 && c.Replicas != int(m.Replicas) {
 		warnIgnored(logger, "--copies", c.Replicas, m.Replicas, "use mirrormq set copies to change the number")
 	}
-	if groups := len(m.Groups) - 1; c.Groups != 0 && c.Groups < groups {
+	if groups := len(m.Groups) - 1; c.Groups != 0 && c.Groups < groups { // Groups[0] is the topology.
 		warnIgnored(logger, "--groups", c.Groups, groups, "the number of groups can be raised, but not lowered")
 	}
 	return nil
@@ -184,8 +186,8 @@ func BecomeReplacement(data Directory, m *placement.Layout, members *memberlist.
 	if members != nil {
 		err = WriteMembers(data, members)
 	} else if replicas > 0 {
-		its := placement.FoundingMembers(placement.LayoutConfig{Self: m.Self(), Cluster: m.Names(), Replicas: replicas, Groups: groups}, m.Identity())
-		err = data.write(membersFile, []byte(fileContent(its, false)))
+		founders := placement.FoundingMembers(placement.LayoutConfig{Self: m.Self(), Cluster: m.Names(), Replicas: replicas, Groups: groups}, m.Identity())
+		err = data.write(membersFile, []byte(fileContent(founders, false)))
 	}
 	if err != nil {
 		return err
@@ -212,7 +214,7 @@ func JoinAs(data Directory, name string, members *memberlist.Members, identity u
 	switch {
 	case own == nil:
 		return fmt.Errorf("%s is not a member of the cluster", name)
-	case own.RaftID() == placement.JoinedID(identity):
+	case own.RaftID() == placement.JoinedID(identity): // The member has joined with this very data directory.
 		return WriteMembers(data, members)
 	}
 	return BecomeReplacement(data, m, members, 0, 0)

@@ -98,32 +98,31 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 	if members == nil || isAlone(members) {
 		return asked, nil
 	}
-	// The map peers gets the stored members, and the map known gets the configured names that the stored list has
-	// too.
-	peers, known := make(map[string]string), make(map[string]bool)
-	reachable := true // whether every stored member has an address
+	// peers gets the addresses of the stored members. inBoth gets the names that are both configured and stored.
+	peers, inBoth := make(map[string]string), make(map[string]bool)
+	allHaveAddresses := true
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
 		address, given := asked[b.Name]
 		if given {
-			known[b.Name] = true // Removed brokers count too.
+			inBoth[b.Name] = true // Removed brokers count too.
 		}
 		if b.State == memberlist.Removed {
 			continue
 		}
 		if !given {
 			address = b.Backbone
-			reachable = reachable && address != ""
+			allHaveAddresses = allHaveAddresses && address != ""
 		}
 		peers[b.Name] = address
 	}
-	_, member := peers[self]
+	_, isMember := peers[self]
 	switch {
-	case joins && member && reachable:
+	case joins && isMember && allHaveAddresses:
 		return peers, nil
-	case joins && !member && placement.WasRemoved(members, self):
+	case joins && !isMember && placement.WasRemoved(members, self):
 		return nil, fmt.Errorf("data directory: %w", placement.ErrRemoved)
-	case joins && !member: // Without this error, the broker would join again and keep the votes that it cast under its old name.
+	case joins && !isMember: // Without this error, the broker would join again and keep the votes that it cast under its old name.
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(activeNames(members), ", "), self)
 	}
@@ -132,12 +131,13 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		_, given := asked[name]
 		same = same && given
 	}
-	if member && len(members.Brokers) == 1 && known[self] { // A cluster of one grows: the other listed brokers join it.
+	if isMember && len(members.Brokers) == 1 && inBoth[self] { // A cluster of one grows: the other listed brokers join it.
 		return peers, nil
 	}
-	// Keep the configuration if it matches, or if the stored list can't stand in for it. OpenLayout refuses a
+	// Keep the configuration if it matches. Keep it too if the stored list can't be used: the list lacks this
+	// broker, shares fewer than two names with the configuration, or lacks an address. OpenLayout then refuses the
 	// mismatch.
-	if same || !member || len(known) < 2 || !reachable {
+	if same || !isMember || len(inBoth) < 2 || !allHaveAddresses {
 		return asked, nil
 	}
 	warnIgnored(logger, "--cluster", slices.Sorted(maps.Keys(asked)), slices.Sorted(maps.Keys(peers)), "brokers join by --join, and leave by mirrormq remove")

@@ -47,7 +47,7 @@ func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	if reached.Compare(p.mu.reached[g]) <= 0 {
 		return nil
 	}
-	next := make(map[entry.GroupID]entry.Position)
+	next := make(map[entry.GroupID]entry.Position) // Change a copy, so that a failed write changes nothing.
 	maps.Copy(next, p.mu.reached)
 	next[g] = reached
 	if p.data.Files != nil {

@@ -33,6 +33,8 @@ func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*pl
 		if err != nil {
 			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
+		// No member list is stored, so compute the one with which the cluster was founded. The log counts as used
+		// (logged >= 0), so only the stored numbers apply.
 		made := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(logged, 0))
 		if len(made.Cluster) == 0 {
 			return nil, errAlone

@@ -15,9 +15,9 @@ import (
 // Lanes owns the running backbone, and this broker's sending ends of the gateway lanes. It is safe for concurrent use.
 type Lanes struct {
 	startsAlone bool
-	started     atomic.Pointer[Backbone] // nil until Use
-	links       base.Table[string, *link]
-	room        base.Signal // see NextRoom
+	started     atomic.Pointer[Backbone]  // nil until Use
+	links       base.Table[string, *link] // the sending ends, by the receiving broker's name
+	room        base.Signal               // see NextRoom
 
 	mu struct {
 		sync.Mutex

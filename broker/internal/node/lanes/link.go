@@ -57,7 +57,7 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 			return err == nil
 		}
 	}
-	if l.queuedBytes > 0 && l.queuedBytes+len(payload) > maxQueuedBytes {
+	if l.queuedBytes > 0 && l.queuedBytes+len(payload) > maxQueuedBytes { // An empty queue takes a message of any size.
 		return false
 	}
 	l.queue = append(l.queue, bytes.Clone(payload))

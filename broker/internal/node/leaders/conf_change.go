@@ -38,32 +38,33 @@ type proposedChange struct {
 // change it proposes an empty entry, because members record a change's commit on disk only together with a later
 // entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
-	// e.stableAt is the last version of the layout and of raft's members that needed no change.
-	at := e.membershipVersion()
-	if e.node.Status().Role != replicate.Leader || (at == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
+	// e.stableAt is the last version of the layout and of raft's members that needed no change. A replacement for a
+	// broker that lost its data may need a change without a new version.
+	version := e.membershipVersion()
+	if e.node.Status().Role != replicate.Leader || (version == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
 		return
 	}
 	m := e.node.Members()
-	if now.Sub(e.proposed.at) < proposalTimeout && m.Equal(e.proposed.before) {
+	if now.Sub(e.proposed.at) < proposalTimeout && m.Equal(e.proposed.before) { // The last proposal may still take effect.
 		return
 	}
-	if layout := e.Layout; layout.IsDraining(layout.Self()) {
+	if layout := e.Layout; layout.IsDraining(layout.Self()) { // A draining broker must stop leading.
 		wanted := layout.WantedIDs(e.group)
 		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.IsDraining(name) }) // Skip draining brokers, because they would hand leadership back.
 		if len(wanted) > 0 {
 			e.transferLeadership(now, wanted)
 		}
 	}
-	kind, id, any := e.nextChange(now, m)
-	if !any && !e.node.MembersDurable() {
+	kind, id, hasChange := e.nextChange(now, m)
+	if !hasChange && !e.node.MembersDurable() {
 		e.proposed = proposedChange{now, m}
-		e.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
+		e.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()}) // the empty entry
 		return
 	}
-	if !any {
+	if !hasChange {
 		e.reportRebalanced(now, m)
 		if e.hasWantedMembers(m) {
-			e.stableAt = at
+			e.stableAt = version
 		}
 		return
 	}
@@ -82,11 +83,13 @@ func (e *election) proposeChange(now time.Time) {
 //     maxLearnerLag entries.
 //  4. A member that should no longer have a replica is removed, once its successors can vote and a
 //     majority is reachable without that member. If that member is the leader, it transfers
-//     leadership first. A member without a successor also waits for mayShrink. A future standby only
-//     loses its vote.
-func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
+//     leadership first. A member without a successor also waits until the leader has checked its own
+//     streams for damage (mayShrink). A future standby only loses its vote.
+func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, hasChange bool) {
 	layout, replacements := e.Layout, e.Peers.Replacements(now)
 	wanted := layout.WantedIDs(e.group)
+	// A replacement's id takes the place of its broker's former id. While the topology has no member list (Version
+	// is 0), the map wanted begins empty, and only replacements cause changes.
 	for name, replacement := range base.InKeyOrder(replacements) {
 		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasReplica(name, e.group)) {
 			wanted[name] = replacement
@@ -98,8 +101,10 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 		}
 		old := e.idOf(name, m)
 		switch {
-		case old == 0:
+		case old == 0: // step 2
 			return raftpb.ConfChangeAddLearnerNode, id, true
+		// Step 1. The broker is a member under another id. That id is removed only if the wanted one is known to be
+		// newer, because this broker's member list may lag behind the group.
 		case id == replacements[name] || layout.IsLater(id, old):
 			return raftpb.ConfChangeRemoveNode, old, true
 		}
@@ -116,19 +121,21 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 		last = 0 // Allow any lag during a switch of sites: a busy group always has many entries in transit.
 	}
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
-	for _, l := range e.mirrors {
-		if l.Learner && hasNearlyAll(l, last) && l.Match >= max(e.node.MembersChangedAt(), 1) && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
-			return raftpb.ConfChangeAddNode, l.ID, true
+	for _, mirror := range e.mirrors {
+		hasLastChange := mirror.Match >= max(e.node.MembersChangedAt(), 1) // An empty log never counts.
+		if mirror.Learner && hasNearlyAll(mirror, last) && hasLastChange && slices.Contains(slices.Collect(maps.Values(wanted)), mirror.ID) {
+			return raftpb.ConfChangeAddNode, mirror.ID, true // step 3
 		}
 	}
-	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
+	// Step 4 needs a member list, and successors that vote and have caught up.
+	if layout.Members().Version == 0 || !e.awaitedAreVoters(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return 0, 0, false
 	}
 	for _, id := range slices.Concat(m.Learners, m.Voters) {
 		switch name := layout.Name(id); {
 		case name == "" || wanted[name] == id: // The member is not in the layout yet, or is wanted.
 		case slices.Contains(learners, id) && slices.Contains(m.Learners, id): // It is a learner, as it should be.
-		case id == layout.ID():
+		case id == layout.ID(): // The next leader will remove this broker.
 			e.transferLeadership(now, wanted)
 		case !e.canSpare(id, m) || !e.mayShrink(now, id): // The group still needs the member.
 		case slices.Contains(learners, id): // Adding a voter as a learner takes its vote away.
@@ -155,12 +162,12 @@ func (e *election) awaits(name string) bool {
 func (e *election) isNew(name string) bool {
 	layout := e.Layout
 	p, rebalancing := layout.Placement(e.group)
-	return rebalancing && !slices.Contains(p.Before, layout.NumberOf(name))
+	return rebalancing && !slices.Contains(p.Before, layout.NumberOf(name)) // Before lists the group's previous brokers.
 }
 
-// awaitedVote reports whether every broker that the group waits for (see awaits) is a voter, under
+// awaitedAreVoters reports whether every broker that the group waits for (see awaits) is a voter, under
 // the raft id that the given map has for that broker.
-func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
+func (e *election) awaitedAreVoters(ids map[string]uint64, m replicate.Members) bool {
 	for name, id := range ids {
 		if e.awaits(name) && !slices.Contains(m.Voters, id) {
 			return false
@@ -174,20 +181,22 @@ func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true
 	}
-	there := 1 // This broker counts as reachable.
-	for _, l := range e.node.Mirrors(nil) {
-		if !l.Learner && l.Heard && l.ID != id && e.Peers.Trusted(e.Layout.Name(l.ID)) {
-			there++
+	reachable := 1 // This broker counts as reachable.
+	for _, mirror := range e.node.Mirrors(nil) {
+		if !mirror.Learner && mirror.Heard && mirror.ID != id && e.Peers.Trusted(e.Layout.Name(mirror.ID)) {
+			reachable++
 		}
 	}
-	return there > (len(m.Voters)-1)/2
+	return reachable > (len(m.Voters)-1)/2
 }
 
 // hasWantedMembers reports whether the group has exactly the wanted members and no change is pending.
 func (e *election) hasWantedMembers(m replicate.Members) bool {
 	layout := e.Layout
 	wanted := layout.WantedIDs(e.group)
-	if _, rebalancing := layout.Placement(e.group); rebalancing || layout.IsDraining(layout.Self()) || len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+	_, rebalancing := layout.Placement(e.group)
+	isChanging := len(m.VotersOutgoing) > 0 // raft is between two sets of voters.
+	if rebalancing || layout.IsDraining(layout.Self()) || isChanging || len(m.Voters) != len(wanted) {
 		return false
 	}
 	if len(m.Learners) != len(layout.LearnerIDs(e.group)) || len(e.temporaryLearners(m)) > 0 {
@@ -207,23 +216,24 @@ func (e *election) newReplicasCaughtUp(ids map[string]uint64) bool {
 	if _, rebalancing := e.Layout.Placement(e.group); !rebalancing {
 		return true
 	}
-	for _, l := range e.node.Mirrors(nil) {
-		name := e.Layout.Name(l.ID)
-		if ids[name] == l.ID && e.isNew(name) && (!l.Heard || l.NeedsSnapshot || l.Match < e.node.MembersChangedAt()) {
+	for _, mirror := range e.node.Mirrors(nil) {
+		name := e.Layout.Name(mirror.ID)
+		if ids[name] == mirror.ID && e.isNew(name) && (!mirror.Heard || mirror.NeedsSnapshot || mirror.Match < e.node.MembersChangedAt()) {
 			return false
 		}
 	}
 	return true
 }
 
-// reportRebalanced calls OnRebalanced once a group's members match its new placement.
+// reportRebalanced calls OnRebalanced once a group's members match its new placement. It repeats the call every
+// proposalTimeout, until the member list shows that the rebalancing has ended.
 func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	p, rebalancing := e.Layout.Placement(e.group)
 	if !rebalancing || now.Sub(e.reportedAt) < proposalTimeout || len(m.VotersOutgoing) > 0 {
 		return
 	}
 	wanted := e.Layout.WantedIDs(e.group)
-	if !e.awaitedVote(wanted, m) || !e.newReplicasCaughtUp(wanted) {
+	if !e.awaitedAreVoters(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return
 	}
 	for _, id := range slices.Concat(m.Voters, e.temporaryLearners(m)) {

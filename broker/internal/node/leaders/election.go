@@ -32,7 +32,7 @@ type election struct {
 	// The fields actions, mirrors and named are reusable buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
-	named   []elect.Mirror
+	named   []elect.Mirror // the voting mirrors, with names instead of raft ids
 	// leader and term are the values last reported to the gateway.
 	leader string
 	term   uint64
@@ -63,6 +63,7 @@ type election struct {
 	// (see shrink.go), or nil.
 	completion *completion
 
+	// checkpoints is kept for Elections.Replica.
 	checkpoints *raftgroup.Checkpointer
 	lastStatus  replicate.Status // see noteProgress
 }
@@ -83,12 +84,13 @@ func (e *election) setVoters(names []string) {
 // AfterRound runs the elector after a round of the group's loop. The argument says whether that round included a
 // tick. AfterRound implements raftgroup.Elections.
 func (e *election) AfterRound(ticked bool) {
-	if e.Lanes.Alone() {
+	if e.Lanes.Alone() { // A standalone broker needs no elector.
 		e.suspended = true
 		return
 	}
 	// A founding broker, which the others have not accepted yet, ignores their electors' messages. If its own
 	// elector began an election meanwhile, the election would be over before the preferred leader could take part.
+	// A group with one voter has no other broker to wait for.
 	if e.IsFounding() && len(e.voters) > 1 {
 		e.suspended = true
 		e.node.DisableElectionTimeout(true)
@@ -112,6 +114,7 @@ func (e *election) AfterRound(ticked bool) {
 	e.noteProgress()
 	e.reportState(now)
 	e.elector.Tick(now)
+	// raft has elections of its own, which start after a timeout. The elector says when they must be off.
 	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout())
 	e.actions = e.elector.Actions(e.actions[:0])
 	for i := range e.actions {
@@ -123,7 +126,7 @@ func (e *election) AfterRound(ticked bool) {
 	}
 	if ticked {
 		e.Transfers.Tick(e.replica, now)
-		e.askIfBehind()
+		e.askIfBehind() // A mirror that lags behind a quiescent leader asks for the rest.
 	}
 	if wake := e.elector.NextTick(); !wake.IsZero() {
 		e.loop.WakeBy(now.Add(max(wake.Sub(now), time.Millisecond)))
@@ -137,8 +140,9 @@ func (e *election) reportState(now time.Time) {
 	leader := e.Layout.Name(s.Leader)
 	local := elect.LocalState{
 		Role: elect.Role(s.Role), Term: s.Term, Leader: leader, Last: s.Last,
-		Fence: e.node.Fenced(), OldestWrite: e.Heartbeats.oldestWrite(),
-		Missed: e.Routes.Missed(),
+		Fence:       e.node.Fenced(),            // This replica refuses the leaders of lower terms.
+		OldestWrite: e.Heartbeats.oldestWrite(), // It reveals a hung disk.
+		Missed:      e.Routes.Missed(),          // how many brokers can't reach each broker
 	}
 	local.SmallestQuorum, local.QuorumAssumed = e.Broker.SmallestQuorum(e.group)
 	if s.Role == replicate.Leader {
@@ -193,7 +197,7 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 		if a.Term > 1 {
 			err = e.node.RaiseTerm(a.Term - 1)
 		}
-		if err == nil && (a.Term == 0 || e.node.Status().Term < a.Term) {
+		if err == nil && (a.Term == 0 || e.node.Status().Term < a.Term) { // Skip a term that raft has reached already.
 			err = e.node.Campaign()
 		}
 	case elect.TransferLeader:
@@ -225,7 +229,8 @@ func (e *election) TellCommits(to string) {
 	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
 }
 
-// NeverReached, Heard, Transfer and HasMember implement gateway.Peers.
+// NeverReached, Heard, Transfer and HasMember implement gateway.Peers, through which the group's gateway server
+// asks about the other brokers.
 func (e *election) NeverReached() []string      { return e.Peers.Unmet() }
 func (e *election) Heard(name string) time.Time { return e.Routes.Heard(name) }
 func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.loop.Now(), to) }

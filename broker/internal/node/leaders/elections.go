@@ -73,7 +73,8 @@ func (s *Elections) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error
 		group: g, loop: l, node: k.Node(), checkpoints: k, replica: s.Transfers.Add(l, k), gateway: s.Gateways.Get(g),
 	}
 	e.setVoters(e.voterNames(e.node.Members()))
-	// A regained replica that still replays old entries sees outdated voters, so it doesn't count as a voter yet.
+	// A broker that gets a dropped replica back first replays the entries that it once had (ReplaysPromised). raft
+	// shows outdated voters meanwhile, so the replica doesn't count as a voter yet.
 	e.votes.Store(slices.Contains(e.node.Members().Voters, s.Layout.ID()) && !e.node.ReplaysPromised())
 	if err := e.newElector(l.Now()); err != nil {
 		return err
@@ -109,7 +110,7 @@ func (s *Elections) KeepsReplica(g entry.GroupID) bool {
 // it has caught up. Any goroutine may call IsVoter.
 func (s *Elections) IsVoter(g entry.GroupID) bool {
 	e := s.byGroup.Get(g)
-	return g >= entry.Volatile || (e != nil && e.votes.Load())
+	return g >= entry.Volatile || (e != nil && e.votes.Load()) // A group of in-memory queues has nothing to catch up on.
 }
 
 // Votes reports whether the named broker is a voter in a group that this broker leads. Called on the

@@ -9,6 +9,8 @@ import (
 
 // ReceiveDatagram handles heartbeats and elector messages.
 func (s *Elections) ReceiveDatagram(from string, payload []byte) {
+	// Two kinds of brokers take no part in elections: a sender that has lost its data, and this broker while it is
+	// empty and waits for the others to accept it.
 	if s.Peers.IsWiped(from) || s.IsFounding() {
 		return
 	}
@@ -16,8 +18,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 	var err error
 	if elect.IsBeats(payload) {
 		err = elect.ParseBeats(payload, func(beat elect.Beat) {
-			// The watch takes the heartbeats of quiescent groups. Heard returns false if the elector must see this
-			// one.
+			// The watch records the heartbeats of quiescent groups, so that their loops can stay asleep. Heard
+			// returns false if the group's elector must see this heartbeat.
 			if !s.Heartbeats.watch.Heard(now, from, beat) {
 				s.onElection(beat.Group, func(e *election) { e.elector.Beat(now, from, beat) })
 			}
@@ -27,7 +29,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 		err = elect.ParseMessages(payload, func(m elect.Message) {
 			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			s.Routes.Receive(now, from, m) // Reports of broken routes travel as elector messages too.
-			// A broker without a vote in the group records the new leader here. On a voter, the election does that.
+			// If this broker has no vote in the group, observeLeader returns true, and the change of the leader
+			// (the promotion) is recorded here. On a voter, the group's election records it.
 			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
 				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now

@@ -58,7 +58,7 @@ type beatAudience struct {
 // choose returns the brokers that need a heartbeat, or reports that all do. The first heartbeats of a term
 // go to all, so that clients don't wait for the new leader.
 func (a *beatAudience) choose(layout *placement.Layout, datagram []byte) (mirrors []string, all bool) {
-	a.led, a.spare = a.spare[:0], a.led
+	a.led, a.spare = a.spare[:0], a.led                 // a.spare now holds the previous heartbeat.
 	_ = elect.ParseBeats(datagram, func(b elect.Beat) { // Can't fail: this broker has just made the datagram.
 		a.led = append(a.led, elect.Beat{Group: b.Group, Term: b.Term})
 	})
@@ -71,7 +71,7 @@ func (a *beatAudience) choose(layout *placement.Layout, datagram []byte) (mirror
 	}
 	a.mirrors = a.mirrors[:0]
 	for _, b := range a.led {
-		if _, rebalancing := layout.Placement(b.Group); rebalancing {
+		if _, rebalancing := layout.Placement(b.Group); rebalancing { // The group's mirrors are changing.
 			return nil, true
 		}
 		for _, name := range layout.BrokersOf(b.Group) {
@@ -90,8 +90,8 @@ func (h *Heartbeats) Send() {
 	if h.beater.Quiescent() {
 		return
 	}
-	datagram, any := h.beater.Make(time.Now(), h.oldestWrite(), nil)
-	if !any {
+	datagram, leadsAny := h.beater.Make(time.Now(), h.oldestWrite(), nil)
+	if !leadsAny {
 		return
 	}
 	mirrors, all := h.audience.choose(h.layout, datagram)

@@ -42,6 +42,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 	for _, e := range t.envelopes {
 		t.names = t.names[:0]
 		for _, id := range e.To {
+			// Skip unknown ids, and brokers that have lost their data but still use their old id.
 			if name := t.peers.BrokerOf(id); name != "" && t.peers.MayReceiveRaft(name) {
 				t.names = append(t.names, name)
 			}
@@ -71,7 +72,7 @@ func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arri
 		return gateway.ErrMalformed
 	}
 	e := s.byGroup.Get(entry.GroupID(id))
-	if e == nil || s.IsFounding() {
+	if e == nil || s.IsFounding() { // There is no replica, or this empty broker must not vote yet.
 		received.Consume()
 		return nil
 	}
@@ -98,7 +99,7 @@ func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arri
 		}
 		received.Consume()
 	})
-	if !ok {
+	if !ok { // The group's loop has ended.
 		received.Consume()
 	}
 	return nil

@@ -18,8 +18,8 @@ func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.OnTopologyMembers(e.node.Members())
 	}
-	// e.told is the version that the elector last got. A replica without a vote checks each time, because the end
-	// of its replay (see voterNames) changes no version.
+	// e.told is the version that the elector last got. A replica without a vote repeats the update each time: it
+	// may be replaying old entries (see voterNames), and the version doesn't change when that replay ends.
 	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
 		e.told = at
 		e.tellVoters(now, e.node.Members())
@@ -44,7 +44,7 @@ func (e *election) membershipVersion() membershipVersion {
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.Layout
 	e.votes.Store(slices.Contains(m.Voters, layout.ID()) && !e.node.ReplaysPromised())
-	if replicas := layout.CountedReplicas(e.group); replicas > 0 {
+	if replicas := layout.CountedReplicas(e.group); replicas > 0 { // It is 0 while the topology has no member list.
 		e.node.SetCopies(replicas)
 	}
 	e.node.SetDistant(layout.DistantIDs(m))
@@ -77,7 +77,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 		}
 	}
 	byName := make(map[string]uint64)
-	var others []string
+	var others []string // the voters that the group's placement doesn't list
 	preferred := slices.Clone(layout.BrokersOf(e.group))
 	base.SortStable(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
 		switch drains := layout.IsDraining(a); {
@@ -93,7 +93,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 		if name == "" || layout.WasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
 			name = fmt.Sprintf("%x", id)
 		}
-		if byName[name] != 0 {
+		if byName[name] != 0 { // If a broker has two ids, the first counts.
 			continue
 		}
 		byName[name] = id
@@ -105,7 +105,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	var names []string
 	for _, name := range slices.Concat(preferred, others) {
 		id := byName[name]
-		if id == 0 {
+		if id == 0 { // The placement lists the broker, but it has no vote.
 			continue
 		}
 		if name == layout.Self() && id != layout.ID() {

@@ -39,7 +39,7 @@ type State struct {
 	fail     context.CancelCauseFunc
 	failOnce sync.Once
 	tellOnce sync.Once
-	failed   chan error
+	failed   chan error // see Failed; tellOnce guards the only send
 }
 
 // New returns the state of a starting broker. The state's context keeps the values of ctx, but is not

@@ -26,7 +26,7 @@ type Endpoint struct {
 
 	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
-	nextSecret atomic.Value // a string; "" if the secret is unchanged
+	nextSecret atomic.Value // a string: see AcceptSecret; "" if there is no second secret
 	sightings  sightings    // what this broker, while empty, has learned of an existing cluster
 }
 
@@ -39,7 +39,7 @@ func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 	l := &Endpoint{data: data}
 	l.nextSecret.Store("")
 	c.NextSecret = func() string { return l.nextSecret.Load().(string) }
-	c.OnStranger = l.sightings.noteStranger
+	c.OnStranger = l.sightings.noteStranger // The backbone reports unknown brokers that have joined a cluster with these founders.
 	l.config.Store(&c)
 	return l
 }
@@ -92,15 +92,16 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 		return fmt.Errorf("the cluster's secret has %d characters, and needs %d", len(o.Secret), MinSecret)
 	}
 	known := m.Metadata.Members()
-	if known == nil {
+	if known == nil { // The topology has no member list yet.
 		return errors.New("the broker has just begun to write newer formats: try again in a moment")
 	}
 	if _, err := placement.WithBackbone(known, o.Backbone, o.Replicas, o.Groups); err != nil { // Only validate.
 		return err
 	}
-	link := m.Endpoint.Config()
-	link.Peers, link.Listen, link.Secret = map[string]string{link.Name: o.Backbone}, o.Backbone, o.Secret
-	err = m.Cluster.Open(ctx, link, clients, func() error {
+	settings := m.Endpoint.Config()
+	settings.Peers, settings.Listen, settings.Secret = map[string]string{settings.Name: o.Backbone}, o.Backbone, o.Secret
+	// Cluster.Open starts the backbone, and uses it only if the callback has persisted the change.
+	err = m.Cluster.Open(ctx, settings, clients, func() error {
 		if err := datadir.KeepOpened(m.Endpoint.data, o.Backbone, o.Secret); err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string)
 	if err != nil {
 		return err
 	}
-	m.Endpoint.config.Store(&link)
+	m.Endpoint.config.Store(&settings)
 	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 	m.Life.Run(m.watchFounders)
 	m.Life.Run(m.watchTakeover)
@@ -139,7 +140,7 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 // resolves names, because a machine's own name often resolves to loopback. Such a mix of addresses is
 // not an error, since the brokers may be connected through a tunnel.
 func (m *Member) warnOfLoopback() {
-	if m.Endpoint.Config().NATS != "" {
+	if m.Endpoint.Config().NATS != "" { // With external NATS servers, brokers don't dial each other.
 		return
 	}
 	var loopback, others []string

@@ -81,7 +81,7 @@ func (l *Endpoint) listen(ctx context.Context, f Founding, ask connectedAsker) (
 		if json.Unmarshal(reply, &answer) == nil && answer.Standing != nil {
 			l.sightings.add(answer.Standing.sighting(config))
 		}
-		return l.sightings.get().founders != nil
+		return l.sightings.get().founders != nil // No later sighting would replace this one, so stop asking.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var asking sync.WaitGroup
@@ -97,18 +97,20 @@ func (s *standing) sighting(config backbone.Config) sighting {
 	_, isListed := config.Peers[s.Name]
 	hasOtherList := !slices.Equal(s.Founders, slices.Sorted(maps.Keys(config.Peers)))
 	switch {
-	case s.IsStranger, config.NATS != "" && hasOtherList: // The answer comes from an unrelated cluster.
+	// The answer comes from an unrelated cluster: that cluster has no member with this broker's name, or it has
+	// other founders and only shares the external NATS servers.
+	case s.IsStranger, config.NATS != "" && hasOtherList:
 		return sighting{}
 	case s.IsEmpty: // The answering broker is empty too, and passes on its own sighting, if any.
 		return sighting{witness: s.Witness}
-	// A listed broker may have just founded the new cluster, so its answer proves no former one. Member.Found goes
-	// by whether that broker accepts this broker's data directory.
+	// A listed broker may have just founded the new cluster, so its answer proves no former one. Member.Found
+	// checks listed brokers in another way: they must accept this broker's data directory.
 	case isListed:
 		return sighting{}
 	case s.Expects: // The cluster takes this broker, with its present data directory, for a founder.
 		return sighting{witness: s.Name}
 	}
-	return sighting{witness: s.Name, founders: s.Founders}
+	return sighting{witness: s.Name, founders: s.Founders} // The cluster knows this name, but not this directory.
 }
 
 // awaitReturn sends join requests to the sighted cluster until that cluster answers with its member list. The list
@@ -147,8 +149,10 @@ func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 		return err
 	}
 	defer listener.Close()
-	defer l.listen(ctx, f, listener.AskConnected)()
-	for end := time.Now().Add(f.Delay); ; {
+	stopListening := l.listen(ctx, f, listener.AskConnected)
+	defer stopListening()
+	end := time.Now().Add(f.Delay)
+	for {
 		switch seen := l.sightings.get(); {
 		case seen.founders != nil:
 			members, err := l.awaitReturn(ctx, f, listener.AskConnected)

@@ -43,24 +43,28 @@ type Founding struct {
 // Found waits until this founding broker may vote. If a cluster exists that doesn't take this broker for a founder,
 // this broker joins that cluster. Found then returns cluster.ErrDataLost, which restarts the broker.
 func (m *Member) Found(ctx context.Context, f Founding) error {
-	defer m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)()
+	stopListening := m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)
+	defer stopListening()
 	began := time.Now()
 	due := time.NewTimer(min(surveyInterval, f.Patience))
 	defer due.Stop()
 	var met meeting
-	for isDue := false; ; {
+	isDue := false // whether the timer has begun this round, and not a change of the acceptances
+	for {
+		// A survey takes time, so the acceptances are read before and after it.
 		before := m.Cluster.Peers.Acceptance()
 		var found survey
-		if isDue || len(before.Missing) == 0 {
+		if isDue || len(before.Missing) == 0 { // Once all have agreed, the survey of the Service need not wait.
 			found = m.Endpoint.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
-		a, seen := m.Cluster.Peers.Acceptance(), m.Endpoint.sightings.get()
-		delay := met.remainingDelay(a.Agreed, f.Delay, time.Now())
+		after, seen := m.Cluster.Peers.Acceptance(), m.Endpoint.sightings.get()
+		delay := met.remainingDelay(after.Agreed, f.Delay, time.Now())
 		// A founding is unopposed if this round has surveyed all brokers that are away, none of them may have data,
 		// and no connected broker casts doubt, by withholding its acceptance or by being a replacement.
-		isSurveyed := isDue && slices.Equal(a.Away, before.Away)
-		isUnopposed := isSurveyed && !found.mayHaveData && !a.IsDoubted
+		isSurveyed := isDue && slices.Equal(after.Away, before.Away)
+		isUnopposed := isSurveyed && !found.mayHaveData && !after.IsDoubted
+		hasMajority := len(after.Agreed) >= len(after.Missing) // This broker is in neither list, and tips the count.
 		switch {
 		case ctx.Err() != nil: // The survey was cut short, so its silence means nothing.
 			return context.Cause(ctx)
@@ -68,20 +72,20 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			return m.joinInstead(ctx, f, found.clusters)
 		case seen.founders != nil: // A former cluster knows this broker with another data directory.
 			return m.returnInstead(ctx, f)
-		case a.IsExpected: // A broker with data has accepted this one as a founder.
+		case after.IsExpected: // A broker with data has accepted this one as a founder.
 			return m.endFounding()
 		case seen.witness != "": // A cluster was sighted, so this broker must not found another.
 			f.Waits(seen.whyWait())
-		case delay > 0 && len(a.Agreed) >= len(a.Missing): // A majority, counting this broker, has met, and still listens.
+		case delay > 0 && hasMajority: // The founders still listen for a former cluster.
 			due.Reset(min(delay, surveyInterval))
-		case len(before.Missing)+len(a.Missing)+len(found.unknown) == 0: // All have agreed, and the whole Service has answered.
+		case len(before.Missing)+len(after.Missing)+len(found.unknown) == 0: // All have agreed, and the whole Service has answered.
 			return m.endFounding()
-		case !f.NeedsAll && isUnopposed && len(a.Agreed) >= len(a.Missing) && time.Since(began) >= f.Patience:
+		case !f.NeedsAll && isUnopposed && hasMajority && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
-				"missing", a.Missing, "to prevent it", "--founders all")
+				"missing", after.Missing, "to prevent it", "--founders all")
 			return m.endFounding()
-		case isDue && len(a.Missing)+len(found.unknown) > 0:
-			f.Waits(found.whyWait(a.Missing))
+		case isDue && len(after.Missing)+len(found.unknown) > 0:
+			f.Waits(found.whyWait(after.Missing))
 		}
 		select {
 		case <-m.Cluster.Founding.AcceptanceChanged():
@@ -145,7 +149,7 @@ func (m *Member) returnInstead(ctx context.Context, f Founding) error {
 // cluster falls silent, because its data may still exist.
 func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*memberlist.Members, error) {
 	config := l.Config()
-	own, err := address.Towards(config.Peers[config.Name], at[0])
+	own, err := address.Towards(config.Peers[config.Name], at[0]) // the address at which the cluster reaches this broker
 	if err != nil {
 		return nil, fmt.Errorf("join: %w", err)
 	}
@@ -163,6 +167,7 @@ func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*mem
 		if base.Sleep(ctx, surveyInterval) != nil {
 			return nil, context.Cause(ctx)
 		}
+		// Refresh the cluster's addresses for the next attempt.
 		if found := l.survey(ctx, f, l.listedOthers()); len(found.clusters) > 0 {
 			at = found.clusters
 		}
@@ -174,7 +179,8 @@ func (l *Endpoint) listedOthers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(config.Peers)), func(name string) bool { return name == config.Name })
 }
 
-// FoundAlone waits until this broker may begin a cluster of one, which the other listed brokers then join. For
+// FoundAlone serves a listed broker that has the data of a standalone broker, or is empty and lists only itself.
+// It waits until this broker may begin a cluster of one, which the other listed brokers then join. For
 // that, all other listed brokers must be empty. This broker answers no survey meanwhile, so two standalone brokers
 // never both begin a cluster. Without f.NeedsAll, it is enough that a majority is empty, because that majority
 // would otherwise found a cluster of its own.
@@ -200,7 +206,7 @@ func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) err
 			return nil
 		case len(missing) > 0:
 			f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
-		case len(found.unknown) > 0 && !hasData:
+		case len(found.unknown) > 0 && !hasData: // A silent address of the Service may have a cluster to join.
 			f.Waits(found.whyWait(nil))
 		default:
 			return nil
@@ -218,12 +224,12 @@ func (m *Member) PrepareGrowth(ctx context.Context, replicas, groups int) error 
 		return nil
 	}
 	// Wait until the topology's leader has written the member list, with this broker's current name.
-	isListed := func(s *topology.State) bool { return s.Members() != nil && s.Members().Named(m.name) != nil }
-	if err := m.Metadata.Await(ctx, isListed); err != nil {
+	isMember := func(s *topology.State) bool { return s.Members() != nil && s.Members().Named(m.name) != nil }
+	if err := m.Metadata.Await(ctx, isMember); err != nil {
 		return err
 	}
 	if groups > 0 {
-		groups = max(groups, m.Layout.Groups())
+		groups = max(groups, m.Layout.Groups()) // The number of groups can't be lowered.
 	}
 	err := m.Metadata.ChangeMembers(ctx, func(members *memberlist.Members) (*memberlist.Members, error) {
 		return placement.WithBackbone(members, m.Cluster.Roster.Address(m.name), replicas, groups)

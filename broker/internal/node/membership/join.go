@@ -116,6 +116,8 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 	}
 	members, err := parseJoinAnswer(reply)
 	var answer joinAnswer
+	// A refusal without a Level comes from a release that knows no standbys. Its text would only blame the missing
+	// Identity, so name the real reason.
 	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level == 0 {
 		err = fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
 	}
@@ -141,7 +143,8 @@ func (l *Endpoint) enter(given map[string]string, members *memberlist.Members, i
 	if err := datadir.JoinAs(l.data, config.Name, members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	config.Peers, err = datadir.Peers(l.data, config.Name, given, true, config.Logger)
+	const joins = true
+	config.Peers, err = datadir.Peers(l.data, config.Name, given, joins, config.Logger)
 	l.config.Store(&config)
 	return err
 }
@@ -153,7 +156,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	var answer joinAnswer
 	err := json.Unmarshal(request, &r)
 	switch {
-	case err != nil:
+	case err != nil: // The request is malformed, and is refused below.
 	case len(r.Founders) > 0:
 		answer.Standing = m.answerSurvey(r)
 	case r.FoundedBy != nil && !slices.Equal(r.FoundedBy, m.Layout.Members().Founders):
@@ -181,9 +184,14 @@ var errNotForThisBroker = errors.New("the request is for another broker, or arri
 
 // admit adds the sender of a join request to the member list, and returns the list.
 func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
-	// Only a ready member of a cluster answers. External NATS servers may also deliver requests for other clusters,
-	// so there the request must name the address of one of this cluster's brokers.
-	if !m.Life.Ready() || m.Cluster.Alone() || (m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Roster.Address(name)) })) {
+	// Only a ready member of a cluster answers.
+	if !m.Life.Ready() || m.Cluster.Alone() {
+		return nil, errNotForThisBroker
+	}
+	// External NATS servers may also deliver requests for other clusters, so there the request must name the
+	// address of one of this cluster's brokers.
+	isAddressed := func(name string) bool { return slices.Contains(r.At, m.Cluster.Roster.Address(name)) }
+	if m.Endpoint.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), isAddressed) {
 		return nil, errNotForThisBroker
 	}
 	if level := m.Metadata.FormatLevel(); r.Level < level {
@@ -202,7 +210,8 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members,
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	isRunning := func() bool { return r.Name == m.name || m.Cluster.Peers.Trusted(r.Name) }
-	// A removed broker with the same name will stop soon, so wait until it has stopped.
+	// If a running broker has the name but is no member, it was removed and will stop soon, so wait for that. If it
+	// is a member, the wait ends at once.
 	_ = base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.BothSites(), r.Name) })
 	if isRunning() {
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
@@ -214,7 +223,8 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members,
 	})
 	switch {
 	case errors.Is(err, placement.ErrNameTaken):
-		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
+		// The sender has a member's name, but not its data. It gets the unchanged list, and starts as that member's
+		// replacement. It takes part once an operator confirms the loss.
 		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
 		return nil, err

@@ -48,7 +48,7 @@ type Member struct {
 	name           string
 	membersChanged chan struct{} // holds a token after the member list has changed
 	aligning       chan struct{} // holds a token while replicas are being opened or closed
-	warnOfRefusal  sync.Once
+	warnOfRefusal  sync.Once     // logs that another broker refuses this broker's login
 }
 
 // New returns a member that is not connected yet.
@@ -58,6 +58,7 @@ func New(c Config) *Member {
 
 // SetMembers is called when the member list in the local topology changes.
 func (m *Member) SetMembers(members *memberlist.Members) {
+	// A founder must restart if its flags made it open other groups than the cluster was founded with.
 	if err := m.Cluster.Founding.CheckFirstMembers(members); err != nil {
 		m.Life.Fail(err)
 		return
@@ -103,12 +104,12 @@ func (m *Member) Follow() {
 			return
 		}
 		retry = nil
-		kept := m.persistMembers()
-		if kept != nil && !errors.Is(kept, errParting) {
-			m.Logger.Error("can't save the cluster's members", "err", kept)
+		saveErr := m.persistMembers()
+		if saveErr != nil && !errors.Is(saveErr, errParting) {
+			m.Logger.Error("can't save the cluster's members", "err", saveErr)
 		}
 		ctx, cancel := context.WithTimeout(m.Life.Context(), changeTimeout)
-		err := errors.Join(kept, m.AlignReplicas(ctx))
+		err := errors.Join(saveErr, m.AlignReplicas(ctx))
 		cancel()
 		if err != nil {
 			m.Logger.Debug("a change of the members is not fully applied yet; retrying", "err", err)

@@ -28,15 +28,16 @@ const removalInterval = 3 * time.Second
 // can become the leader, and it may need this broker's vote.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	var lackedLeader bool
-	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
+	for isFirst := true; isFirst || base.Sleep(m.Life.Context(), removalInterval) == nil; isFirst = false {
 		leader, _ := m.Gateways.Get(entry.Topology).Known()
 		isStuck := lackedLeader && leader == ""
 		lackedLeader = leader == ""
-		if !starts && !isStuck && m.Life.Partitioned() == nil {
+		if !isFirst && !isStuck && m.Life.Partitioned() == nil {
 			continue
 		}
 		// With Member set, the request doesn't ask to join. It asks whether that raft id was removed.
 		question := joinRequest{Name: m.name, Member: m.Layout.ID()}
+		// While the topology's log is empty, the cluster may still be founding, and a missing leader is normal.
 		if isStuck && !m.Cluster.Founding.AwaitsFirstEntry() {
 			// Next is the number for the next joining broker. A receiver with a higher number knows of a join that
 			// this broker has missed, and answers with its member list.
@@ -86,14 +87,14 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	if members == nil || members.OwnerOf(id) == nil {
 		return answer, errNotForThisBroker
 	}
-	if members.OwnerOf(id).Lost {
+	if members.OwnerOf(id).Lost { // The cluster was recovered, or its standby was promoted, without that broker.
 		return joinAnswer{Lost: true, Members: members}, nil
 	}
 	if members.OwnerOf(id).State != memberlist.Removed {
 		return answer, errNotForThisBroker
 	}
 	votes, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, id)
-	if err == nil && !votes {
+	if err == nil && !votes { // While the broker still votes, the answer stays empty, so the broker keeps running.
 		answer = joinAnswer{Removed: true, Members: members}
 	}
 	return answer, err

@@ -92,6 +92,7 @@ func (l *Endpoint) survey(ctx context.Context, f Founding, names []string) (s su
 	}
 	asked := make(map[string]string) // names by address; "" for any name
 	pods := lookUp(ctx, f.Service)
+	// Each other pod counts as unknown until it answers. Only a founder that waits for all brokers waits for them.
 	if len(pods) > 0 && f.NeedsAll {
 		s.unknown = otherPods(pods, lookUp(ctx, config.Peers[config.Name]))
 	}
@@ -127,14 +128,17 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 	switch {
 	case isListed && errors.Is(err, backbone.ErrRefused): // The broker runs, with another secret for example.
 		s.mayHaveData = true
-		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error()) // Each survey picks the same text, so it is logged once.
-	case err != nil && !errors.Is(err, backbone.ErrNoAnswer): // The broker is silent.
+		// Keep the text that sorts first. Each survey then picks the same one, whatever the order of the replies,
+		// so it is logged once.
+		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error())
+	// The broker was not reached. ErrNoAnswer goes to the next case, because it means that the login succeeded.
+	case err != nil && !errors.Is(err, backbone.ErrNoAnswer):
 	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil: // The broker runs, but gave no usable answer.
 		s.mayHaveData = s.mayHaveData || isListed
 	case isListed && answer.Standing.Name != name: // The address is stale.
 	case answer.Standing.IsEmpty:
 		s.empty = append(s.empty, answer.Standing.Name)
-	case answer.Standing.Expects:
+	case answer.Standing.Expects: // The cluster counts this broker as a founder, so there is nothing to join.
 		s.mayHaveData = s.mayHaveData || isListed
 	default:
 		s.clusters = append(s.clusters, at)

@@ -49,6 +49,8 @@ func (t *Table) AcceptedBy(name string, applied uint64) {
 	if p := t.mu.byName[name]; p != nil {
 		// If this broker remembers the peer with another data directory, the peer has lost its data too. It may
 		// have accepted this broker while both were empty, so it doesn't count as a broker with data.
+		// A peer is also in the state peerWiped if it is a replacement of which this broker has no record. Its data
+		// count.
 		wasReplaced := p.state == peerWiped && t.mu.incarnations[name] != 0
 		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}

@@ -68,7 +68,8 @@ func (s *Statuses) ClientAddresses(client net.Addr) []any {
 	var told []any
 	room := maxAddressBytes
 	for _, u := range urls {
-		if room -= len(u) + 5; room < 0 { // 5 bytes for type and length
+		room -= len(u) + 5 // 5 bytes for type and length
+		if room < 0 {
 			break
 		}
 		if IsLoopback(client) || !isLoopbackURL(u) {

@@ -26,8 +26,8 @@ type AppliedIndexes struct {
 
 	mu      sync.Mutex
 	changed sync.Cond
-	byName  map[string]uint64
-	phases  map[string]Phase // the phase that each peer has announced since it last connected
+	byName  map[string]uint64 // each broker's applied index
+	phases  map[string]Phase  // the phase that each peer has announced since it last connected
 	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
 	// before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
@@ -124,6 +124,8 @@ func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	// The wait has timed out. The brokers that have reached the index stay punctual, and the others are skipped from
+	// now on, also by the waits that are under way.
 	for _, name := range punctual() {
 		base.Put(&a.overdue, name, index)
 	}

@@ -35,7 +35,7 @@ func (t *Table) FormatLevel() uint64 {
 	level := uint64(topology.FormatLevel)
 	for _, name := range t.layout.BothSites() {
 		if name != t.layout.Self() {
-			level = min(level, t.mu.byName[name].level)
+			level = min(level, t.mu.byName[name].level) // An unreachable broker's level is 0.
 		}
 	}
 	return level

@@ -68,11 +68,14 @@ const lostAfter = 30 * time.Second
 // Lost reports whether the given broker is unknown or has been unreachable for lostAfter.
 func (t *Table) Lost(number uint64) bool {
 	b := t.layout.Members().Member(number)
-	if b == nil || t.Reaches(number) {
-		return b == nil
+	if b == nil {
+		return true
+	}
+	if t.Reaches(number) {
+		return false
 	}
 	since := t.get(b.Name).since
-	if since.IsZero() {
+	if since.IsZero() { // The broker has never connected, so count from this broker's start.
 		since = t.began
 	}
 	return time.Since(since) > lostAfter

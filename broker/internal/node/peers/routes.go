@@ -52,12 +52,13 @@ type Routes struct {
 	peers  *Table
 	lanes  *lanes.Lanes
 
-	// ticked is the time of the last Tick. awake is the time when this process began to run without a
-	// pause.
+	// ticked is the time of the last Tick. awake is the time from which the silence of other brokers counts: the
+	// end of this process's last pause, or a later time if this broker must first connect.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
-	// silentAt holds the last Tick at which each broker had been silent for doubtAfter, or was quiet. A broker is
-	// quiet if the backbone saves most signs of life between it and this broker, and only presumes it to be alive.
+	// silentAt holds, for each broker, the last Tick without recent proof that it runs. Either it had been silent
+	// for doubtAfter, or it was "quiet": the backbone omits most signs of life between the two brokers, and only
+	// presumes it to be alive.
 	silentAt map[string]time.Time
 
 	mu struct {
@@ -99,7 +100,7 @@ func (r *Routes) Tick(now time.Time) {
 	r.mu.Lock()
 	for _, name := range r.layout.Names() {
 		if name != r.layout.Self() && r.misses(now, name) {
-			r.mu.routes[brokenRoute{r.layout.Self(), name}] = heardOf{now, true}
+			r.mu.routes[brokenRoute{r.layout.Self(), name}] = heardOf{at: now, directly: true}
 		} else {
 			delete(r.mu.routes, brokenRoute{r.layout.Self(), name})
 		}
@@ -163,8 +164,11 @@ func (r *Routes) isEstablished(now time.Time, name string) bool {
 
 // missedFor returns the datagram of reports for one recipient. It contains:
 //   - the brokers that this broker misses
-//   - the reports of every broker that misses the recipient
-//   - the brokers that the recipient misses although they are alive
+//   - the reports of every broker that misses the recipient, and so can't send them itself
+//   - for each established broker that the recipient misses, a report in that broker's name that it misses the
+//     recipient. This tells the recipient that the broker is alive.
+//
+// Only direct reports are relayed, so no report travels in a circle.
 //
 // REQUIRES: mu held.
 func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
@@ -173,9 +177,9 @@ func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
 	}
 	routes := r.mu.routes
 	for route, heard := range routes {
-		_, missesIt := routes[brokenRoute{route.by, to}]
+		_, missesRecipient := routes[brokenRoute{route.by, to}]
 		switch {
-		case route.by == r.layout.Self(), heard.directly && missesIt:
+		case route.by == r.layout.Self(), heard.directly && missesRecipient:
 			tell(route)
 		case route.by == to && heard.directly && route.name != r.layout.Self() && r.isEstablished(now, route.name):
 			tell(brokenRoute{route.name, to})
@@ -186,11 +190,13 @@ func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
 
 // Receive handles another broker's report of a broken route.
 func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
+	// A report says that m.Name misses the owner of the in-memory group m.Group. Ignore all other messages, reports
+	// of unknown brokers, and reports in the name of this broker.
 	names := r.layout.Names()
 	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == r.layout.Self() {
 		return
 	}
-	missed := r.layout.BrokersOf(m.Group)
+	missed := r.layout.BrokersOf(m.Group) // An in-memory group has one broker.
 	if len(missed) == 0 || !slices.Contains(names, missed[0]) {
 		return
 	}
@@ -198,7 +204,7 @@ func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
 	defer r.mu.Unlock()
 	route := brokenRoute{m.Name, missed[0]}
 	if m.Name == from || !r.mu.routes[route].directly { // A relayed report never replaces a direct one.
-		r.mu.routes[route] = heardOf{now, m.Name == from}
+		r.mu.routes[route] = heardOf{at: now, directly: m.Name == from}
 	}
 }
 
@@ -249,8 +255,8 @@ func (r *Routes) Missed() map[string]int {
 func (r *Routes) Lives(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, tells := r.mu.routes[brokenRoute{name, r.layout.Self()}]
-	return tells || r.peers.Trusted(name)
+	_, isRelayed := r.mu.routes[brokenRoute{name, r.layout.Self()}]
+	return isRelayed || r.peers.Trusted(name)
 }
 
 // Heard returns when a trusted broker was last heard from, and zero for other brokers.

@@ -58,7 +58,7 @@ type peer struct {
 type Table struct {
 	layout  *placement.Layout
 	logger  *slog.Logger
-	began   time.Time
+	began   time.Time   // when the table was opened
 	changed base.Signal // see NextChange
 
 	// The saving mutex is held while the incarnations are written to their file. The saved map holds
@@ -98,7 +98,7 @@ func (t *Table) Add(name string) {
 // the known one. If no incarnation is known and the broker is not a replacement, this method persists the
 // incarnation and then trusts the broker. The second result is the incarnation that was expected, or 0.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
-	joined := t.layout.JoinedIncarnation(name)
+	joined := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
 	t.mu.Lock()
 	if joined != 0 { // The stored incarnation may belong to a removed broker of the same name.
 		t.mu.incarnations[name] = joined
@@ -110,7 +110,7 @@ func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64)
 	}
 	t.mu.Unlock()
 	if first {
-		t.Save()
+		t.Save() // It fsyncs, so the lock is released.
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -59,7 +59,7 @@ func (s *Statuses) UseElsewhere(of topology.LimitOf) (sum topology.Use) {
 
 // AnnounceSoon sends this broker's status to the others within announceDelay.
 func (s *Statuses) AnnounceSoon() {
-	if s.lanes.Alone() || !s.soon.CompareAndSwap(false, true) {
+	if s.lanes.Alone() || !s.soon.CompareAndSwap(false, true) { // s.soon is true while an announcement is scheduled.
 		return
 	}
 	s.Spawn(func() {

@@ -67,8 +67,9 @@ func (t *Table) Replacements(now time.Time) map[string]uint64 {
 	defer t.mu.Unlock()
 	var ids map[string]uint64 // Allocated lazily: this runs at every tick and usually finds none.
 	for name, peer := range t.mu.byName {
-		ordered := peer.replacement == peer.incarnation && now.Before(peer.replacementUntil)
-		if placement.IsReplacement(peer.incarnation) && (peer.state == peerTrusted || ordered) {
+		// A replacement's incarnation is also its raft id.
+		isApproved := peer.replacement == peer.incarnation && now.Before(peer.replacementUntil)
+		if placement.IsReplacement(peer.incarnation) && (peer.state == peerTrusted || isApproved) {
 			if ids == nil {
 				ids = make(map[string]uint64)
 			}

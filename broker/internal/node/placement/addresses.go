@@ -24,6 +24,7 @@ func WithAddress(m *memberlist.Members, id uint64, address string) (*memberlist.
 	case b.Backbone == address && slices.Contains(b.Announced, address):
 		return nil, nil
 	}
+	// Move the address to the end of the history, or add it there.
 	all := append(slices.DeleteFunc(slices.Clone(b.Announced), func(a string) bool { return a == address }), address)
 	b.Backbone, b.Announced = address, all[max(len(all)-maxAnnounced, 0):]
 	return next, nil
@@ -45,7 +46,7 @@ func WithBackbone(m *memberlist.Members, address string, replicas, groups int) (
 	switch {
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
-	case replicas < 0 || replicas > slots:
+	case replicas < 0 || replicas > slots: // slots is the maximum number of brokers.
 		return nil, fmt.Errorf("%d replicas: must be from 1 to %d", replicas, slots)
 	}
 	if err := checkGroups(have, groups); err != nil {

@@ -39,7 +39,7 @@ func (m *Layout) Align(known *memberlist.Members, raft replicate.Members, told A
 			amqp = told.AMQP[name]
 			next.Founders = []string{name}
 		}
-		if amqp == nil {
+		if amqp == nil { // The broker has announced nothing yet, so keep its stored URLs.
 			amqp = b.AMQP
 		}
 		ids := m.raftIDs(known, b, raft)
@@ -61,6 +61,7 @@ func (m *Layout) Align(known *memberlist.Members, raft replicate.Members, told A
 func (m *Layout) raftIDs(known *memberlist.Members, b *memberlist.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {
+		// A replacement's id encodes its broker, so Name knows the id before the list has it.
 		if known.OwnerOf(id) == nil && m.Name(id) == b.Name {
 			ids = append(slices.Clone(ids), id)
 		}
@@ -70,6 +71,7 @@ func (m *Layout) raftIDs(known *memberlist.Members, b *memberlist.Member, raft r
 
 // initialMembers returns the first version of the topology's members.
 func (m *Layout) initialMembers(raft replicate.Members, told Announced) *memberlist.Members {
+	// Until now each broker has followed its own --groups. The list takes the highest number, so no group is lost.
 	first := withGroups(m.Members(), told.Groups).NextVersion()
 	first.Cluster = base.RandomID()
 	for i := range first.Brokers {

@@ -42,8 +42,8 @@ func (m *Layout) IsUneven(emptiest, fullest int) bool {
 // it holds.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
-	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {
-		candidates = works
+	if withLeader := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(withLeader) > 0 {
+		candidates = withLeader
 	}
 	var local, emptiest entry.GroupID // 0 for none
 	for _, id := range candidates {

@@ -18,7 +18,7 @@ func placeGroups[T any](brokers []T, replicas, groups int) [][]T {
 	for g := range placed {
 		order := make([]int, len(brokers)) // brokers in order of preference as leader
 		for i := range order {
-			order[i] = (g + 1 + i) % len(brokers)
+			order[i] = (g + 1 + i) % len(brokers) // g+1 is the group's id.
 		}
 		// chosen[0] leads. The others are in the order in which they lead next, so reversing them before the stable
 		// sort breaks ties as described above.
@@ -26,7 +26,7 @@ func placeGroups[T any](brokers []T, replicas, groups int) [][]T {
 		slices.Reverse(chosen[1:])
 		base.SortStable(chosen[1:], func(a, b int) int { return cmp.Compare(has[a], has[b]) })
 		chosen = chosen[:replicas]
-		for _, i := range order {
+		for _, i := range order { // List the chosen brokers in order of preference.
 			if slices.Contains(chosen, i) {
 				has[i]++
 				placed[g] = append(placed[g], brokers[i])

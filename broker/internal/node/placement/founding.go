@@ -65,6 +65,7 @@ func withGroups(m *memberlist.Members, groups int) *memberlist.Members {
 	}
 	more := *m
 	more.Groups = slices.Clone(m.Groups)
+	// Place all groups from the beginning, and take only the new ones.
 	for _, chosen := range placeGroups(brokers, min(int(m.Replicas), len(brokers)), groups)[have:] {
 		var p memberlist.Placement
 		for _, b := range chosen {

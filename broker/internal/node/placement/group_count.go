@@ -30,11 +30,11 @@ func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Choos
 	switch {
 	case next.GroupsBy != "":
 		return next.GroupsBy
-	case m.hasGroupsFlag:
+	case m.hasGroupsFlag: // This broker was started with --groups.
 		return memberlist.ByOperator
-	case known == nil && groups == defaultGroups(active):
+	case known == nil && groups == defaultGroups(active): // A new cluster has the default number.
 		return memberlist.ByCluster
-	case known != nil && groups == leastGroups && active > len(sharesOf(known)):
+	case known != nil && groups == leastGroups && active > len(sharesOf(known)): // One more broker becomes active.
 		return memberlist.ByCluster
 	}
 	return ""
@@ -46,8 +46,12 @@ func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Choos
 // Only active, reachable brokers count. So a broker that joins in place of a dead or drained broker causes no new
 // group.
 func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
-	// The last condition means that there is a queue group for each broker already: Groups[0] lists all brokers.
-	if m.GroupsBy != memberlist.ByCluster || m.IsSwitching() || len(m.Groups[0].Brokers) < len(m.Groups) {
+	// During a switch of sites, the brokers of both sites would count, so no group is added then.
+	if m.GroupsBy != memberlist.ByCluster || m.IsSwitching() {
+		return nil
+	}
+	brokers, queueGroups := len(m.Groups[0].Brokers), len(m.Groups)-1 // The topology is on all brokers.
+	if queueGroups >= brokers {
 		return nil
 	}
 	working := 0

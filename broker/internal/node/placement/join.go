@@ -42,11 +42,12 @@ func Join(m *memberlist.Members, name, address string, identity uint64) (*member
 		}
 	}
 	next := m.NextVersion()
-	number := next.Next
+	number := next.Next // the lowest number that may still be given out
 	// Broker numbers are never reused, but each maps to one of the backbone's 64 slots, which two current brokers
 	// can't share. Skip the numbers whose slot is taken, or is reserved for a founder (see BackboneSlot).
 	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) {
-		if number++; number == next.Next+slots {
+		number++
+		if number == next.Next+slots { // All slots were tried.
 			return nil, fmt.Errorf("the cluster has %d brokers, and can't have more", len(taken))
 		}
 	}

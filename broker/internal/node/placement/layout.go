@@ -56,7 +56,7 @@ type Layout struct {
 	replaced bool
 	// hasGroupsFlag is true if this broker was started with a number of groups.
 	hasGroupsFlag bool
-	at            atomic.Pointer[view]
+	at            atomic.Pointer[view] // the current view
 }
 
 // view is an immutable snapshot of the layout.
@@ -83,7 +83,8 @@ const (
 	replacementBits = 0b10 << 62
 	replacementSlot = 56
 	identityMask    = 1<<replacementSlot - 1
-	// slots is the maximum number of brokers in a cluster at one time.
+	// slots is the maximum number of brokers in a cluster at one time. Each current broker has its own slot, a
+	// number below slots that follows from its broker number.
 	slots = 64
 	// joinedNumber is the bit offset of the broker's number within the ids that UniqueID returns. It
 	// applies only to a broker that joined an existing cluster.
@@ -104,7 +105,7 @@ func NewLayout(c LayoutConfig, members *memberlist.Members, identity uint64) *La
 	m.at.Store(newView(m.renamed(members)))
 	m.number = m.at.Load().number[c.Self]
 	if own := members.Member(m.number); own != nil {
-		m.id = own.RaftIDs[0]
+		m.id = own.RaftIDs[0] // The broker's first id. A replacement overrides it with UseReplacementID.
 	}
 	return m
 }
@@ -139,6 +140,7 @@ func newView(members *memberlist.Members) *view {
 		if b.State != memberlist.Removed {
 			v.number[b.Name] = b.Number
 		}
+		// A broker serves if it is neither removed nor a standby.
 		if b.Serves() {
 			v.names = append(v.names, b.Name)
 		}
@@ -148,7 +150,7 @@ func newView(members *memberlist.Members) *view {
 	}
 	for _, group := range members.Groups {
 		var names []string
-		for _, number := range group.Replicas() {
+		for _, number := range group.Replicas() { // the assigned brokers, and during a move also the previous ones
 			names = append(names, v.byNumber[number]...)
 		}
 		v.placed = append(v.placed, names)
@@ -213,13 +215,13 @@ func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 // PresentReplicas returns the number of replicas that ack quorums are based on: Replicas, capped at the
 // number of brokers. Joining brokers don't count.
 func (m *Layout) PresentReplicas() int {
-	members, there := m.Members(), 0
+	members, present := m.Members(), 0
 	for i := range members.Brokers {
 		if b := &members.Brokers[i]; b.Serves() && b.State != memberlist.Joining {
-			there++
+			present++
 		}
 	}
-	return max(min(int(members.Replicas), there), 1)
+	return max(min(int(members.Replicas), present), 1)
 }
 
 // Groups is the number of queue groups.
@@ -246,7 +248,7 @@ func (m *Layout) Name(id uint64) string {
 	}
 	// The member list doesn't have this replacement id yet. The slot within the id identifies the broker.
 	for name, number := range v.number {
-		if slot(number) == id&^replacementBits>>replacementSlot {
+		if slot(number) == (id&^replacementBits)>>replacementSlot {
 			return name
 		}
 	}
@@ -260,7 +262,7 @@ func (m *Layout) InitialVoters(g entry.GroupID) []uint64 { return m.Members().Gr
 // empty before format level 1.
 func (m *Layout) WantedIDs(g entry.GroupID) map[string]uint64 {
 	members, wanted := m.Members(), make(map[string]uint64)
-	if members.Version > 0 && int(g) < len(members.Groups) {
+	if members.Version > 0 && int(g) < len(members.Groups) { // Version is 0 before format level 1.
 		for _, number := range members.Groups[g].Brokers {
 			b := members.Member(number)
 			wanted[b.Name] = b.RaftID()

@@ -34,10 +34,11 @@ func Pin(m *memberlist.Members, g entry.GroupID, names []string, up func(number 
 	if err != nil {
 		return nil, err
 	}
-	switch same := slices.Equal(slices.Sorted(slices.Values(to)), slices.Sorted(slices.Values(p.Brokers))); {
+	sameBrokers := slices.Equal(slices.Sorted(slices.Values(to)), slices.Sorted(slices.Values(p.Brokers)))
+	switch {
 	case p.Fixed && slices.Equal(to, p.Brokers):
 		return nil, nil
-	case !same && len(p.Before) == 0:
+	case !sameBrokers && len(p.Before) == 0:
 		p.Before = p.Brokers // This starts a rebalancing. A new order of the same brokers needs none.
 	}
 	p.Brokers, p.Fixed = to, true
@@ -46,6 +47,7 @@ func Pin(m *memberlist.Members, g entry.GroupID, names []string, up func(number 
 
 // placeable returns the named brokers' numbers, or an error if they can't hold a queue group.
 func placeable(m *memberlist.Members, names []string, up func(uint64) bool) (numbers []uint64, err error) {
+	// A group can't have more replicas than there are active brokers. sharesOf has one element for each of those.
 	if replicas := min(int(m.Replicas), len(sharesOf(m))); len(names) != replicas {
 		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), replicas)
 	}

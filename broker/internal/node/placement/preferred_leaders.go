@@ -23,6 +23,7 @@ func withLeadersSpread(m *memberlist.Members, active []*share) *memberlist.Membe
 			return len(m.Groups) // higher than any real count, so that an inactive broker is not chosen
 		}
 		least := slices.MinFunc(brokers, func(a, b uint64) int { return cmp.Compare(leads(a), leads(b)) })
+		// With a difference of one, the two brokers would only swap their counts.
 		if m.Groups[g].Fixed || leads(brokers[0]) <= leads(least)+1 {
 			continue
 		}
@@ -68,7 +69,7 @@ func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Mem
 // returns that broker's number, or 0, and the group that each broker on the way would take over.
 func leaderChain(m *memberlist.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
 	takes = make(map[uint64]int)
-	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] {
+	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] { // reached is the search's queue.
 		giver := reached[0]
 		if giver.leads+1 < from.leads {
 			return giver.number, takes
@@ -79,7 +80,7 @@ func leaderChain(m *memberlist.Members, active []*share, from *share) (end uint6
 				continue
 			}
 			for _, s := range active {
-				if s != from && slices.Contains(p.Brokers, s.number) && takes[s.number] == 0 {
+				if s != from && slices.Contains(p.Brokers, s.number) && takes[s.number] == 0 { // 0 means not visited yet.
 					takes[s.number] = g
 					reached = append(reached, s)
 				}

@@ -17,7 +17,7 @@ import (
 // reachable. An unreachable broker gets a replica only if there are too few reachable ones, and a draining broker
 // only if there are still too few.
 func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
-	if groups < len(m.Groups) {
+	if groups < len(m.Groups) { // m.Groups also has the topology.
 		return nil
 	}
 	next := m.NextVersion()
@@ -31,7 +31,7 @@ func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) 
 // newGroup returns the placement of one more queue group, by the rules of WithGroups.
 func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.Placement) {
 	all := sharesOf(m)
-	away := func(s *share) int {
+	away := func(s *share) int { // a sort key that puts reachable brokers first
 		if up(s.number) {
 			return 0
 		}
@@ -128,6 +128,7 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 		rebalancing = true
 		if shouldReverse(m, p, lost) {
 			next := m.NextVersion()
+			// Before stays set: the group counts as moving until its leader reports that the members match again.
 			next.Groups[g].Brokers = p.Before
 			return next
 		}
@@ -138,7 +139,7 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 	if next := removeDrained(m, up); next != nil {
 		return next
 	}
-	if m.IsSwitching() {
+	if m.IsSwitching() { // A planned switch of sites places the groups by its own rules.
 		return nextOfSwitch(m, up)
 	}
 	active := sharesOf(m)
@@ -172,7 +173,7 @@ func withReplicasSpread(m *memberlist.Members, active []*share, up func(uint64) 
 	base.SortStable(destinations, byReplicas)
 	for _, from := range sources {
 		for _, to := range destinations {
-			if from.replicas <= to.replicas+1 {
+			if from.replicas <= to.replicas+1 { // A move would not help, and the further destinations have no fewer.
 				break
 			}
 			if g := groupToRebalance(m, from, to); g > 0 {
@@ -190,30 +191,34 @@ func withReplicasSpread(m *memberlist.Members, active []*share, up func(uint64) 
 // destination broker is lost or draining, or if an operator has lowered the number of replicas. An
 // operator can thus cancel a step that is stuck.
 func shouldReverse(m *memberlist.Members, p memberlist.Placement, lost func(number uint64) bool) bool {
-	return len(p.Brokers) > max(len(p.Before), int(m.Replicas)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
+	addsTooMany := len(p.Brokers) > max(len(p.Before), int(m.Replicas))
+	return addsTooMany || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
 		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == memberlist.Draining)
 	})
 }
 
 // PredictBalanced returns the member list as it will be after rebalancing. It treats joining brokers
 // as active. It also returns the number of steps that remain, including any step in progress.
-func PredictBalanced(m *memberlist.Members, up func(number uint64) bool) (then *memberlist.Members, steps int) {
+func PredictBalanced(m *memberlist.Members, up func(number uint64) bool) (balanced *memberlist.Members, steps int) {
 	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.State == memberlist.Joining {
 			b.State = memberlist.Active
 		}
 	}
-	for ; next != nil; next = Rebalance(then, up, func(uint64) bool { return false }) {
-		then = next
-		for g := range then.Groups {
-			if len(then.Groups[g].Before) > 0 {
-				then.Groups[g].Before = nil
+	neverLost := func(uint64) bool { return false }
+	// Pretend that each move completes at once, and ask for the next step until there is none.
+	for next != nil {
+		balanced = next
+		for g := range balanced.Groups {
+			if len(balanced.Groups[g].Before) > 0 {
+				balanced.Groups[g].Before = nil
 				steps++
 			}
 		}
+		next = Rebalance(balanced, up, neverLost)
 	}
-	return then, steps
+	return balanced, steps
 }
 
 // wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the
@@ -222,37 +227,39 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
-	// Find the index of the broker that should give up its replica first: an unreachable broker that leaves the
-	// cluster, or else any broker that leaves, or else any that is not active.
-	leaving := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
-	if leaving < 0 {
-		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
+	// giver is the index of the broker that should give up its replica first, or -1: an unreachable broker that
+	// leaves the cluster, or else any broker that leaves, or else any that is not active.
+	giver := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
+	if giver < 0 {
+		giver = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
 	}
-	if leaving < 0 {
-		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return !isActive(number) })
+	if giver < 0 {
+		giver = slices.IndexFunc(brokers, func(number uint64) bool { return !isActive(number) })
 	}
 	staying := brokers
-	if leaving >= 0 {
-		staying = withoutBroker(brokers, brokers[leaving])
+	if giver >= 0 {
+		staying = withoutBroker(brokers, brokers[giver])
 	} else if len(brokers) == int(m.Replicas) {
 		return nil
 	}
-	free := freeOf(active, brokers)
-	next := leastOf(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
+	free := freeOf(active, brokers)                            // the active brokers without a replica of the group
+	taker := leastOf(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
 	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	wanted := slices.Clone(brokers)
 	switch {
-	case len(brokers) > int(m.Replicas) && away >= 0:
+	case len(brokers) > int(m.Replicas) && away >= 0: // Of too many replicas, an unreachable one goes first.
 		wanted = slices.Delete(wanted, away, away+1)
-	case leaving >= 0 && len(brokers) > int(m.Replicas):
-		wanted = slices.Delete(wanted, leaving, leaving+1)
-	case leaving >= 0 && next != nil:
-		wanted[leaving] = next.number
-	case leaving >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[leaving]).Leaves:
-		wanted = slices.Delete(wanted, leaving, leaving+1)
-	case next != nil && len(brokers) < int(m.Replicas):
-		wanted = append(wanted, next.number)
-	case leaving < 0 && len(brokers) > int(m.Replicas):
+	case giver >= 0 && len(brokers) > int(m.Replicas):
+		wanted = slices.Delete(wanted, giver, giver+1)
+	case giver >= 0 && taker != nil:
+		wanted[giver] = taker.number
+	// The broker leaves the cluster, and all active brokers have a replica already. The group shrinks, but not to
+	// nothing.
+	case giver >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[giver]).Leaves:
+		wanted = slices.Delete(wanted, giver, giver+1)
+	case taker != nil && len(brokers) < int(m.Replicas):
+		wanted = append(wanted, taker.number)
+	case giver < 0 && len(brokers) > int(m.Replicas):
 		wanted = withoutBroker(brokers, worstPlaced(m, active, brokers).number)
 	default:
 		return nil
@@ -279,13 +286,13 @@ func worstPlaced(m *memberlist.Members, active []*share, brokers []uint64) (wors
 
 // IsMajority reports whether a majority of the given brokers is reachable.
 func IsMajority[T any](brokers []T, up func(T) bool) bool {
-	there := 0
+	reachable := 0
 	for _, b := range brokers {
 		if up(b) {
-			there++
+			reachable++
 		}
 	}
-	return 2*there > len(brokers)
+	return 2*reachable > len(brokers)
 }
 
 // removeDrained marks one leaving broker as removed, once that broker holds no queue group. It
@@ -303,7 +310,7 @@ func removeDrained(m *memberlist.Members, up func(uint64) bool) *memberlist.Memb
 		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
 		// A joining broker has no vote yet.
 		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == memberlist.Joining })
-		if IsMajority(voters, up) {
+		if IsMajority(voters, up) { // The topology must keep a reachable majority without the broker.
 			return next
 		}
 	}
@@ -325,17 +332,17 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 func groupToRebalance(m *memberlist.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
-		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
+		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) { // Fixed means pinned.
 			continue
 		}
 		if zoneGain(m, brokers, from.number, to.number) < 0 {
 			continue
 		}
-		if found == 0 || brokers[0] != from.number {
-			found = g
-		}
 		if brokers[0] != from.number {
-			break
+			return g
+		}
+		if found == 0 {
+			found = g // The source leads this group, so take it only if there is no other.
 		}
 	}
 	return found

@@ -31,7 +31,7 @@ func (m *Layout) WantsReplica(g entry.GroupID) bool {
 	return m.HasReplica(m.self, g) || slices.Contains(m.LearnerIDs(g), m.id)
 }
 
-// LearnerIDs returns the raft ids that a group should have without a vote. Usually these are the standbys. During a
+// LearnerIDs returns the raft ids that a group should have without a vote. These are the standbys. During a
 // planned switch of sites, they also include every staying broker outside the group's placement. Such a broker is
 // about to get a vote or to become a standby, and needs the replica in both cases.
 func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
@@ -39,6 +39,7 @@ func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
 	isSwitching := members.IsSwitching()
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
+		// keepsAll says that the broker needs a replica of every group. Serves means neither removed nor a standby.
 		keepsAll := b.State == memberlist.Standby || (isSwitching && b.Serves() && !b.Leaves)
 		if keepsAll && int(g) < len(members.Groups) && !slices.Contains(members.Groups[g].Brokers, b.Number) {
 			ids = append(ids, b.RaftID())

@@ -59,15 +59,15 @@ func WithStandbyJoining(m *memberlist.Members, name string) *memberlist.Members 
 // REQUIRES: no group is being rebalanced.
 func nextOfSwitch(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
 	next := m.NextVersion()
-	var former []*memberlist.Member
+	var former []*memberlist.Member // the brokers of the former site
 	for i := range next.Brokers {
 		switch b := &next.Brokers[i]; {
-		case b.State == memberlist.Joining, b.State == memberlist.Standby && b.Switches:
+		case b.State == memberlist.Joining, b.State == memberlist.Standby && b.Switches: // Step 2 is not over.
 			return nil
-		case b.Serves() && b.Switches:
+		case b.Serves() && b.Switches: // Serves means neither removed nor a standby.
 			b.State = memberlist.Draining
 			former = append(former, b)
-		case b.State == memberlist.Active && !up(b.Number):
+		case b.State == memberlist.Active && !up(b.Number): // A broker of the new site is unreachable.
 			return nil
 		}
 	}
@@ -90,7 +90,7 @@ func placeAtNewSite(m *memberlist.Members, up func(number uint64) bool) (moves b
 	isMarked := func(number uint64) bool { return m.Member(number).Switches }
 	for g := 1; g < len(m.Groups); g++ {
 		if p := &m.Groups[g]; slices.ContainsFunc(p.Brokers, isMarked) {
-			target := slices.DeleteFunc(newGroup(m, up).Brokers, isMarked)
+			target := slices.DeleteFunc(newGroup(m, up).Brokers, isMarked) // newGroup may fill up with draining brokers.
 			p.Before, p.Brokers = p.Brokers, target
 			p.Fixed = false
 			moves = true

@@ -77,6 +77,7 @@ func byZoneThenReplicas(m *memberlist.Members, brokers []uint64) func(a, b *shar
 func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
+		// Pick a broker from the zone with the most replicas of the group. It may stay if it is alone in its zone.
 		from := worstPlaced(m, active, brokers)
 		if from == nil || zoneCost(m, brokers, from.number) < sharedZoneCost {
 			continue
@@ -84,6 +85,7 @@ func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) boo
 		if m.Groups[g].Fixed || slices.ContainsFunc(brokers, func(number uint64) bool { return !up(number) }) {
 			continue
 		}
+		// Pick the best of the reachable brokers that have no replica of the group.
 		to := leastOf(freeOf(active, brokers), up, byZoneThenReplicas(m, withoutBroker(brokers, from.number)))
 		if to != nil && zoneGain(m, brokers, from.number, to.number) >= sharedZoneCost {
 			return withReplicaReassigned(m, g, from, to)
@@ -99,7 +101,7 @@ func ZoneRisks(m *memberlist.Members) (risks []apitypes.ZoneRisk) {
 	if m == nil || !hasZones(m) || len(m.Groups[0].Brokers) == 1 {
 		return nil
 	}
-	stopped := make(map[string][]uint32)
+	stopped := make(map[string][]uint32) // by zone: the groups that its loss would stop
 	for g, p := range m.Groups {
 		zones := append(vitalZones(m, p.Brokers), vitalZones(m, p.Before)...)
 		slices.Sort(zones)
@@ -117,7 +119,7 @@ func ZoneRisks(m *memberlist.Members) (risks []apitypes.ZoneRisk) {
 func vitalZones(m *memberlist.Members, brokers []uint64) (zones []string) {
 	votes, total := make(map[string]int), 0
 	for _, number := range brokers {
-		if b := m.Member(number); b.State != memberlist.Joining {
+		if b := m.Member(number); b.State != memberlist.Joining { // A joining broker has no vote yet.
 			votes[b.Zone]++
 			total++
 		}
