@@ -31,6 +31,8 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	}
 	defer n.recoverRaft(&err)
 	n.appliedBytes = 0
+	// The outer loop repeats only in the first Advance, to handle the election at its end. The inner loop runs
+	// while raft may have new work (dirty), or Install has left a Ready unhandled (readies).
 	for {
 		for n.dirty || len(n.readies) > 0 {
 			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early in
@@ -48,7 +50,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 			}
 		}
 		n.send()
-		n.shareSyncs()
+		n.shareSyncs() // A leader tells some mirrors of its latest fsync: see shared_sync.go.
 		if n.started {
 			return false, nil
 		}
@@ -156,9 +158,11 @@ func (n *Node) write(m *raftpb.Message) error {
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
 	}
+	// stateToLog returns raft's hard state, with the term of this member's fence if that is higher.
 	now := n.stateToLog()
 	changed := now.Term != n.loggedState.Term || now.Vote != n.loggedState.Vote
 	if len(m.GetEntries()) == 0 && !changed {
+		// If no earlier write is pending, the responses have nothing to wait for.
 		if !n.writes.attachToNewest(m.GetResponses()) {
 			n.deliver(m.GetResponses())
 		}
@@ -169,6 +173,7 @@ func (n *Node) write(m *raftpb.Message) error {
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
+	// Propose has told its callers the indexes of n.proposed entries. The log must end at the last of them.
 	expected := n.storage.terms.last + n.proposed
 	entries := make([]Entry, len(m.GetEntries()))
 	for i, e := range m.GetEntries() {
@@ -181,6 +186,7 @@ func (n *Node) write(m *raftpb.Message) error {
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
 		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)
 	}
+	// An early write may be reported before its fsync. A new term or vote must always wait for the fsync.
 	early := !changed && n.isEarly(entries)
 	n.proposed, n.proposedEarly = 0, 0
 	var state *HardState
@@ -227,6 +233,7 @@ func (n *Node) apply(m *raftpb.Message, apply Apply) error {
 		}
 		n.applied = entry.Position{Term: e.GetTerm(), Index: e.GetIndex()}
 		n.history = n.history.add(n.applied)
+		// uncommitted counts only this leader's own proposals, so another leader's entry could take it below 0.
 		n.uncommitted -= min(n.uncommitted, uint64(len(payload)))
 		n.appliedBytes += uint64(len(payload)) + entryOverhead
 	}
@@ -254,6 +261,7 @@ func (n *Node) send() {
 	// If a snapshot was installed while no leader was known, raft's answer to the snapshot has no recipient.
 	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool { return m.GetTo() == raft.None || n.isDuplicateAck(m) })
 	n.delayAppends()
+	// Each tick sets releaseDue, which ends all delays. n.released collects the appends whose delay has ended.
 	if n.releaseDue {
 		n.releaseDue = false
 		n.releaseAll()

@@ -5,7 +5,7 @@ import "sync/atomic"
 // Budget bounds the memory of several groups' Rings (caches of recent entries), in total and per
 // ring. It is safe for concurrent use.
 type Budget struct {
-	limit, each int64
+	limit, each int64 // the limits in bytes for all rings together, and for one ring
 	// idleBytes is how many bytes the ring of a quiet group keeps, so that a briefly absent mirror is
 	// served from memory.
 	idleBytes int64
@@ -34,7 +34,10 @@ func (b *Budget) Use() (held, limit int64) { return b.held.Load(), b.limit }
 // other rings shrink on their next append or when their groups become quiet. Until then the total
 // may exceed the limit, but stays below twice the limit.
 func (b *Budget) share(own int64) int64 {
-	return min(b.each, max(b.limit-(b.held.Load()-own), b.limit/max(b.rings.Load(), 2)))
+	leftByOthers := b.limit - (b.held.Load() - own)
+	// The equal share is at most half of the budget, because b.rings may not count the calling ring yet.
+	equalShare := b.limit / max(b.rings.Load(), 2)
+	return min(b.each, max(leftByOthers, equalShare))
 }
 
 // ForgetRecent evicts the applied entries that were already in the Ring at the previous call,

@@ -29,6 +29,8 @@ func (n *Node) check(m *raftpb.Message) error {
 	case max(m.GetTerm(), m.GetIndex(), m.GetRejectHint()) > maxNumber:
 		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
 	}
+	// checkCommitted, checkAck and checkCommit compare the message with the local log. They fail the Node if the
+	// message proves that acknowledged entries were lost: see lost.go.
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		if err := checkEntries(m); err != nil {

@@ -21,9 +21,11 @@ func (n *Node) limitCommit(m *raftpb.Message) {
 
 // Stores reports whether this member's disk has the log up to a position that the group has committed.
 func (n *Node) Stores(committed entry.Position) bool {
+	// installing is not 0 while a checkpoint replaces the log. durable is the last index on this member's disk.
 	if n.err != nil || n.installing != 0 || committed.Index > n.durable() {
 		return false
 	}
+	// Above the local commit index, the log may hold another leader's entry at that index. So the terms must match.
 	return committed.Index <= n.hardState.Commit || n.storage.terms.at(committed.Index) == committed.Term
 }
 
@@ -51,6 +53,7 @@ func (n *Node) appendNothing(after entry.Position, commit uint64) {
 
 // StoreCommit hands the commit index to the log now, instead of with the next entries.
 func (n *Node) StoreCommit() {
+	// If the log lacks the current hard state, append a write that has this state and no entries.
 	if state := n.stateToLog(); n.err == nil && state != n.loggedState {
 		n.append(logWrite{number: n.writes.push(nil, nil), state: n.noteLogged(state)})
 	}

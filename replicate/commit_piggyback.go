@@ -20,6 +20,7 @@ import (
 // a mirror's log. It is never delayed, because raft sends nothing else to the probed mirror until that mirror
 // responds.
 func (n *Node) delayAppends() {
+	// Members at another site have their own delay, so their messages leave the outbox first: see distant.go.
 	n.holdForDistant()
 	if !n.config.PiggybackCommits || n.role != Leader {
 		return
@@ -29,8 +30,11 @@ func (n *Node) delayAppends() {
 		if m.GetType() == raftpb.MsgApp {
 			delayed := n.delayedAppends[m.GetTo()]
 			delete(n.delayedAppends, m.GetTo())
+			// If m is a probe, the delayed append is dropped. raft sends its entries again after the probe.
 			if n.isReplicating(m.GetTo()) {
-				if m = mergeAppends(delayed, m); len(m.GetEntries()) == 0 || n.isLazy(m) {
+				m = mergeAppends(delayed, m)
+				// Delay an append without entries, and a small one for a mirror that no commit needs (isLazy).
+				if len(m.GetEntries()) == 0 || n.isLazy(m) {
 					n.delayedAppends[m.GetTo()] = m
 					continue
 				}
@@ -52,7 +56,9 @@ func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return
 	}
+	// First merge the outbox's appends with the delayed ones, so that the release below covers them too.
 	n.delayAppends()
+	// WithProgress only lists the members here. commitSentAt starts the second in which a member can't be lazy.
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
 		if id != n.config.ID && to(id) {
 			n.commitSentAt[id] = n.ticks

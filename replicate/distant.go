@@ -94,6 +94,7 @@ func (n *Node) sendToDistant() {
 		if !n.isReplicating(d.id) {
 			d.entries = nil
 		}
+		// An append without entries is small, so it goes out even if the line is full.
 		for d.append != nil && (len(d.entries) == 0 || n.config.HasRoom(d.id)) {
 			n.config.Transport.Send([]*raftpb.Message{d.nextPiece()})
 		}
@@ -108,10 +109,12 @@ func (n *Node) sendToDistant() {
 func (d *distantMember) nextPiece() *raftpb.Message {
 	a := d.append
 	m := a.message()
+	// The function take (not the method) returns the first entries that fit into distantPiece, and at least one.
 	m.Entries, _ = take(func(i uint64) *raftpb.Entry { return d.entries[i] }, 0, uint64(len(d.entries)), distantPiece)
 	d.entries = slices.Delete(d.entries, 0, len(m.Entries))
 	d.append = nil
 	if len(d.entries) > 0 {
+		// m points into the old header, so the remaining entries need a new one.
 		last := m.Entries[len(m.Entries)-1]
 		d.append = &messageBox{kind: a.kind, to: a.to, from: a.from, term: a.term, logTerm: last.GetTerm(), index: last.GetIndex(), commit: a.commit}
 	}

@@ -100,6 +100,7 @@ func (n *Node) TransferLeader(to uint64) (err error) {
 	}
 	defer n.recoverRaft(&err)
 	n.dirty = true
+	// The voter needs all entries soon, so no mirror's entries are delayed from now on: see lazy_append.go.
 	n.transferred = true
 	n.lazyMirrors = n.lazyMirrors[:0]
 	n.raft.TransferLeader(to)
@@ -139,7 +140,8 @@ func (n *Node) Fence(term uint64) {
 	if state := n.stateToLog(); state.Term != n.loggedState.Term || state.Vote != n.loggedState.Vote {
 		n.append(logWrite{number: n.writes.push(nil, nil), state: n.noteLogged(state)})
 	}
-	n.fenceWrite = n.writes.next
+	// The newest write, or an earlier one, stores the fence's term.
+	n.fenceWrite = n.writes.lastNumber
 }
 
 // Fenced returns the term of the highest fence that is durable, 0 for none.
@@ -192,6 +194,7 @@ func (n *Node) Tick() {
 	}
 	defer n.recoverRaft(&n.err)
 	n.ticks++
+	// Drop the unused read-ahead for lagging mirrors, and let the next send include all delayed appends.
 	n.storage.tick(n.ticks)
 	n.releaseDue = true
 	n.chooseLazyMirrors()

@@ -22,7 +22,7 @@ type Envelope struct {
 // mirror never commits beyond the entries it has.
 func Coalesce(dst []Envelope, messages []*raftpb.Message) []Envelope {
 	for _, m := range messages {
-		if i := sameFor(dst, m); i >= 0 {
+		if i := joinableEnvelope(dst, m); i >= 0 {
 			e := &dst[i]
 			e.To = append(e.To, m.GetTo())
 			if m.GetCommit() > e.Message.GetCommit() {
@@ -30,6 +30,7 @@ func Coalesce(dst []Envelope, messages []*raftpb.Message) []Envelope {
 			}
 			continue
 		}
+		// Add an envelope. Reslicing keeps the one from an earlier call, so that its slice To can be reused.
 		if len(dst) < cap(dst) {
 			dst = dst[:len(dst)+1]
 		} else {
@@ -41,9 +42,9 @@ func Coalesce(dst []Envelope, messages []*raftpb.Message) []Envelope {
 	return dst
 }
 
-// sameFor returns the index of the envelope that m can join without overtaking another
+// joinableEnvelope returns the index of the envelope that m can join without overtaking another
 // message for the same member, or -1 if there is none.
-func sameFor(envelopes []Envelope, m *raftpb.Message) int {
+func joinableEnvelope(envelopes []Envelope, m *raftpb.Message) int {
 	if m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgHeartbeat {
 		return -1
 	}
@@ -59,6 +60,8 @@ func sameFor(envelopes []Envelope, m *raftpb.Message) int {
 	return -1
 }
 
+// alike reports whether two appends or heartbeats may share an envelope. Heartbeats need the same commit index,
+// because a mirror accepts a heartbeat's commit index without comparing its log with the leader's.
 func alike(a, b *raftpb.Message) bool {
 	if a.GetType() != b.GetType() || a.GetFrom() != b.GetFrom() || a.GetTerm() != b.GetTerm() {
 		return false

@@ -99,12 +99,14 @@ func (fs *feeds) at(index uint64, tick uint64) *feed {
 // The paced method returns entries for a mirror that is far behind, starting at index lo, or errNotYet.
 func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	maxSize = min(maxSize, feedPiece)
+	// take collects the entries from lo on that fit into maxSize. Try the Ring first, which needs no disk read.
 	if entries, size := take(s.ring.entry, lo, hi, maxSize); size > 0 {
 		if !s.feeder.Allow(size) {
 			return nil, errNotYet
 		}
 		return entries, nil
 	}
+	// The Ring lacks the entry at lo, so use the entries that were read ahead. There may be none yet.
 	f := s.feeds.at(lo, s.ticks)
 	f.upto = hi
 	s.readAhead(f)
@@ -119,7 +121,7 @@ func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // readAhead asks the Feeder to refill a feed, up to the first entry in the Ring.
 func (s *storage) readAhead(f *feed) {
 	hi := f.upto
-	if s.ring.first < s.ring.next {
+	if s.ring.first < s.ring.next { // The Ring is not empty.
 		hi = min(hi, s.ring.first)
 	}
 	if !f.reading && f.bytes < feedAhead && f.next < hi {
@@ -145,6 +147,7 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	}
 	f := n.storage.feeds[at]
 	f.reading = false
+	// toRaft checks the read's error and its entries. ErrCompacted means that the log has dropped them meanwhile.
 	entries, err := n.storage.toRaft(lo, read, err)
 	switch {
 	case err == raft.ErrCompacted:
@@ -164,6 +167,7 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 // paced. Entries are paced if this member has applied them and they are not recent. raft reads applied
 // entries only for lagging mirrors, so nothing else is slowed down.
 func (n *Node) pacedUpTo(lo uint64) (upto uint64) {
+	// An entry is recent if it is in the Ring, and within the last feedNear bytes of the log.
 	if n.config.Feeder == nil || lo > n.applied.Index || (n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear)) {
 		return 0
 	}

@@ -37,6 +37,7 @@ func (h History) add(applied entry.Position) History {
 	if applied.Term == h[len(h)-1].Term {
 		return h
 	}
+	// A full history drops its oldest term.
 	return append(h[max(0, len(h)+1-maxHistory):], applied)
 }
 

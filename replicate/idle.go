@@ -12,6 +12,8 @@ import (
 // addition, all other members respond and have all entries and the commit index.
 func (n *Node) Idle() bool {
 	last := n.storage.terms.end()
+	// The first line looks for a failure or unfinished work: in raft, in messages, in snapshots or in writes. The
+	// second looks for entries that are not applied or committed, or still missing after the log was discarded.
 	if n.err != nil || n.dirty || len(n.readies)+len(n.outbox)+len(n.delayedAppends)+len(n.snapshots)+n.writes.len() > 0 || n.installing != 0 ||
 		n.applied != last || n.hardState.Commit != last.Index || n.LacksPromised() {
 		return false
@@ -27,6 +29,7 @@ func (n *Node) allHave(index uint64) bool {
 	all := true
 	n.mirrors = n.Mirrors(n.mirrors[:0])
 	for _, m := range n.mirrors {
+		// isInLease is true if the member has answered within the last few ticks.
 		all = all && m.Match == index && n.isInLease(m.ID)
 	}
 	return all
@@ -36,7 +39,7 @@ func (n *Node) allHave(index uint64) bool {
 // HoldsLease is then false until a majority has responded again.
 func (n *Node) InvalidateLease() {
 	for id := range n.contacts {
-		n.PeerDown(id)
+		n.PeerDown(id) // The member's last response no longer counts for the lease.
 	}
 }
 

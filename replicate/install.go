@@ -43,6 +43,7 @@ func (n *Node) NeedSnapshot(dst []uint64) []uint64 {
 	if n.err != nil || n.role != Leader {
 		return dst
 	}
+	// The log has dropped its entries up to the floor. p.Next is the next entry that a member needs.
 	floor := n.storage.terms.floor().Index
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if _, sending := n.snapshots[id]; !sending && id != n.config.ID && p.Next <= floor && n.isReachable(id) {
@@ -75,6 +76,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 		return false, nil
 	}
 	floor, last := n.storage.terms.floor().Index, n.storage.terms.last
+	// This member has the position if it has committed that far, or if its log has an entry of that index and term.
 	has := at.Index <= n.hardState.Commit || (at.Index >= floor && at.Index <= last && n.storage.terms.at(at.Index) == at.Term)
 	if !has {
 		return true, nil
@@ -114,6 +116,8 @@ func (n *Node) Install(at entry.Position, members Members, history History) (ado
 	case !members.Has(n.config.ID):
 		return false, fmt.Errorf("%w: %x is not among %+v", ErrMembers, n.config.ID, members)
 	}
+	// An empty history becomes one with only this position. checkSnapshot fails the Node if the history contradicts
+	// an entry that this member has committed.
 	history = history.orOnly(at)
 	if err := n.checkSnapshot(at, history); err != nil {
 		return false, err
@@ -144,6 +148,7 @@ func (n *Node) Install(at entry.Position, members Members, history History) (ado
 func (n *Node) snapshot(at entry.Position, members Members) {
 	status := n.raft.BasicStatus()
 	term, from := status.HardState.GetTerm(), status.Lead
+	// A member's term must not be below its log's last term. The leader of that later term is not known here.
 	if at.Term > term {
 		term, from = at.Term, raft.None
 	}
@@ -167,6 +172,7 @@ func (n *Node) adopt(s *raftpb.Snapshot) {
 	n.ring.clear()
 	n.sizes = sizes{}
 	n.applied = at
+	// The snapshot may cover landmarks that this member has never seen, so its position counts as one.
 	n.assumeLandmark()
 	// An empty write stands for the checkpoint in the write queue, so that raft's responses wait for the
 	// checkpoint.

@@ -44,21 +44,25 @@ func (n *Node) chooseLazyMirrors() {
 	commit := n.lastTickCommit
 	n.lastTickCommit = n.hardState.Commit
 	members := n.storage.members
+	// No mirror is lazy after a transfer of the leadership has begun, or while the voters change (VotersOutgoing).
 	if !n.config.LazyAppends || n.role != Leader || n.transferred || n.ticks < n.suspendedUntil || len(members.VotersOutgoing) > 0 {
 		return
 	}
-	upToDate := 1
+	upToDate := 1 // this member
 	n.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		if id == n.config.ID || kind != raft.ProgressTypePeer || p.State != tracker.StateReplicate || !n.isReachable(id) || p.Match < commit {
 			return
 		}
 		upToDate++
+		// A mirror with a recent SendCommits counts as up to date, but can't be lazy: its consumers need the
+		// entries.
 		if sent, ok := n.commitSentAt[id]; !ok || n.ticks-sent > suspendTicks {
 			n.lazyMirrors = append(n.lazyMirrors, id)
 		}
 	})
 	slices.Sort(n.lazyMirrors)
 	surplus := upToDate - (max(n.config.Copies, len(members.Voters))/2 + 1)
+	// Keep only the last "surplus" candidates, which have the highest ids.
 	n.lazyMirrors = n.lazyMirrors[max(0, len(n.lazyMirrors)-max(0, surplus)):]
 }
 
@@ -108,6 +112,8 @@ func (n *Node) SendDelayed() {
 		return
 	}
 	for _, m := range n.delayedAppends {
+		// m's index precedes its first entry, so the second test means that none of its entries is committed. A
+		// single entry proves no slowness, because it may have been proposed just now.
 		if len(m.GetEntries()) > 1 && m.GetIndex() >= n.hardState.Commit {
 			n.suspendLazyAppends(suspendSlowTicks)
 			break

@@ -35,6 +35,7 @@ func (n *Node) checkAck(m *raftpb.Message) error {
 	if n.role != Leader || m.GetTerm() != n.hardState.Term || m.GetReject() {
 		return nil
 	}
+	// n.proposed counts the entries that raft has appended, but that are not handed to the log yet.
 	if last := n.storage.terms.last + n.proposed; m.GetIndex() > last {
 		return n.fail(fmt.Errorf("%w: mirror %x has entry %d, but the log of this leader ends at %d", ErrLostEntries, m.GetFrom(), m.GetIndex(), last))
 	}
@@ -49,6 +50,7 @@ func (n *Node) checkCommitted(m *raftpb.Message) error {
 	}
 	commit := min(n.hardState.Commit, n.storage.terms.last)
 	theirs, entries := entry.Position{Term: m.GetLogTerm(), Index: m.GetIndex()}, m.GetEntries()
+	// Compare the position before the append's entries, and then each entry, as far as this member has committed.
 	for theirs.Index <= commit {
 		if n.storage.terms.contradicts(theirs) {
 			return n.fail(fmt.Errorf("%w: it has committed the entries up to %d, but leader %x has another entry %d",
@@ -67,6 +69,7 @@ func (n *Node) checkCommitted(m *raftpb.Message) error {
 // member's commit index, and that term must match the local entry.
 func (n *Node) checkSnapshot(at entry.Position, history History) error {
 	commit := min(n.hardState.Commit, n.storage.terms.last, at.Index)
+	// The log has dropped the entries below its floor, so there is no local term to compare.
 	if commit < n.storage.terms.floor().Index {
 		return nil
 	}

@@ -124,6 +124,8 @@ func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChanged
 //  3. The former leader needs the other vote, but doesn't get it, because its log is shorter. The removed voter
 //     can't campaign itself.
 func (n *Node) mayLoseSecondVoter() bool {
+	// end is the log's last index, including the proposals that are not handed to the log yet. membersChangedAt can
+	// lie beyond it, if another leader has truncated the log since.
 	end := n.storage.terms.last + n.proposed
 	return len(n.storage.members.Voters) == 2 && n.applied.Index < min(n.membersChangedAt, end)
 }
@@ -178,6 +180,7 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	n.memberChanges++
 	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Entries up to this index may have been proposed before the change.
 	n.dirty = true
+	// If this leader has become the only voter, raft would never confirm a pending ReadIndex request.
 	n.repeatReadIndex()
 	return nil
 }

@@ -134,8 +134,8 @@ func New(config Config) (node *Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("replicate: read the terms of group %d: %w", config.Group, err)
 	}
-	handed, _ := config.Log.HardState(config.Group)
-	state, err := initialState(handed, config.Applied, &known)
+	stored, _ := config.Log.HardState(config.Group)
+	state, err := initialState(stored, config.Applied, &known)
 	if err != nil {
 		return nil, fmt.Errorf("group %d: %w", config.Group, err)
 	}
@@ -147,7 +147,7 @@ func New(config Config) (node *Node, err error) {
 			group: config.Group, log: config.Log, ring: ring,
 			terms: known, state: state, members: config.Members.clone(), feeder: config.Feeder,
 		},
-		loggedState: handed,
+		loggedState: stored,
 		hardState:   state,
 		applied:     config.Applied,
 		history:     config.History.orOnly(config.Applied),
@@ -161,7 +161,7 @@ func New(config Config) (node *Node, err error) {
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
 	// New doesn't search the log for its last landmark, so the last entry counts as one.
 	n.assumeLandmark()
-	n.fence = handed.Term // The stored term may be a fence that was set before the restart.
+	n.fence = stored.Term // The stored term may be a fence that was set before the restart.
 	defer n.recoverRaft(&err)
 	n.raft, err = raft.NewRawNode(config.raft(n.storage, raftLogger{config.Logger.With("group", config.Group)}))
 	return n, err
@@ -199,6 +199,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.role != Leader {
 		return 0, ErrNotLeader
 	}
+	// A single proposal may exceed MaxUncommitted, or it could never be made. ErrBusy describes both conditions.
 	if (n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted) || n.mayLoseSecondVoter() {
 		return 0, ErrBusy
 	}
@@ -217,6 +218,7 @@ func (n *Node) refusal(err error) error {
 	if !errors.Is(err, raft.ErrProposalDropped) {
 		return err
 	}
+	// A leader that is not handing over drops a proposal when it reaches raft's own limit on uncommitted bytes.
 	if status := n.raft.BasicStatus(); status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
 		return ErrBusy
 	}
@@ -241,6 +243,8 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.fenced(message) {
 		return nil
 	}
+	// Lower the message's commit index on a standby, record that the sender has answered, and note whether the
+	// sender needs an ack even if that ack repeats the last one.
 	n.limitCommit(message)
 	n.noteContact(message)
 	n.noteAckWanted(message)
@@ -251,6 +255,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	defer n.recoverRaft(&err)
 	n.dirty = true
 	err = n.raft.Step(message)
+	// raft has ignored an obsolete message, such as the response of a removed member.
 	if errors.Is(err, raft.ErrStepPeerNotFound) || errors.Is(err, raft.ErrProposalDropped) {
 		return nil
 	}

@@ -63,6 +63,7 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 	}
 	voters := len(n.storage.members.Voters)
 	copies, majority := max(n.config.Copies, voters), voters/2+1
+	// count is the number of disks that the quorum needs. majority is the number that raft needs for a commit.
 	count := int(q)
 	switch q {
 	case QuorumAll:
@@ -84,6 +85,7 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 		if q != QuorumLeader {
 			match = n.Match(count)
 		}
+		// Only an entry of this term counts, as explained above. Below the log's floor, the term is unknown.
 		if floor := n.storage.terms.floor().Index; match < floor || n.storage.terms.at(match) != n.hardState.Term {
 			match = 0
 		}
@@ -134,6 +136,7 @@ func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progres
 
 // durable returns the index up to which this member's log is on its disk.
 func (n *Node) durable() uint64 {
+	// first is the lowest index among the writes that are not durable yet, or 0.
 	if first := n.writes.first(); first != 0 {
 		return first - 1
 	}

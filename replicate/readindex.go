@@ -35,6 +35,8 @@ func (n *Node) repeatReadIndex() {
 // everything that any leader had committed by then. A request may stay unconfirmed forever if it was
 // made before this member last became leader.
 func (n *Node) ReadConfirmed() uint64 {
+	// readStates holds the requests that a majority has answered. Each has the commit index at the time of the
+	// request (Index), and the request's number (RequestCtx).
 	for len(n.readStates) > 0 && n.readStates[0].Index <= n.applied.Index {
 		n.readConfirmed = max(n.readConfirmed, binary.BigEndian.Uint64(n.readStates[0].RequestCtx))
 		n.readStates = n.readStates[1:]

@@ -54,6 +54,8 @@ type sizeSample struct{ index, total uint64 }
 
 // append adds the entry at index, replacing any entries from that index on.
 func (s *sizes) append(index uint64, size int) {
+	// Drop the samples of replaced entries. The total falls back only to the oldest of them, which is precise
+	// enough.
 	for n := len(s.samples); n > 0 && s.samples[n-1].index >= index; n-- {
 		s.total = min(s.total, s.samples[n-1].total)
 		s.samples = s.samples[:n-1]
@@ -71,7 +73,7 @@ func (s *sizes) back(size uint64) uint64 {
 		return 0
 	}
 	i := sort.Search(len(s.samples), func(i int) bool { return s.total-s.samples[i].total <= size })
-	if i == len(s.samples) {
+	if i == len(s.samples) { // More bytes follow even the newest sample, so that sample is the best estimate.
 		return s.samples[i-1].index
 	}
 	return s.samples[i].index

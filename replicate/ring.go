@@ -22,11 +22,11 @@ type Ring struct {
 	bytes  atomic.Int64
 
 	// The callback grown runs when the ring grows beyond Budget.idleBytes. aboveIdle is set while the
-	// ring stays that large. The field old is an index: the next call of Ring.forget may evict the
+	// ring stays that large. oldBelow is an index: the next call of Ring.forget may evict the
 	// entries below it. appendedBytes is the number of bytes appended since the last call of Ring.forget.
 	grown         func()
 	aboveIdle     bool
-	old           uint64
+	oldBelow      uint64
 	appendedBytes int64
 
 	// slots is replaced when the ring grows. A reader that still has the old slots sees the same entries,
@@ -62,6 +62,7 @@ func (r *Ring) Bytes() int64 { return r.bytes.Load() }
 
 func (r *Ring) entry(index uint64) *raftpb.Entry {
 	slots := *r.slots.Load()
+	// An entry's slot is its index modulo the number of slots, so the slot may hold an entry with another index.
 	e := slots[index&uint64(len(slots)-1)].Load()
 	if e == nil || e.GetIndex() != index {
 		return nil
@@ -80,6 +81,7 @@ func (r *Ring) put(e *raftpb.Entry) {
 	case index < r.next:
 		r.truncate(index)
 	}
+	// Evict the oldest entries until e fits into this ring's share of the budget.
 	size, share := entrySize(e), r.budget.share(before)
 	for r.first < r.next && r.bytes.Load()+size > share {
 		r.drop(r.first)
@@ -92,7 +94,7 @@ func (r *Ring) put(e *raftpb.Entry) {
 	held := r.bytes.Add(size)
 	r.budget.held.Add(held - before)
 	if held > r.budget.idleBytes && !r.aboveIdle {
-		r.aboveIdle, r.old = true, r.next
+		r.aboveIdle, r.oldBelow = true, r.next
 		r.budget.rings.Add(1)
 		r.grown()
 	}
@@ -103,11 +105,11 @@ func (r *Ring) put(e *raftpb.Entry) {
 // busy. The result says whether the ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
-	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {
+	for !busy && r.first < min(r.oldBelow, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {
 		r.drop(r.first)
 		r.first++
 	}
-	r.old, r.appendedBytes = r.next, 0
+	r.oldBelow, r.appendedBytes = r.next, 0
 	r.shrink()
 	held := r.bytes.Load()
 	r.budget.held.Add(held - before)
@@ -120,12 +122,13 @@ func (r *Ring) forget(applied uint64) (more bool) {
 
 // Release drops all entries. The ring's owner calls Release when the owner stops.
 func (r *Ring) Release() {
-	r.old, r.appendedBytes = r.next, 0
+	r.oldBelow, r.appendedBytes = r.next, 0
 	for r.first < r.next {
 		r.budget.held.Add(-entrySize(r.entry(r.first)))
 		r.drop(r.first)
 		r.first++
 	}
+	// Nothing is left to evict. This call shrinks the slots, and takes the ring out of the count Budget.rings.
 	r.forget(r.next)
 }
 
@@ -136,6 +139,7 @@ func (r *Ring) clear() {
 	r.budget.held.Add(r.bytes.Load() - before)
 }
 
+// truncate drops the entries from an index on. As with drop, the caller must update Budget.held.
 func (r *Ring) truncate(from uint64) {
 	for r.next > from {
 		r.next--

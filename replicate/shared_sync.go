@@ -35,7 +35,7 @@ func (n *Node) ShareSyncs(id uint64) {
 		at = len(n.sharing)
 		n.sharing = append(n.sharing, sharedSync{id: id})
 	}
-	// suspendTicks is one second. The condition holds at most once per tick.
+	// suspendTicks is the number of ticks in a second. Further calls within the same tick have nothing to do.
 	if until := n.ticks + suspendTicks; n.sharing[at].until != until {
 		n.sharing[at].until = until
 		n.SendCommits(func(other uint64) bool { return other == id }) // The mirror's entries are no longer delayed either.
@@ -48,6 +48,8 @@ func (n *Node) shareSyncs() {
 	if len(n.sharing) == 0 || n.role != Leader {
 		return
 	}
+	// The leader's own Match is the last index that it has synced. Reporting it helps only if it is not committed
+	// yet, and is safe only if the entry is of this term.
 	synced, term := n.progressOf(n.config.ID).Match, n.hardState.Term
 	if synced <= n.hardState.Commit || n.storage.terms.at(synced) != term {
 		return
@@ -58,7 +60,7 @@ func (n *Node) shareSyncs() {
 			continue
 		}
 		if p := n.progressOf(s.id); p.State != tracker.StateReplicate || p.Next <= synced {
-			continue // The entry is not on its way.
+			continue // raft has not sent the entry to this mirror, or still searches for the end of the mirror's log.
 		}
 		s.told = synced
 		// Send this append in a call of its own. Otherwise Coalesce could combine it with the appends to other

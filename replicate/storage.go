@@ -73,6 +73,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if entries, _ := take(s.ring.entry, lo, hi, maxSize); len(entries) > 0 {
 		return entries, nil
 	}
+	// Read from the log, but only up to the Ring's first entry, if the Ring has later entries.
 	if s.ring.first < s.ring.next && lo < s.ring.first {
 		hi = min(hi, s.ring.first)
 	}

@@ -21,7 +21,8 @@ type terms struct {
 // readTerms finds the runs of a log by bisection. It calls the callback O(runs × log(entries)) times.
 func readTerms(floor, last entry.Position, term func(index uint64) (uint64, error)) (terms, error) {
 	t := terms{runs: []entry.Position{floor}, last: last.Index}
-	for at := floor; at.Term < last.Term; t.runs = append(t.runs, at) {
+	// "at" is the start of the latest known run. Each pass finds the first entry of a higher term.
+	for at := floor; at.Term < last.Term; {
 		var failure error
 		next := sort.Search(int(last.Index-at.Index), func(i int) bool {
 			got, err := term(at.Index + 1 + uint64(i))
@@ -40,6 +41,7 @@ func readTerms(floor, last entry.Position, term func(index uint64) (uint64, erro
 			return terms{}, err
 		}
 		at.Term = got
+		t.runs = append(t.runs, at)
 	}
 	return t, nil
 }

@@ -8,8 +8,8 @@ type writeQueue struct {
 	// queue[head:] are the writes. Their numbers are consecutive.
 	queue []write
 	head  int
-	// writeQueue.next is the number of the newest write that was ever pushed, or 0 if there was none.
-	next uint64
+	// lastNumber is the number of the newest write that was ever pushed, or 0 if there was none.
+	lastNumber uint64
 	// entries and bytes are sums over the writes in the queue.
 	entries int
 	bytes   uint64
@@ -40,8 +40,8 @@ func (q *writeQueue) push(entries []Entry, responses []*raftpb.Message) (number 
 		clear(q.queue[n:])
 		q.queue, q.head = q.queue[:n], 0
 	}
-	q.next++
-	w := write{number: q.next, entries: len(entries), responses: responses}
+	q.lastNumber++
+	w := write{number: q.lastNumber, entries: len(entries), responses: responses}
 	for _, e := range entries {
 		w.bytes += uint64(len(e.Payload))
 	}
@@ -61,17 +61,17 @@ func (q *writeQueue) attachToNewest(responses []*raftpb.Message) bool {
 	}
 	newest := &q.queue[len(q.queue)-1]
 	for _, r := range responses {
-		if !isAttested(newest.responses, r) {
+		if !isRedundant(newest.responses, r) {
 			newest.responses = append(newest.responses, r)
 		}
 	}
 	return true
 }
 
-// isAttested reports whether one of the responses already tells raft what r would tell it: that the
+// isRedundant reports whether one of the responses already tells raft what r would tell it: that the
 // same entries are on disk. raft creates such a response for each change of the commit index while
 // some entries are not on disk yet.
-func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
+func isRedundant(responses []*raftpb.Message, r *raftpb.Message) bool {
 	if r.GetType() != raftpb.MsgStorageAppendResp || r.GetSnapshot() != nil {
 		return false
 	}
@@ -88,7 +88,7 @@ func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
 // number that the next write will get.
 func (q *writeQueue) oldest() uint64 {
 	if q.len() == 0 {
-		return q.next + 1
+		return q.lastNumber + 1
 	}
 	return q.queue[q.head].number
 }
