@@ -58,9 +58,9 @@ type Prover struct {
 	mu struct {
 		sync.Mutex
 		view    View
-		next    *Proof   // shared by all callers until its round begins
-		asked   []*Proof // the incomplete rounds, oldest first
-		round   uint64
+		next    *Proof            // shared by all callers until its round begins
+		asked   []*Proof          // the incomplete rounds, oldest first
+		round   uint64            // the number of the latest round that has begun
 		vouched map[uint64]uint64 // by voter, the latest round for which it has vouched
 		// doubts is set when the voters have failed to complete a proof. A refresh must then complete it.
 		doubts bool
@@ -107,6 +107,7 @@ func (p *Prover) Begin() *Proof {
 func (p *Prover) Vouched(answer peermsg.Vouch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// Ignore an answer that is meant for an earlier process of this broker, or that no proof waits for.
 	if answer.Boot != p.config.Boot || len(p.mu.asked) == 0 {
 		return
 	}
@@ -142,6 +143,7 @@ func (p *Prover) complete(round, admission uint64) {
 		proof.kept = admission
 		close(proof.done)
 	}
+	// No round is incomplete any more, so the waiting proof need not wait for the end of roundGap.
 	if len(p.mu.asked) == 0 && p.mu.next != nil {
 		p.signal()
 	}

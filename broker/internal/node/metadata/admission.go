@@ -35,6 +35,7 @@ type admissions struct {
 // own returns the token of this process's admission, or 0 if this process is not admitted.
 func (a *admissions) own() (token uint64) {
 	a.state.view(func(s *topology.State) { token = s.Admission(a.layout.Self()) })
+	// The topology may still hold an admission that an earlier process of this broker has asked for.
 	if token != a.token.Load() {
 		return 0
 	}
@@ -61,6 +62,7 @@ func (a *admissions) enforce(ctx context.Context, index uint64) error {
 	if a.cluster.Alone() || a.layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
 		return nil
 	}
+	// Wait for the other living brokers. The wait has its own timeout, so some of them may still lag afterwards.
 	a.cluster.Applied.AwaitApplied(ctx, index)
 	late := a.admittedBelow(index)
 	if len(late) == 0 {

@@ -22,6 +22,7 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	if err != nil {
 		return nil, err
 	}
+	// The ops were applied, but their results are unknown: see Commit.
 	if hasOps && o.Topology == nil {
 		return nil, errResultsLost
 	}
@@ -69,6 +70,7 @@ func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 	}
 	if own, found := r.results.take(submission.Sequence()); found {
 		o = own
+		// If the ops have caused an entry in the cluster's journal of changes, note that in the request's context.
 		tellJournaled(ctx, o.Topology)
 	}
 	return o, err

@@ -90,6 +90,7 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 			groups = append(groups, q.Now.Next)
 		}
 	}
+	// Compact only saves repeated waits for the same group. The list is not sorted, because its order matters.
 	for _, g := range slices.Compact(groups) {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes. AwaitAll waits
 		// until every replica has them. That is needed because a publish may be resent after the relocation: the

@@ -27,6 +27,7 @@ func (m *Store) ReachLowestLevel(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// Peers.FormatLevel is the highest level that all brokers read, or 0 while a broker is unreachable.
 		level := max(topology.LowestLevel, m.Cluster.Peers.FormatLevel())
 		if _, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
 			return err

@@ -50,12 +50,14 @@ func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error 
 	if more.SessionQueues == 0 {
 		return nil
 	}
+	// Refusal turns the check's result into an error, or nil. It gets no vhost, because the limit is cluster-wide.
 	return s.MQTT().CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
 }
 
 // awaitRoom waits until the topology may grow by the given number of bytes, or returns an error. Growth is limited
 // because every broker keeps the whole topology in memory. A size limit refuses at once, so only a memory alarm
 // causes a wait.
+// With a zero Growth, awaitRoom checks only the topology's present size and the alarm.
 func (l *Limits) awaitRoom(ctx context.Context, more topology.Growth) error {
 	var refusal *amqp.Error
 	if l.maxTopology > 0 {

@@ -113,10 +113,11 @@ func (j *Journal) Record(ctx context.Context, e journal.Entry) {
 	})
 }
 
-// RecordPurge records a purge. It leaves out the purge of an empty queue, unless an operator has asked for it,
-// because many programs purge their queues at each start.
+// RecordPurge records a purge. It leaves out the purge of an empty queue, unless an operator has asked for it
+// over HTTP, because many programs purge their queues at each start.
 func (j *Journal) RecordPurge(ctx context.Context, q *topology.Queue, messages uint64) {
 	author, _ := j.authorOf(ctx)
+	// ShelfOf chooses RemovalsShelf for a long-lived queue. It returns false if the journal ignores the queue.
 	shelf, kept := topology.ShelfOf(q, journal.RemovalsShelf, author)
 	if kept && (messages > 0 || author.Via == journal.ViaHTTP) {
 		j.Record(ctx, journal.Entry{Shelf: shelf, Kind: "queue.purged", Vhost: q.Vhost, Name: q.Name, Details: fmt.Sprint("messages=", messages)})

@@ -35,6 +35,7 @@ func (m *Store) ReachLeader(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		return nil
 	}
+	// Asking whether this broker is a member also reveals that it was removed from the cluster.
 	isMember, err := m.Gateways.Get(entry.Topology).Requests.HasMember(ctx, m.Layout.ID())
 	if err == nil && !isMember {
 		return placement.ErrRemoved

@@ -49,12 +49,12 @@ type replica struct {
 	// written before this process started have been released.
 	toRelease   []uint64
 	trimmed     bool
-	effects     topology.Effects
+	effects     topology.Effects       // the effects of the latest entry; Apply reuses their memory
 	onEvents    func([]topology.Event) // see WatchEvents
-	results     ownResults
-	quorums     smallestQuorums
-	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the list last passed to OnMembers.
+	results     ownResults             // the results of this broker's submissions, until their callers take them
+	quorums     smallestQuorums        // the ack quorums that each group's queues use
+	formatLevel atomic.Uint64          // the state's format level, readable without mu
+	// members is the topology's member list that was last passed to Observer.OnMembers.
 	members *memberlist.Members
 	// version rises with each change of the topology. Connections compare it to notice outdated routes.
 	version atomic.Uint64
@@ -135,6 +135,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.mu.Lock()
 	r.mu.state.SetTerm(term)
 	err := r.mu.state.Apply(index, payload, fx)
+	// Until the Unlock, update all that readers must see together with the new state. err is checked after that.
 	r.results.keep(index, fx.Results)
 	if fx.Changed {
 		r.outdateRoutes()
@@ -156,12 +157,13 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	}
 	if fx.Changed {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
-		r.version.Add(1)
+		r.version.Add(1) // outdateRoutes explains this second rise.
 	}
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
 		r.jobs.policies.Apply(fx.QueuesConfigured)
 	}
 	if fx.MQTTChanged {
+		// FormerHolders have lost their MQTT sessions. The argument false says that this list is complete.
 		r.mqttChanged(fx.FormerHolders, false)
 	}
 	if fx.TracesChanged || len(fx.VhostsDeleted) > 0 {
@@ -233,6 +235,7 @@ func (r *replica) AfterRound() {
 		}
 	}
 	r.jobs.upkeep.raiseFormatLevel(r.mu.state)
+	// These two jobs propose ops, so they wait until the cluster has a format level that this release writes.
 	if !r.mu.state.IsBelowLowestLevel() {
 		r.jobs.upkeep.alignMembers(r.mu.state, r.node)
 		r.jobs.overdueHolds.Release(r.mu.state.Registry().Relocating())
@@ -266,6 +269,7 @@ func (r *replica) trim() {
 // Announce sends the local applied index to the other brokers.
 func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 
+// announce tells the other brokers how far this one has applied and flushed, and whether it serves clients yet.
 func (r *replica) announce() {
 	r.shareView()
 	r.announced = r.mu.state.Applied()

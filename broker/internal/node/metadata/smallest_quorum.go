@@ -40,7 +40,8 @@ func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
 		if u.counts[q.Group] == nil {
 			u.counts[q.Group] = make(map[int]int)
 		}
-		if u.counts[q.Group][n] += by; u.counts[q.Group][n] <= 0 {
+		u.counts[q.Group][n] += by
+		if u.counts[q.Group][n] <= 0 {
 			delete(u.counts[q.Group], n)
 		}
 		changed = true
@@ -80,8 +81,9 @@ func (m *Store) SmallestQuorum(g entry.GroupID) (n int, assumed bool) {
 		return 2, true
 	}
 	n = m.replica.quorums.of(g)
-	if usual := int(m.AckQuorums().Default()); usual > 1 && (n == 0 || usual < n) {
-		n = usual
+	// The default quorum counts too, because it applies to every queue that sets none.
+	if byDefault := int(m.AckQuorums().Default()); byDefault > 1 && (n == 0 || byDefault < n) {
+		n = byDefault
 	}
 	return n, false
 }

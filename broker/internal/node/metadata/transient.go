@@ -25,6 +25,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 	switch {
 	case !hasTransient:
 	case m.Cluster.Applied.AllRestarting(ctx, index):
+		// All other brokers have applied the entry at index and are starting too, so no client uses the exchanges.
 		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
 			return err
 		}

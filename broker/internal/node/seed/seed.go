@@ -47,6 +47,7 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 	vhost := s.Permission.Vhost
 	sd.Topology.View(func(t *topology.State) {
 		all := t.Users().All()
+		// topology.New returns the initial topology, whose guest has the default password hash.
 		untouched = len(all) == 1 && all[0].SameHash(topology.New().Users().Named(users.Guest))
 		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
 			untouched = false // An earlier start has imported definitions, so guest comes from them.
@@ -57,6 +58,7 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 	if !untouched {
 		return false, nil
 	}
+	// Remove guest's default permission even if guest stays. It then has only the permissions that are configured.
 	ops := topology.AppendDeletePermission(raftgroup.TakeOps(), users.Guest, "/")
 	if !hasVhost {
 		ops = topology.AppendPutVhost(ops, topology.Vhost{Name: vhost, Description: "Default virtual host"})
@@ -106,17 +108,17 @@ func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
 // the given name is empty. Several brokers of a cluster may call it at the same time. REQUIRES: the local topology
 // is up to date.
 func (sd *Seeder) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
-	count := 0
+	otherUsers := 0
 	if name == "" {
 		return false, nil
 	}
 	sd.Topology.View(func(s *topology.State) {
-		count = s.Users().Len()
+		otherUsers = s.Users().Len()
 		if s.Users().Named(users.Guest) != nil {
-			count--
+			otherUsers--
 		}
 	})
-	if count > 0 {
+	if otherUsers > 0 {
 		return false, nil
 	}
 	results, err := sd.Topology.Change(ctx, topology.AppendPutFirstUser(raftgroup.TakeOps(), users.User{

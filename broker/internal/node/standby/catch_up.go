@@ -14,6 +14,7 @@ import (
 // In a catch-up, a leader transfers a checkpoint that takes one group beyond the standby's cut. A promotion needs
 // all groups at the cut. So the standby saves the group's state in a file before the transfer changes anything.
 
+// errOver refuses work on a broker that is leaving the role of a standby.
 var errOver = errors.New("this standby is changing its role")
 
 // HasSaved reports whether a group's state at the cut is saved in a file. The group must then keep the message
@@ -32,6 +33,7 @@ func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint
 			return 0, err
 		}
 	}
+	// No cut is accepted while a transfer runs. Drop the pending cuts too, because the transfer may pass them.
 	s.transfers.Add(1)
 	s.forgetCuts()
 	return s.Log.LastRefilled(g), nil
@@ -49,13 +51,13 @@ func (s *Site) EndCatchUp() {
 // save waits until a group has applied the cut. It then writes the group's state to a file, and lists the group in
 // the record. It writes nothing if the state was saved before an earlier transfer. REQUIRES: mu held.
 func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
-	l, k := s.cluster.Replica(g)
-	if l == nil || s.mu.isOver {
+	loop, checkpointer := s.cluster.Replica(g)
+	if loop == nil || s.mu.isOver {
 		return errOver
 	}
 	var write func(io.Writer) error
 	err := base.Await(ctx, s.cluster.NextProgress, func() bool {
-		write, _ = raftgroup.Ask(ctx, l, func() func(io.Writer) error { return captureAt(k, r.Cut.Of(g)) })
+		write, _ = raftgroup.Ask(ctx, loop, func() func(io.Writer) error { return captureAt(checkpointer, r.Cut.Of(g)) })
 		return write != nil
 	})
 	if err != nil || s.HasSaved(g) {

@@ -64,7 +64,7 @@ type cutter struct {
 	mu    longlock.Mutex
 	cut   *entry.Cut // the latest attempt's result
 	err   error
-	next  time.Time
+	next  time.Time // the earliest start of the next attempt
 }
 
 // nameCut answers a standby's request with a cut whose readings begin after that request.
@@ -109,6 +109,7 @@ func (s *Site) nextCut(ctx context.Context) (*entry.Cut, error) {
 
 // makeCut makes one attempt. It also returns for about how long the groups have proposed nothing.
 func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Duration, err error) {
+	// Layout.Groups counts only the queue groups. The topology, group 0, needs one more element.
 	leaders := make([]string, s.Layout.Groups()+1)
 	for g := range leaders {
 		leaders[g] = s.leaderOf(entry.GroupID(g))
@@ -116,8 +117,9 @@ func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Dura
 	if leaders[entry.Topology] != s.Layout.Self() {
 		return nil, 0, raftgroup.ErrNotLeader
 	}
+	// The trial reading finds a silent leader before the other leaders are suspended for it.
 	began := time.Now()
-	if _, err := s.readAll(ctx, leaders, reading{}); err != nil { // A silent leader must not hold up the others.
+	if _, err := s.readAll(ctx, leaders, reading{}); err != nil {
 		return nil, 0, err
 	}
 	limit := min(leastSuspension+3*time.Since(began), maxSuspension)
@@ -125,6 +127,7 @@ func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Dura
 	at, began := s.Clock(), time.Now()
 	first, firstError := s.readAll(ctx, leaders, reading{Suspend: limit})
 	suspended = min(time.Since(began), limit)
+	// Send the second reading even if the first has failed, because it lets the suspended leaders resume.
 	second, secondError := s.readAll(ctx, leaders, reading{Proves: true})
 	if err := cmp.Or(firstError, secondError); err != nil {
 		return nil, suspended, err
@@ -178,6 +181,7 @@ func (s *Site) readEnds(ctx context.Context, r reading) (map[entry.GroupID]entry
 		case ends[g] = <-results[i]:
 		case <-ctx.Done():
 		}
+		// The position is zero if the channel was closed without a result, or if the time is up.
 		if ends[g].Index == 0 {
 			return nil, fmt.Errorf("group %d has no settled leader", g)
 		}

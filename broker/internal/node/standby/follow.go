@@ -19,8 +19,8 @@ import (
 const (
 	// maxPending bounds the cuts that wait for their entries. At the bound, every second pending cut is dropped.
 	maxPending = 64
-	// restingWrite is how often the record is written while only the cut's time changes.
-	restingWrite = 10 * time.Second
+	// idleWriteInterval is how often the record is written while only the cut's time changes.
+	idleWriteInterval = 10 * time.Second
 	// listeningTime is how long the brokers of a living active site may need to connect. A standby refuses its
 	// promotion until it has run for that long.
 	listeningTime = 3 * time.Second
@@ -125,15 +125,17 @@ func (s *Site) advance(ctx context.Context) {
 	former := s.record.Load()
 	switch {
 	case cut == nil || s.mu.isOver:
+		// No pending cut is complete, or this broker is leaving the role of a standby.
 	case !s.isLimited.Load():
 		// A new standby has no cut to stay at, so its groups have applied all committed entries, perhaps beyond
 		// this cut. Stop them now, and wait for a later cut, which includes all that they have applied.
 		s.isLimited.Store(true)
 		s.forgetCuts()
-	case former.isAt(cut) && time.Since(s.mu.written) < restingWrite:
+	case former.isAt(cut) && time.Since(s.mu.written) < idleWriteInterval:
 		// Only the cut's time has changed, so update the record in memory alone.
 		s.record.Store(&Record{Cut: cut})
 	case s.store(Record{Cut: cut}) == nil:
+		// The new cut is on disk, so the groups may apply it. If store fails instead, it stops the broker.
 		s.applyUpTo(cut)
 		if former.Cut == nil || len(former.Saved) > 0 {
 			s.Logger.Info("this standby has caught up", "complete up to", cut.At)

@@ -47,6 +47,7 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 	// The new list marks all other brokers as lost. With "", this broker keeps its address.
 	members, err := s.Layout.Survivor("")
 	cut := s.record.Load().Cut
+	// checkPromotion has just seen a cut. If it is gone now, this broker has stopped being a standby (errOver).
 	if err != nil || cut == nil {
 		return nil, cmp.Or(err, errOver)
 	}
@@ -58,6 +59,7 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 	if err := s.excludeRivals(ctx, request.Force); err != nil {
 		return nil, err
 	}
+	// The new cluster begins with its links stopped, because the former site may be alive and still run them.
 	members.Takeover, members.LinksStopped = takeover, true
 	err = s.conclude(func(r Record) Record {
 		// The cut may have advanced since it was read above.
@@ -80,6 +82,7 @@ func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 		return errOver
 	}
 	for _, name := range s.Layout.Standbys() {
+		// Trusted reports whether a broker is reachable and takes part in the cluster.
 		if name == s.Layout.Self() || (isForced && !s.cluster.Trusted(name)) {
 			continue
 		}
@@ -93,6 +96,7 @@ func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 
 // checkPromotion returns the reason why this broker must not be promoted now, or nil.
 func (s *Site) checkPromotion(isForced bool) error {
+	// A standby's CompleteUpTo is the time of its cut, or zero if it has none.
 	own := s.describe(s.Layout.Self())
 	switch {
 	case !s.Layout.StandsBy() && s.Layout.Members().IsSwitching():
@@ -110,6 +114,7 @@ func (s *Site) checkPromotion(isForced bool) error {
 		case !b.Running && !isForced:
 			return fmt.Errorf("the standby %s can't be reached, and may have more, or be promoted already: start it, or make sure that it is down and give --force", b.Name)
 		case !b.Running:
+			// A forced promotion ignores an unreachable standby.
 		case b.ReachesActive:
 			return fmt.Errorf("%s still reaches a majority of the active site: run mirrormq standby switch there, which loses nothing", b.Name)
 		case ahead > maxArrears:
@@ -145,6 +150,7 @@ func (s *Site) OnTakeover(successor *memberlist.Members) {
 		_ = s.store(Record{Takeover: takeover}) // If this write fails, the next start asks the other brokers again.
 		return
 	}
+	// For the restart, record this broker's own address, and the addresses at which it can join the new cluster.
 	rejoin := &Rejoin{Backbone: s.cluster.Address(s.Layout.Self())}
 	for i := range successor.Brokers {
 		if b := &successor.Brokers[i]; b.Serves() {

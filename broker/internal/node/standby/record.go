@@ -79,6 +79,7 @@ func (r Record) Write(data datadir.Directory) error {
 // ReadSaved decodes a group's saved state.
 func ReadSaved[T any](data datadir.Directory, g entry.GroupID, decode func(io.Reader) (T, error)) (state T, err error) {
 	err = readFile(data, stateFile(g), func(in io.Reader) (err error) {
+		// The file holds a checkpoint. Skip its head, which precedes the state.
 		if _, in, err = raftgroup.ReadHead(in); err == nil {
 			state, err = decode(in)
 		}

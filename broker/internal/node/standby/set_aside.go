@@ -23,6 +23,7 @@ func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 		return nil
 	}
 	aside := filepath.Join(data.Path, "before-"+r.Takeover.At.Format("20060102T150405Z"))
+	// Move the files that make this broker a member of its former cluster, the log, and the streams' directory.
 	for _, name := range append(datadir.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
 		if err := moveTree(data.Files, data.Path, aside, name); err != nil {
 			return err

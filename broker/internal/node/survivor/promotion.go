@@ -57,7 +57,7 @@ func Promote(data datadir.Directory, l *log.Log, r standby.Record) error {
 func restore[T any](p promotion, g entry.GroupID, fresh func() T, decode func(io.Reader) (T, error)) (T, error) {
 	switch {
 	case p.record.Cut.Of(g).Index == 0:
-		return fresh(), nil
+		return fresh(), nil // The cut includes no entry of this group.
 	case slices.Contains(p.record.Saved, g):
 		return standby.ReadSaved(p.data, g, decode)
 	}
@@ -129,6 +129,7 @@ func (p promotion) replaceLog(g entry.GroupID, at entry.Position, state func(io.
 	if err := <-written; err != nil {
 		return err
 	}
+	// Founders are a group's first voters. In the new cluster, that is only this broker.
 	head := raftgroup.Head{Members: replicate.Members{Voters: p.record.Promoted.Groups[g].Founders}}
 	return p.log.Checkpoint(g, at, raftgroup.WithHead(head, state))
 }

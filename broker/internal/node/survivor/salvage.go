@@ -72,6 +72,7 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
+		// No survivor has a replica of this group. Its empty state adds nothing below.
 		if r.state.Applied() == 0 {
 			found.Unread = append(found.Unread, uint32(g))
 		}
@@ -99,6 +100,7 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 	return found, out.End()
 }
 
+// mostComplete returns the survivor whose log of a group ends latest.
 func mostComplete(survivors []*Survivor, g entry.GroupID) *Survivor {
 	end := func(s *Survivor) entry.Position {
 		_, last, _ := s.log.Bounds(g)
@@ -145,9 +147,11 @@ func writeRemnants(out *backupfile.Writer, remnants []remnant, known *topology.S
 // from the time of the group's last entry.
 func (r remnant) later(known *topology.State) iter.Seq[*queue.Backlogged] {
 	return func(yield func(*queue.Backlogged) bool) {
+		// The time 0 selects the time of the last entry, and nil selects all queues.
 		backlog := r.state.Snapshot().Backlog(0, nil)
 		for m := new(queue.Backlogged); backlog.Next(m); {
 			q := known.QueueByID(m.Queue)
+			// Ref.Index is the index of the log entry that holds the message's body.
 			if m.Ref.Index > r.cut && q != nil && !q.IsHistory() && !yield(m) {
 				return
 			}
@@ -163,6 +167,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 			has[m.Queue] = true
 			head.Messages++
 			head.Bytes += uint64(m.Ref.Size)
+			// A message that pauses before a retry counts as delayed too.
 			if m.Delayed || m.Retry.Pause > 0 {
 				head.Delayed++
 			}
@@ -180,6 +185,7 @@ func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error
 	var content, buffer, encoded []byte
 	for m := range r.later(known) {
 		content, buffer, err = r.log.ReadPart(r.id, m.Ref, buffer)
+		// The queue keeps a message's annotations apart from the logged content, and a backup needs both in one.
 		if err == nil && m.Annotations != "" {
 			content, err = bodies.Annotated(content, m.Annotations)
 		}
@@ -187,6 +193,7 @@ func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error
 			return err
 		}
 		m.Redelivered = true // The promoted site may have had the message in another place, or got it again from its publisher.
+		// A backup lists one Copy for each queue that has the content. Here each queue's message is written alone.
 		copies := []backupfile.Copy{bodies.CopyOf(m, time.Unix(0, r.state.Now()))}
 		encoded = backupfile.AppendMessage(encoded[:0], &backupfile.Message{Content: content, Copies: copies})
 		if err := out.Messages(encoded); err != nil {

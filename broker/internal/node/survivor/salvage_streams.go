@@ -28,6 +28,7 @@ const (
 // number of those messages to the backup's head, and lists the streams in r.streams.Left for writeStreams. It
 // returns the streams' records under their new names.
 func (r remnant) selectStreams(known *topology.State, since time.Time, head *backupfile.Head) (renamed []*topology.Queue, err error) {
+	// With these arguments, Backlog covers all queues of the group, and Streams lists the streams among them.
 	for _, s := range r.state.Snapshot().Backlog(0, nil).Streams() {
 		// s.First is the stream's oldest offset. s.Last holds the stream's id and its next offset.
 		q := known.QueueByID(s.Last.Queue)

@@ -107,6 +107,7 @@ func (s *Survivor) readGroups() error {
 		s.Groups = append(s.Groups, g)
 	}
 	for _, q := range state.Registry().All() {
+		// This leaves out the queues in memory, whose groups have higher ids.
 		if int(q.Group) < len(s.Groups) {
 			g := &s.Groups[q.Group]
 			g.Queues = append(g.Queues, q.Name+" in "+q.Vhost)
@@ -149,6 +150,7 @@ func (s *Survivor) Begin(backbone string) error {
 	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(datadir.RealDirectory(s.data))); err != nil {
 		return err
 	}
+	// Survive sets the new members, deletes the queues in memory, and stops the links.
 	s.topology.Survive(members)
 	_, last, _ := s.log.Bounds(entry.Topology)
 	if err := s.writeCheckpoint(entry.Topology, last, s.topology.Checkpoint); err != nil {
@@ -177,7 +179,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err != nil {
 		return err
 	}
-	if last.Index == 0 {
+	if last.Index == 0 { // This broker has no replica of the group.
 		var ops []byte
 		for _, q := range s.topology.Registry().All() {
 			if q.Group == id {
@@ -188,6 +190,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		// The new log starts there. Otherwise raft would wait until the log reaches that position.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
+		// Apply the ops as a made-up entry. Queues ignore the term, and session 0 needs no sequence number.
 		if err := apply(0, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
 		}

@@ -78,22 +78,23 @@ func (a *Assigner) AssignAll(queues []*topology.Queue) {
 // eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: mu held.
 func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
-	// The map "led" marks the groups that have ever had a leader. The map "has" counts each group's queues.
-	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
+	// The map "led" marks the groups that have ever had a leader. Only they are candidates, because a declare in
+	// another group would wait for its first election. The map "queuesIn" counts each group's queues.
+	led, queuesIn := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range a.layout.QueueGroups() {
 		_, term := a.gateways.Get(id).Known()
 		led[id] = term > 0
 	}
 	streams := make(map[entry.GroupID]int)
 	count := func(choice assigned) {
-		has[choice.group]++
+		queuesIn[choice.group]++
 		if choice.isStream {
 			streams[choice.group]++
 		}
 	}
 	a.topology.View(func(s *topology.State) {
 		for id := range led {
-			has[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
+			queuesIn[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
 		}
 		for other, choice := range a.declaring {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
@@ -111,7 +112,7 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 			}
 			suits = a.withFewestStreams(suits, streams)
 		}
-		chosen := a.layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return has[id] })
+		chosen := a.layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return queuesIn[id] })
 		count(assigned{chosen, q.IsStream()})
 		fn(q, chosen)
 	}
@@ -127,7 +128,7 @@ func (a *Assigner) withFewestStreams(candidates map[entry.GroupID]bool, streams 
 	leaders, ofBroker := make(map[entry.GroupID]string), make(map[string]int)
 	for id, n := range streams {
 		if brokers := a.layout.BrokersOf(id); len(brokers) > 0 {
-			leaders[id] = brokers[0]
+			leaders[id] = brokers[0] // The preferred leader comes first.
 			ofBroker[brokers[0]] += n
 		}
 	}

@@ -48,6 +48,7 @@ func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to 
 			relocated = append(relocated, id)
 		}
 	}
+	// A partial success returns no error. The caller sees from the list which queues have stayed.
 	if len(relocated) > 0 {
 		return relocated, nil
 	}
@@ -104,6 +105,7 @@ func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, erro
 func (r *Relocator) cancelHold(h hold) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context, holdTime)
 	defer cancel()
+	// A step from the held Home to the same Home only renews the epoch.
 	h.queues, h.epoch, err = r.step(ctx, h.queues, h.epoch, h.home(), h.home())
 	if err != nil || len(h.queues) == 0 {
 		return err

@@ -53,7 +53,7 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 	now, held := o.loop.Now(), make(map[heldQueue]time.Time)
 	var overdue []*topology.Queue
 	for _, q := range relocating {
-		if q.Next == 0 {
+		if q.Next == 0 { // The queue has switched groups already, so it is not held.
 			continue
 		}
 		key := heldQueue{q.ID, q.Epoch}
@@ -79,6 +79,7 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 // and a later call of Release tries again.
 func (o *OverdueHolds) cancelOverdue(queues []*topology.Queue) {
 	for len(queues) > 0 {
+		// Collect the queues that share the first queue's hold. The others remain for the next pass.
 		h := hold{from: queues[0].Group, to: queues[0].Next, epoch: queues[0].Epoch}
 		var others []*topology.Queue
 		for _, q := range queues {
@@ -91,6 +92,7 @@ func (o *OverdueHolds) cancelOverdue(queues []*topology.Queue) {
 		queues = others
 		if err := o.relocator.cancelHold(h); err != nil {
 			o.Logger.Debug("can't cancel an unfinished move of queues yet", "from", h.from, "to", h.to, "err", err)
+			// Pause, because the loop's very next round may start the retry.
 			_ = base.Sleep(o.Context, raftgroup.TickInterval)
 			continue
 		}

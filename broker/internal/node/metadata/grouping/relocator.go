@@ -70,18 +70,19 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 	if r.MissesBroker() {
 		return nil, errAway
 	}
+	// The first suitable queue decides the source group. Groups from entry.Volatile on are in memory.
 	from := entry.GroupID(0)
-	var some []entry.QueueID
+	var selected []entry.QueueID
 	r.Topology.View(func(s *topology.State) {
 		for _, id := range ids {
 			q := s.QueueByID(id)
 			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || (from != 0 && q.Group != from) {
 				continue
 			}
-			from, some = q.Group, append(some, id)
+			from, selected = q.Group, append(selected, id)
 		}
 	})
-	if len(some) == 0 {
+	if len(selected) == 0 {
 		return nil, nil
 	}
 	// A relocation copies messages. So ask whether a message from the old group to the new group would use a
@@ -92,7 +93,7 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 	}
 	ctx, cancel := context.WithTimeout(ctx, holdTime)
 	defer cancel()
-	return r.relocate(ctx, some, from, to)
+	return r.relocate(ctx, selected, from, to)
 }
 
 // FinishRelocation records that a queue's former group holds none of the queue's messages, and will

@@ -61,14 +61,14 @@ func (sp *Spreader) SpreadSome() bool {
 	sp.Topology.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
 	ctx, cancel := context.WithTimeout(sp.Context, 2*holdTime)
 	defer cancel()
-	if to == 0 {
+	if to == 0 { // The groups are as even as they can get.
 		return sp.endSpreading(ctx, members) == nil
 	}
-	if len(queues) == 0 {
+	if len(queues) == 0 { // The candidates' earlier relocations must end first.
 		return true
 	}
 	relocated, err := sp.Relocator.RelocateQueues(ctx, queues, to)
-	if errors.Is(err, errAway) { // This needs no log line, because the command "status" shows it.
+	if errors.Is(err, errAway) { // A broker is unreachable. Log nothing: the command "status" shows that.
 		return false
 	}
 	if err != nil {

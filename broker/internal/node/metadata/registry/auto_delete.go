@@ -54,8 +54,9 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 		} else {
 			err = e.removals.unregisterMissing(ctx, q)
 		}
-		var precondition *amqp.Error
-		if err != nil && e.Context.Err() == nil && !errors.As(err, &precondition) {
+		// An AMQP error is a refusal, for example because the queue has a consumer again. That needs no warning.
+		var refusal *amqp.Error
+		if err != nil && e.Context.Err() == nil && !errors.As(err, &refusal) {
 			e.Logger.Warn("can't delete an auto-delete queue", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}
 	})

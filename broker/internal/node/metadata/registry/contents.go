@@ -13,7 +13,9 @@ import (
 )
 
 // Contents owns the requests that count or purge a queue's messages. During a relocation the messages are in two
-// groups, so Contents asks the queue's former group too.
+// groups, so Contents asks the queue's former group too. That group drops the queue once it has passed on all
+// messages, so queue.ErrNoQueue from there means "no messages". A queue also counts as empty if this broker has
+// no gateway to its group.
 type Contents struct {
 	topology Topology
 	gateways *base.Table[entry.GroupID, *gateway.Client]
@@ -27,18 +29,18 @@ func (c *Contents) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, e
 	if g == nil {
 		return 0, nil
 	}
-	left := uint64(0)
+	inFormer := uint64(0)
 	if q.Former != 0 {
 		var err error
-		if left, err = c.gateways.Get(q.Former).Requests.Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+		if inFormer, err = c.gateways.Get(q.Former).Requests.Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return 0, err
 		}
 	}
 	n, err := g.Requests.Purge(ctx, q.ID)
 	if err == nil {
-		c.journal.RecordPurge(ctx, q, left+n)
+		c.journal.RecordPurge(ctx, q, inFormer+n)
 	}
-	return left + n, err
+	return inFormer + n, err
 }
 
 // formerCounts returns q's message and consumer counts in its former group.
@@ -46,6 +48,7 @@ func (c *Contents) formerCounts(ctx context.Context, q *topology.Queue) (gateway
 	return c.formerCountsAs(ctx, q, gateway.Strict)
 }
 
+// formerCountsAs is like formerCounts, but r selects how the group's leader counts.
 func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil

@@ -47,6 +47,7 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 	if q := d.topology.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
+	// A zero Growth checks only that the topology is within its size limit, and that there is no memory alarm.
 	if err := d.awaitRoom(ctx, topology.Growth{}); err != nil {
 		return nil, false, err
 	}
@@ -54,9 +55,10 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 		return nil, false, full
 	}
 	wanted.ID = entry.QueueID(base.RandomID())
+	// Attach the matching policies to wanted, because they can affect its group and its settings.
 	d.topology.View(func(s *topology.State) { s.WithPolicies(&wanted) })
-	group, assigned := d.assigner.Assign(&wanted)
-	defer assigned()
+	group, endAssignment := d.assigner.Assign(&wanted)
+	defer endAssignment()
 	wanted.Group = group
 	// A queue in memory belongs to this process of this broker.
 	if wanted.Group >= entry.Volatile {
@@ -77,11 +79,12 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 		return result.Queue, true, nil
 	}
 	// Another client declared the queue first, its vhost is gone, a limit is reached, or the fence has failed.
+	// So remove the queue from its group again, empty or not.
 	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
 	}
-	if result.Queue == nil { // The name is free.
+	if result.Queue == nil { // The name is still free, so begin again.
 		return d.DeclareQueueWithin(ctx, limits, wanted)
 	}
 	return result.Queue, false, nil

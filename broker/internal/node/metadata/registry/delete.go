@@ -42,6 +42,7 @@ func (d *Deleter) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
 	for {
 		q = current(d.topology, q)
+		// Without a gateway to the queue's group, this broker has nothing to delete from.
 		if d.gateways.Get(q.Group) == nil {
 			return 0, nil
 		}
@@ -53,13 +54,14 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		}
 		fence := repairFence(d.topology)
 		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
-		ready += n
+		ready += n // n is 0 after an error. The sum covers all attempts.
 		if _, isRefusal := errors.AsType[*amqp.Error](err); isRefusal && current(d.topology, q).Epoch != q.Epoch {
 			continue // A relocation has begun since, and a sealed queue fails every if-unused or if-empty check.
 		}
 		if err != nil {
 			return 0, err
 		}
+		// A relocation has come between, so another group may have the queue too. Delete it there as well.
 		if current(d.topology, q).Group != q.Group || d.isHeld(q) {
 			continue
 		}
@@ -104,5 +106,6 @@ func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, i
 	case err != nil:
 		return 0, err
 	}
+	// The messages that are left in the former group count too: the Discarder drops them once q is unregistered.
 	return ready + left.Ready + left.Delayed, nil
 }

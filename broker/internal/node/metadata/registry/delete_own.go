@@ -21,9 +21,11 @@ func (d *Deleter) DeleteOwnQueue(ctx context.Context, q *topology.Queue, stored 
 	}
 	_, err := d.gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendDeleteOwn(raftgroup.TakeOps(), q.ID, stored))
 	if err == nil {
+		// This call asks the group, and unregisters the queue only if the group has really deleted it.
 		err = d.removals.UnregisterMissing(ctx, q)
 	}
 	if err != nil {
+		// The outcome is unknown, so repeat that check in the background.
 		d.removals.unregisterLater(q)
 		return err
 	}

@@ -31,6 +31,7 @@ func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, 
 		}
 	}
 	if err != nil {
+		// Step 1 may have deleted only some queues. unregisterLater keeps those that their groups still have.
 		queues, _ := d.queuesOnDisk(vhost)
 		for _, q := range queues {
 			d.removals.unregisterLater(q)
@@ -42,6 +43,7 @@ func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, 
 // tryDeleteVhost takes both steps once. It returns topology.ErrFenced if a queue was declared, moved or recreated
 // between the two steps.
 func (d *Deleter) tryDeleteVhost(ctx context.Context, vhost string) (existed bool, err error) {
+	// Step 2 carries two fences: no repair has happened, and the vhost still has the same stored queues.
 	unrepaired := repairFence(d.topology)
 	queues, unchanged := d.queuesOnDisk(vhost)
 	if err := d.deleteInGroups(ctx, queues); err != nil {

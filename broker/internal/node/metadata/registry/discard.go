@@ -32,6 +32,7 @@ func (d *Discarder) Discard(queues []*topology.Queue, vhosts []string) {
 		}
 	}
 	for _, q := range queues {
+		// Every broker runs Discard, so only the broker that leads the queue counts the deletion.
 		if d.leads(q) {
 			d.counters.QueuesDeleted.Add(1)
 		}

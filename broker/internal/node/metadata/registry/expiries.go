@@ -63,25 +63,26 @@ func (e *Expiries) Deleted(id entry.QueueID) {
 // unregister. Queues are created before they are registered, so a registered queue that is missing
 // from its group must have been deleted.
 func (e *Expiries) finishExpiries(g *queuegroup.Group) {
-	var ending []entry.QueueID
+	// Collect the queues that the group deletes by itself: those with x-expires, and stored auto-delete queues.
+	var selfDeleting []entry.QueueID
 	e.topology.View(func(s *topology.State) {
 		for _, q := range s.Registry().Unsorted() {
 			if q.Group == g.ID() && (q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())) {
-				ending = append(ending, q.ID)
+				selfDeleting = append(selfDeleting, q.ID)
 			}
 		}
 	})
-	if len(ending) == 0 {
+	if len(selfDeleting) == 0 {
 		return
 	}
-	left, _ := raftgroup.AskReadOnly(e.Context, g.Loop(), func() []entry.QueueID { // After an error, the next leader does this.
-		return slices.DeleteFunc(ending, func(id entry.QueueID) bool {
+	missing, _ := raftgroup.AskReadOnly(e.Context, g.Loop(), func() []entry.QueueID { // After an error, the next leader does this.
+		return slices.DeleteFunc(selfDeleting, func(id entry.QueueID) bool {
 			_, there := g.State().Queue(id)
 			return there
 		})
 	})
-	slices.Sort(left)
-	for _, id := range left {
+	slices.Sort(missing)
+	for _, id := range missing {
 		e.Spawn(func() { e.finishExpiry(g.ID(), id) })
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// maxMade is the maximum number of queues that one submission creates or deletes in a group.
-const maxMade = 1000
+// maxPerSubmission is the maximum number of queues that one submission creates or deletes in a group.
+const maxPerSubmission = 1000
 
 // Import applies a set of ops atomically, including ops that register queues. It assigns ids and
 // groups to the queues, and then calls the given function to encode the ops. Like DeclareQueue, it
@@ -32,15 +32,16 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 	if err != nil {
 		return nil, err
 	}
+	// An import without queues has no step in a group that a repair could undo. Its zero fence always holds.
 	var fence topology.Fence
 	if len(queues) > 0 {
 		fence = repairFence(d.topology)
 	}
 	all := append(fencedOps(fence), encoded...)
 	raftgroup.GiveOps(encoded)
-	if err := d.makeAll(ctx, queues); err != nil {
+	if err := d.createInGroups(ctx, queues); err != nil {
 		raftgroup.GiveOps(all)
-		d.dropMade(queues)
+		d.dropUnregistered(queues)
 		return nil, err
 	}
 	results, err := d.topology.Change(ctx, all)
@@ -56,7 +57,7 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 		}
 	})
 	d.counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
-	d.dropMade(unregistered)
+	d.dropUnregistered(unregistered)
 	fenced := len(results) > 0 && results[0].Code == topology.Fenced
 	// If a repair has come between the two steps, begin again. The caller's ops may contain a fence of their own.
 	// If only that fence has failed, the caller gets the result Fenced.
@@ -80,8 +81,8 @@ func (d *Declarer) assignAll(queues []*topology.Queue) {
 	d.assigner.AssignAll(stored)
 }
 
-// makeAll creates the queues in their groups.
-func (d *Declarer) makeAll(ctx context.Context, queues []*topology.Queue) error {
+// createInGroups creates the queues in their groups.
+func (d *Declarer) createInGroups(ctx context.Context, queues []*topology.Queue) error {
 	return d.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
 		for _, q := range part {
@@ -94,8 +95,8 @@ func (d *Declarer) makeAll(ctx context.Context, queues []*topology.Queue) error 
 	})
 }
 
-// dropMade deletes queues from their groups. The queues were created there, but never registered.
-func (d *Declarer) dropMade(queues []*topology.Queue) {
+// dropUnregistered deletes queues from their groups. The queues were created there, but never registered.
+func (d *Declarer) dropUnregistered(queues []*topology.Queue) {
 	_ = d.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
 		for _, q := range part {
@@ -106,14 +107,14 @@ func (d *Declarer) dropMade(queues []*topology.Queue) {
 	})
 }
 
-// eachPart splits the queues by group and calls fn with at most maxMade queues at a time.
+// eachPart splits the queues by group and calls fn with at most maxPerSubmission queues at a time.
 func (d *Declarer) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		byGroup[q.Group] = append(byGroup[q.Group], q)
 	}
 	for group, all := range base.InKeyOrder(byGroup) {
-		for part := range slices.Chunk(all, maxMade) {
+		for part := range slices.Chunk(all, maxPerSubmission) {
 			if err := fn(group, part); err != nil {
 				return err
 			}

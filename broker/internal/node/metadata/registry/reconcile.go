@@ -52,13 +52,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	for i := range list {
 		infos[list[i].ID] = &list[i]
 	}
-	there := slices.Sorted(maps.Keys(infos))
+	inGroup := slices.Sorted(maps.Keys(infos))
 	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
 	if err := r.topology.CatchUp(ctx); err != nil {
 		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
 	}
+	// "registered" gets this group's queues, and "elsewhere" the other groups' queues with a remnant here.
 	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]*topology.Queue)
 	r.topology.View(func(s *topology.State) {
 		for _, q := range s.Registry().Unsorted() {
@@ -66,7 +67,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			case q.Group:
 				registered[q.ID] = q
 			case q.Next, q.Former:
-				delete(infos, q.ID)
+				delete(infos, q.ID) // Leave it to its relocation: see isSettled below.
 			default:
 				if infos[q.ID] != nil {
 					elsewhere[q.ID] = q
@@ -74,9 +75,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			}
 		}
 	})
-	var outdated []*topology.Queue
-	for _, id := range there {
-		if q, has := registered[id], infos[id]; q != nil && !reflect.DeepEqual(has.Settings.Configured(r.defaults.Settings(q)), has.Settings) {
+	var outdated []*topology.Queue // the queues whose settings an update (Configured) would change
+	for _, id := range inGroup {
+		if q, info := registered[id], infos[id]; q != nil && !reflect.DeepEqual(info.Settings.Configured(r.defaults.Settings(q)), info.Settings) {
 			outdated = append(outdated, q)
 		}
 	}
@@ -84,12 +85,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	ops := raftgroup.TakeOps()
 	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)
-	for _, id := range there {
-		switch info, settled := infos[id]; {
+	for _, id := range inGroup {
+		switch info, isSettled := infos[id]; {
 		case registered[id] != nil:
 			ops = appendUnsealIfReleased(ops, registered[id], info)
 			delete(registered, id)
-		case !settled: // The queue is being relocated into or out of this group.
+		case !isSettled: // The queue is being relocated into or out of this group.
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
 			ops = r.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:
@@ -126,6 +127,7 @@ func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant 
 		return ops
 	}
 	r.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
+	// The group ignores the op if the remnant has got a message or a higher epoch meanwhile.
 	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
 }
 
@@ -136,5 +138,6 @@ func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []b
 	if !info.Sealed || !q.Home().IsSettled() {
 		return ops
 	}
+	// The next epoch makes the group refuse late steps of the forgotten relocation.
 	return queue.AppendUnseal(ops, q.ID, info.Epoch+1)
 }

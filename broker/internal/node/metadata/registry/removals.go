@@ -74,9 +74,13 @@ func (r *Removals) UnregisterMissing(ctx context.Context, q *topology.Queue) err
 	return r.unregisterMissing(because(ctx, journal.ViaBroker), q)
 }
 
+// unregisterMissing is like UnregisterMissing, but keeps the context's author. It retries after a timeout or a
+// failed fence.
 func (r *Removals) unregisterMissing(ctx context.Context, q *topology.Queue) error {
 	for {
 		fence := repairFence(r.topology)
+		// The count only tests whether the group has the queue. If it has, err is nil, and the queue stays
+		// registered.
 		if _, err := r.contents.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
@@ -103,6 +107,7 @@ func (r *Removals) tryUnregister(ctx context.Context, fence topology.Fence, queu
 	if err := r.tryChange(ctx, ops); err != nil {
 		return err
 	}
+	// A queue that is still registered shows that the fence has failed.
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return r.topology.QueueByID(q.ID) != nil }) {
 		return topology.ErrFenced
 	}
@@ -168,6 +173,7 @@ func (r *Removals) tryRemovals() bool {
 		return true // The topology is unavailable; answers from the groups would go stale.
 	}
 	r.mu.Lock()
+	// Take all pending removals, and work on them without the lock. The unfinished ones are put back at the end.
 	queues, owners := r.queues, r.owners
 	r.queues, r.owners = make(map[entry.QueueID]*topology.Queue), make(map[string]struct{})
 	r.mu.Unlock()
@@ -178,16 +184,16 @@ func (r *Removals) tryRemovals() bool {
 	for _, q := range queues {
 		inGroup[q.Group] = append(inGroup[q.Group], q)
 	}
-	for _, of := range inGroup {
-		for len(of) > 0 {
-			n, err := r.removeMissing(of)
+	for _, unchecked := range inGroup {
+		for len(unchecked) > 0 {
+			n, err := r.removeMissing(unchecked)
 			if err != nil {
 				break // This group may have no leader. Try the other groups.
 			}
-			for _, q := range of[:n] {
+			for _, q := range unchecked[:n] {
 				delete(queues, q.ID)
 			}
-			of = of[n:]
+			unchecked = unchecked[n:]
 		}
 	}
 	for part := range slices.Chunk(slices.Collect(maps.Keys(owners)), maxUnregistered) {
@@ -217,6 +223,7 @@ func (r *Removals) removeMissing(queues []*topology.Queue) (n int, err error) {
 	defer cancel()
 	fence := repairFence(r.topology)
 	var missing []*topology.Queue
+	// Check at least one queue, and more until maxUnregistered or maxQueryTime is reached.
 	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < maxQueryTime); n++ {
 		q := queues[n]
 		_, err := r.contents.counted(ctx, q)

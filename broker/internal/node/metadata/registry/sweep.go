@@ -36,6 +36,8 @@ func (r *Reconciler) Sweep() {
 			if clean[id] == now {
 				continue
 			}
+			// A nil set would let Reconcile remove all unregistered queues at once. An empty set lets it remove
+			// none.
 			if unregistered[id] == nil {
 				unregistered[id] = make(map[entry.QueueID]bool)
 			}
@@ -64,7 +66,7 @@ func (r *Reconciler) TakeLead(g *queuegroup.Group) {
 		var all []*topology.Queue
 		r.topology.View(func(s *topology.State) {
 			for _, q := range s.Registry().All() {
-				if q.Has(g.ID()) {
+				if q.Has(g.ID()) { // g is the queue's present or former group.
 					all = append(all, q)
 				}
 			}
