@@ -54,7 +54,8 @@ func (r *DelayedRequest) SelectsOneWay() bool {
 	if len(r.IDs) > 0 {
 		return r.Match == "" && !r.All
 	}
-	return r.All == (r.Match == "")
+	hasMatch := r.Match != ""
+	return r.All != hasMatch
 }
 
 // DelaysEnded is the result of cancelling or releasing one batch of delayed messages.

@@ -36,7 +36,7 @@ type Cluster struct {
 
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`
-	PromotionsUnclean uint64 `json:"promotions_unclean"`
+	PromotionsUnclean uint64 `json:"promotions_unclean"` // see Promotion.Clean
 
 	ClusterName string `json:"-"`
 	ID          uint64 `json:"-"` // chosen at random when the cluster was created
@@ -50,7 +50,7 @@ type Broker struct {
 	Name    string    `json:"name"`
 	Address string    `json:"address,omitempty"`
 	Running bool      `json:"running"`
-	Since   time.Time `json:"since"`
+	Since   time.Time `json:"since"` // when the broker started, or was last seen to come up or go down
 	// Number identifies the broker and is never reused. State is joining, active, draining or
 	// removed. Both are absent at format level 0.
 	Number uint64 `json:"number,omitempty"`
@@ -89,10 +89,10 @@ type ClusterGroup struct {
 	Group
 	Kind      string     `json:"kind"` // topology or queues
 	Preferred string     `json:"preferred_leader"`
-	Members   []string   `json:"members"` // the preferred leader first
-	LastTerm  uint64     `json:"last_term"`
-	Lag       uint64     `json:"lag"`
-	Mirrors   []Mirror   `json:"mirrors"` // empty if another broker leads the group
+	Members   []string   `json:"members"`   // the preferred leader first
+	LastTerm  uint64     `json:"last_term"` // the term of this broker's last entry
+	Lag       uint64     `json:"lag"`       // the entries by which this broker is behind the leader
+	Mirrors   []Mirror   `json:"mirrors"`   // empty if another broker leads the group
 	Rebalance *Rebalance `json:"moves,omitempty"`
 	// Fixed is set if an operator has chosen the members.
 	Fixed bool `json:"fixed,omitempty"`
@@ -110,8 +110,8 @@ type Rebalance struct {
 // Mirror is the leader's view of another replica of a group.
 type Mirror struct {
 	Name   string `json:"name"`
-	Match  uint64 `json:"match"` // the last index of the leader's log that the mirror has on disk
-	Lag    uint64 `json:"lag"`
+	Match  uint64 `json:"match"`  // the last index of the leader's log that the mirror has on disk
+	Lag    uint64 `json:"lag"`    // the leader's entries after Match
 	Heard  bool   `json:"heard"`  // the mirror responded recently
 	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
 	// Learner is set while a new replica has no vote. Releases before 0.5.0 omit the field.

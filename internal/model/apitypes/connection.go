@@ -5,7 +5,7 @@ import "github.com/mirrormq/mirrormq/internal/model/figures"
 // Connection is a client's connection.
 type Connection struct {
 	Name             string         `json:"name"`
-	UserName         string         `json:"user_provided_name,omitempty"`
+	UserName         string         `json:"user_provided_name,omitempty"` // the name that the client gave the connection
 	Vhost            string         `json:"vhost"`
 	User             string         `json:"user"`
 	Node             string         `json:"node"`

@@ -5,8 +5,8 @@
 //
 // The objects use RabbitMQ's field names and order, so that RabbitMQ's tools work with MirrorMQ and
 // our commands work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection)
-// are omitted, since no client can rely on them. MirrorMQ's extensions are marked, and usually come
-// last. All of cluster.go is an extension.
+// are omitted, since no client can rely on them. MirrorMQ's extensions are marked as such.
+// All of cluster.go is an extension.
 //
 //	overview.go    GET /api/overview
 //	history.go     GET /api/history

@@ -44,7 +44,7 @@ type Binding struct {
 	DestinationType string         `json:"destination_type"`
 	RoutingKey      string         `json:"routing_key"`
 	Arguments       map[string]any `json:"arguments"`
-	PropertiesKey   string         `json:"properties_key"`
+	PropertiesKey   string         `json:"properties_key"` // identifies the binding among those with the same two ends
 	// EncodedArguments is the sort key for bindings that differ only in their arguments.
 	EncodedArguments string `json:"-"`
 }

@@ -26,7 +26,7 @@ type LoginResult struct {
 	Tags     []string        `json:"tags,omitempty"`
 	Scopes   []string        `json:"scopes,omitempty"` // the rights in a token
 	Expires  time.Time       `json:"expires,omitzero"`
-	Vhost    string          `json:"vhost_answer,omitempty"`
+	Vhost    string          `json:"vhost_answer,omitempty"` // like Answer, for access to LoginTest.Vhost
 }
 
 // BackendAnswer is the answer of one step in the chain of backends.

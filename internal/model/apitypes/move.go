@@ -45,7 +45,9 @@ const (
 // HasEnded reports whether the move has finished, was stopped or has failed.
 func (p *MoveProgress) HasEnded() bool { return !p.Ended.IsZero() }
 
-// MoveRequest is the body of a request that starts a move, or that moves one batch. Ids are strings.
+// MoveRequest is the body of a request that starts a move, or that moves one batch. Ids are strings. To and Match
+// are as in Move, and IDs selects messages by id. After and Until continue from the previous batch: they are the
+// fields Next and Until of its result, Moved.
 type MoveRequest struct {
 	Queue string   `json:"queue,omitempty"` // the source; only in a request that starts a move
 	To    string   `json:"to,omitempty"`

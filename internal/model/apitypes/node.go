@@ -44,9 +44,9 @@ type NodeBasics struct {
 	RatesMode    string   `json:"rates_mode"`
 	Plugins      []string `json:"enabled_plugins"`
 	BeingDrained bool     `json:"being_drained"`
-	RunQueue     int      `json:"run_queue"`
+	RunQueue     int      `json:"run_queue"` // always 0
 	Processes    int      `json:"proc_total"`
-	Compatible   string   `json:"rabbitmq_version"`
+	Compatible   string   `json:"rabbitmq_version"` // the version of RabbitMQ that the API imitates
 }
 
 // Peer is one broker's view of another. Some fields are always zero, and are included only because

@@ -114,6 +114,7 @@ func (m MessageStats) MarshalJSON() ([]byte, error) {
 		b = append(b, `,"`...)
 		b = append(b, n.name...)
 		b = append(b, `_details":`...)
+		// A known rate without samples is the common case, and is written by hand. Package json writes the others.
 		if n.counter.Samples != nil || !n.counter.Rate.Known() {
 			details, err := json.Marshal(n.counter.Details)
 			if err != nil {
@@ -142,7 +143,7 @@ func (m *MessageStats) UnmarshalJSON(text []byte) error {
 			}
 		}
 		if details, ok := fields[n.name+"_details"]; ok {
-			n.counter.Rate = UnknownRate()
+			n.counter.Rate = UnknownRate() // It stays unknown if the details have no rate.
 			if err := json.Unmarshal(details, &n.counter.Details); err != nil {
 				return err
 			}

@@ -25,8 +25,10 @@ type StoredOffset struct {
 // NewStoredOffset describes a reader's stored offset. The parameter "first" is the offset of the stream's oldest
 // message, and "next" is the offset that the stream's next message will get.
 func NewStoredOffset(name string, offset, first, next uint64) StoredOffset {
+	// The reader wants the message after its offset. The offset -1 arrives as the highest uint64, so that offset+1
+	// is 0.
 	wanted := min(offset+1, next)
-	available := max(wanted, first)
+	available := max(wanted, first) // the first message that the reader can still get
 	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted, BeyondEnd: offset+1 > next}
 }
 

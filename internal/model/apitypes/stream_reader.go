@@ -80,7 +80,7 @@ type StreamConsumer struct {
 // StreamPublisher is a publisher of the stream protocol. Its numbers count messages.
 type StreamPublisher struct {
 	ID         uint8        `json:"publisher_id"`
-	Reference  string       `json:"reference"`
+	Reference  string       `json:"reference"` // the producer's name, or ""
 	Queue      QueueName    `json:"queue"`
 	Connection StreamClient `json:"connection_details"`
 	Published  uint64       `json:"published"`

@@ -16,21 +16,25 @@ type hidden [len(hiddenKinds)][]byte
 
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
-// cutHidden removes the hidden parts from the message's content, and returns them. The result "found" says whether
+// cutHidden removes the hidden parts from the message's content, and returns them. The second result says whether
 // the content has changed. Two more fields are removed from the content:
 //   - Origin identifies a message across a relocation, which a restored message doesn't need.
 //   - IsInherited says that a lost site may have delivered the message. The redelivered flag replaces it.
-func (m *Message) cutHidden() (parts hidden, found bool) {
+func (m *Message) cutHidden() (parts hidden, changed bool) {
 	c, err := entry.ParseContent(m.Content)
-	if err != nil || (len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) && !c.IsInherited) {
+	if err != nil {
+		return parts, false // A content that can't be parsed stays as it is.
+	}
+	if len(c.BCC)+len(c.Sections) == 0 && c.Origin == (entry.Origin{}) && !c.IsInherited {
 		return parts, false
 	}
 	if c.IsInherited {
 		m.MarkRedelivered()
 		c.IsInherited = false
 	}
-	parts, c.BCC, c.Sections = hidden{c.BCC, c.Sections}, nil, nil
-	m.Content = c.Append(nil)
+	parts = hidden{c.BCC, c.Sections}
+	c.BCC, c.Sections = nil, nil
+	m.Content = c.Append(nil) // Append never encodes Origin.
 	return parts, true
 }
 
@@ -43,7 +47,8 @@ func splitHidden(encoded []byte) (messages []byte, sections hidden) {
 		encoded, _ = cutMessage(encoded, &m)
 		parts, _ := m.cutHidden()
 		for i, part := range parts {
-			// A section needs an item for every message, even an empty one. It is returned once any item has bytes.
+			// A section needs an item for every message, even if the part is empty, so all[i] collects every item.
+			// sections[i] stays nil until the first part that is not empty, and equals all[i] from then on.
 			all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...)
 			if len(part) > 0 || sections[i] != nil {
 				sections[i] = all[i]

@@ -74,6 +74,7 @@ var errMessage = errors.New("a malformed message")
 
 // cutMessage decodes the first message of b into m. m.Content aliases b.
 func cutMessage(b []byte, m *Message) (rest []byte, err error) {
+	// number takes the next uvarint off b. After a failure, err stays set, and each further call returns 0.
 	number := func() uint64 {
 		n, w := binary.Uvarint(b)
 		if w <= 0 {
@@ -91,6 +92,8 @@ func cutMessage(b []byte, m *Message) (rest []byte, err error) {
 		c, flags := Copy{Queue: entry.QueueID(binary.LittleEndian.Uint64(b))}, b[8]
 		b = b[9:]
 		c.Redelivered, c.Dropped, c.Expires = flags&flagRedelivered != 0, flags&flagDropped != 0, flags&flagExpires != 0
+		// Each number is capped to fit its field. A queue counts deliveries in 16 bits, and reserves the highest
+		// value.
 		c.Deliveries = uint32(min(number(), math.MaxUint16-1))
 		if c.Expires {
 			c.Left = time.Duration(min(number(), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond

@@ -56,7 +56,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	// The loop has read one section beyond the topology. Keep it for NextStreamPart or Next.
-	b.begin(k, payload)
+	b.keepSection(k, payload)
 	return b, nil
 }
 
@@ -78,6 +78,7 @@ func (r *Reader) Next(m *Message) error {
 	}
 	var err error
 	if r.rest, err = cutMessage(r.rest, m); err == nil {
+		// The writer counted each message without its hidden parts, so count it before join puts them back.
 		r.counts.add(m)
 		err = r.hidden.join(m)
 	}
@@ -91,7 +92,8 @@ func (r *Reader) Next(m *Message) error {
 // next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
 // above, but stores any hidden parts and MQTT's state that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
-	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
+	k, payload, err = r.sections.next()
+	for err == nil && k >= kindsToSkip {
 		switch k {
 		case kindBCC, kindAMQP10:
 			r.hidden[slices.Index(hiddenKinds[:], k)] = bytes.Clone(payload)
@@ -120,10 +122,12 @@ func (r *Reader) take(k kind, payload []byte) {
 	}
 }
 
+// end compares the totals in the end section with the messages that were read. It returns io.EOF if they agree and
+// no bytes follow.
 func (r *Reader) end(payload []byte) error {
 	messages, n := binary.Uvarint(payload)
-	size, _ := binary.Uvarint(payload[max(n, 0):])
-	if found := (counts{messages, size}); found != r.counts {
+	size, _ := binary.Uvarint(payload[max(n, 0):]) // n is negative if the first number overflows.
+	if written := (counts{messages, size}); written != r.counts {
 		return r.sections.damaged(r.sections.at, fmt.Sprintf("%d messages were written, but %d were found", messages, r.counts.messages))
 	}
 	if err := r.sections.atEnd(); err != nil {

@@ -102,6 +102,8 @@ func (r *sectionReader) begin() error {
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return err
 	}
+	// The input may have ended early. If the bytes so far match the magic, it is a truncated backup, which the last
+	// line reports.
 	if known := min(n, len(backupMagic)); n == 0 || string(head[:known]) != backupMagic[:known] {
 		return ErrNoBackup
 	}

@@ -49,13 +49,13 @@ func (r *Reader) NextStreamPart() (*chunks.Part, error) {
 	if !r.atStream {
 		return nil, nil
 	}
-	if r.stream == nil {
+	if r.stream == nil { // No part is waiting, so read the next section.
 		k, payload, err := r.next()
 		r.err = err
 		if err != nil {
 			return nil, err
 		}
-		r.begin(k, payload)
+		r.keepSection(k, payload)
 		if !r.atStream {
 			return nil, nil
 		}
@@ -69,10 +69,11 @@ func (r *Reader) NextStreamPart() (*chunks.Part, error) {
 	return p, nil
 }
 
-// begin processes the section that follows the topology or a stream's part. It keeps a further part for
+// keepSection processes the section that follows the topology or a stream's part. It keeps a further part for
 // NextStreamPart. Any other section ends the streams, and is kept for Next.
-func (r *Reader) begin(k kind, payload []byte) {
-	if r.atStream = k == kindStream; r.atStream {
+func (r *Reader) keepSection(k kind, payload []byte) {
+	r.atStream = k == kindStream
+	if r.atStream {
 		r.stream = payload
 	} else {
 		r.take(k, payload)

@@ -42,7 +42,8 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	byID := make(map[entry.QueueID]*Queue)
 	for _, v := range r.Topology.Vhosts() {
 		s.Vhosts++
-		s.Sessions, s.Retained = s.Sessions+len(r.MQTTState[v.Name].Sessions), s.Retained+len(r.MQTTState[v.Name].Retained)
+		s.Sessions += len(r.MQTTState[v.Name].Sessions)
+		s.Retained += len(r.MQTTState[v.Name].Retained)
 		s.Bindings += len(r.Topology.Bindings(v.Name))
 		for _, x := range r.Topology.Exchanges(v.Name) {
 			if !x.Predeclared {
@@ -91,24 +92,31 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 
 // countStreams reads the parts of all streams, and returns the number of their messages.
 func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progress func(uint64)) (read uint64, err error) {
-	var next uint64
+	var next uint64 // the offset at which the previous part ended
 	p, err := r.NextStreamPart()
-	for ; p != nil; p, err = r.NextStreamPart() {
+	for ; p != nil; p, err = r.NextStreamPart() { // p is nil after the last part, and after an error.
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if q := byID[p.Queue]; q != nil {
 			// A stream's part normally begins where its previous part ended. If not, retention removed messages
-			// during the backup. A restore then drops the stream's earlier parts, so they don't count.
+			// during the backup. A restore then drops the stream's earlier parts, so they don't count. A stream's
+			// first part may meet the condition too, but then there is nothing to subtract.
 			if p.First != next {
-				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages-q.Messages, s.Bytes-q.Bytes, 0, 0
+				s.Messages -= q.Messages
+				s.Bytes -= q.Bytes
+				q.Messages, q.Bytes = 0, 0
 				s.Gaps = s.Gaps.Without(q.Vhost, q.Name)
 			}
 			if p.IsGap() {
 				s.Gaps = s.Gaps.With(GapOf(r.Topology.QueueByID(p.Queue), p))
 			} else {
-				s.Messages, s.Bytes, q.Messages, q.Bytes = s.Messages+n, s.Bytes+size, q.Messages+n, q.Bytes+size
+				s.Messages += n
+				s.Bytes += size
+				q.Messages += n
+				q.Bytes += size
 			}
 		}
-		next, read = p.Next, read+n
+		next = p.Next
+		read += n
 		progress(read)
 	}
 	return read, err

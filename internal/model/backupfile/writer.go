@@ -89,6 +89,8 @@ func (w *Writer) Messages(encoded []byte) error {
 	}
 	var m Message
 	// The hidden parts of messages, BCC keys and AMQP 1.0 data, go into sections of their own, before the messages.
+	// This loop only validates the messages, and counts them without those parts: cutHidden changes m, but not the
+	// encoded bytes. They are rewritten below, and only if a message needs that.
 	hasHidden := false
 	for rest := encoded; len(rest) > 0; {
 		var err error
@@ -130,7 +132,8 @@ type pieceWriter struct {
 }
 
 func (p *pieceWriter) Write(b []byte) (int, error) {
-	if p.piece = append(p.piece, b...); len(p.piece) < sectionBytes {
+	p.piece = append(p.piece, b...)
+	if len(p.piece) < sectionBytes {
 		return len(b), nil
 	}
 	return len(b), p.flush()

@@ -59,7 +59,7 @@ const (
 	Limit       Traits = 1 << iota // The smaller of a policy's and an operator policy's value applies.
 	Warned                         // A redeclaration with another value gets a warning. An error would break old programs.
 	OnceIgnored                    // Release 0.2.0 ignored the argument, so its exports may have invalid values.
-	Unchecked                      // Only a stream's declaration is checked against the row. Deduplication has its own check.
+	Unchecked                      // The declaration of a classic or quorum queue is not checked against the row.
 	AnyValue                       // A declaration may give any value, whatever the row's Kind.
 	Dependent                      // A declaration fails unless it also has the argument that Argument.Needs names.
 	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
@@ -103,7 +103,9 @@ func (a *Argument) Has(trait Traits) bool { return a.Traits&trait != 0 }
 // In returns what a queue type does with the setting.
 func (a *Argument) In(queueType string) Use {
 	switch {
-	case a.Of[0] == Exchange: // Only exchanges take the setting, but a policy with it still applies to queues.
+	// Of lists Queue first, so in this case only exchanges take the setting. A policy with it still applies to
+	// queues.
+	case a.Of[0] == Exchange:
 		return Tolerated
 	case queueType == "quorum":
 		return a.Quorum
@@ -121,6 +123,7 @@ func (a *Argument) derive() {
 			a.Of, a.Types = []string{Queue}, append(a.Types, []string{"classic", "quorum", "stream"}[i])
 		}
 	}
+	// An empty list stands for all types: the three of queues, or all those of exchanges.
 	if len(a.Types) == 3 || a.Exchange == anyType {
 		a.Types = []string{}
 	}

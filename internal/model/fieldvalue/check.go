@@ -22,6 +22,7 @@ func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 	_, hasNeeded := arguments[a.Needs]
 	switch {
 	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v): // OrDigits allows a number as text.
+		return ""
 	case a.Has(catalogue.AckQuorum):
 		if _, ok := AckQuorum(v); !ok {
 			return "invalid_ack_quorum"
@@ -59,9 +60,9 @@ func CheckNumber(a *catalogue.Argument, v any) string {
 	switch n, ok := amqp.Integer(v); {
 	case !ok:
 		return NotInteger(v)
-	case n < 0 && a.Min >= 0:
+	case n < 0 && a.Min >= 0: // A negative a.Min allows every negative number, which means no limit.
 		return fmt.Sprintf("{value_negative,%d}", n)
-	case n == 0 && a.Min > 0 && a.Refusal == "":
+	case n == 0 && a.Min > 0 && a.Refusal == "": // If the row has its own text, the next case uses it.
 		return "{value_zero,0}"
 	case n >= 0 && n < a.Min:
 		return fmt.Sprintf(cmp.Or(a.Refusal, "{value_too_small,%v}"), n)

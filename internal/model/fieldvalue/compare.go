@@ -62,6 +62,8 @@ func Encode(v any) []byte {
 	return b
 }
 
+// appendFloat encodes a whole number as decimal digits, so that it equals the same integer. Any other float becomes
+// a dot and its bits, which no integer's encoding can equal.
 func appendFloat(dst []byte, f float64) []byte {
 	if f == math.Trunc(f) && !math.IsInf(f, 0) {
 		if math.Abs(f) < 1<<63 {

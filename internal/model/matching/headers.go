@@ -17,15 +17,16 @@ type Headers struct {
 
 // Pair is a header that a binding requires.
 type Pair struct {
-	name   string
-	exists bool   // true if the binding's argument is void; the header then may have any value
-	value  string // encoded by fieldvalue.AppendComparable
+	name     string
+	anyValue bool   // true if the binding's argument is void; the header then may have any value
+	value    string // encoded by fieldvalue.AppendComparable
 }
 
-// Key returns the key under which an index stores the pair. AppendKey builds the same key from a header.
+// Key returns the key under which an index stores the pair. AppendKey builds the same key from a header. The key is
+// the name and the encoded value. UnusedTag, with which no encoded value begins, stands for any value.
 func (p *Pair) Key() string {
 	b := varint.AppendBytes(nil, p.name)
-	if p.exists {
+	if p.anyValue {
 		return string(append(b, fieldvalue.UnusedTag))
 	}
 	return string(append(b, p.value...))
@@ -41,7 +42,7 @@ func ParseHeaders(arguments amqp.Table) Headers {
 		if name == "x-match" || (strings.HasPrefix(name, "x-") && !withX) {
 			continue
 		}
-		p := Pair{name: name, exists: v == nil}
+		p := Pair{name: name, anyValue: v == nil}
 		if v != nil {
 			p.value = string(fieldvalue.AppendComparable(nil, v))
 		}
@@ -60,7 +61,7 @@ func (m *Headers) AllIn(table amqp.Table) bool {
 		if !found {
 			return false
 		}
-		if !p.exists && string(fieldvalue.AppendComparable(buffer[:0], v)) != p.value {
+		if !p.anyValue && string(fieldvalue.AppendComparable(buffer[:0], v)) != p.value {
 			return false
 		}
 	}

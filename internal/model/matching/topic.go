@@ -33,7 +33,7 @@ func splitPattern(pattern string) []patternWord {
 		return nil
 	}
 	var path []patternWord
-	hash := false
+	hash := false // The current run of wildcards has a "#", which is appended when the run ends.
 	for word := range strings.SplitSeq(pattern, ".") {
 		switch word {
 		case "#":
@@ -127,15 +127,17 @@ func (n *TopicTrie[V]) IsEmpty(isEmpty func(*V) bool) bool {
 // the # nodes are kept in a separate set. Any other node is reached at most once, from its only
 // parent.
 func (n *TopicTrie[V]) Match(key []byte, visit func(*V)) {
-	var few, more [16]*TopicTrie[V]
-	current, following := append(few[:0], n), more[:0]
+	var bufferA, bufferB [16]*TopicTrie[V] // These keep small sets on the stack.
+	// current holds the nodes that the words so far lead to, and following collects those for the next word.
+	current, following := append(bufferA[:0], n), bufferB[:0]
 	var hashes SmallSet[*TopicTrie[V]]
 	if n.hash != nil {
 		hashes.Add(n.hash)
 	}
-	for rest, left := key, len(key) > 0; left && len(current)+hashes.Len() > 0; {
+	rest, hasMoreWords := key, len(key) > 0
+	for hasMoreWords && len(current)+hashes.Len() > 0 {
 		var word []byte
-		word, rest, left = bytes.Cut(rest, dot)
+		word, rest, hasMoreWords = bytes.Cut(rest, dot)
 		following = following[:0]
 		for _, node := range current {
 			following = node.step(word, following)
@@ -143,6 +145,7 @@ func (n *TopicTrie[V]) Match(key []byte, visit func(*V)) {
 		for i := range hashes.Len() {
 			following = hashes.At(i).step(word, following)
 		}
+		// A # also matches no word at all, so reaching a node reaches its # child too.
 		for _, node := range following {
 			if node.hash != nil {
 				hashes.Add(node.hash)

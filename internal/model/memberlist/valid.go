@@ -8,27 +8,29 @@ import (
 
 // Valid reports whether m is complete and consistent.
 func (m *Members) Valid() bool {
-	names, ids := make(map[string]bool), make(map[uint64]bool)
-	last := uint64(0)
+	takenNames, takenIDs := make(map[string]bool), make(map[uint64]bool)
+	lastNumber := uint64(0)
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.Number <= last || !objects.ValidName(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
+		if b.Number <= lastNumber || !objects.ValidName(b.Name) || takenNames[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
 			return false
 		}
-		last = b.Number
-		names[b.Name] = b.State != Removed // A new broker may take a removed one's name.
+		lastNumber = b.Number
+		takenNames[b.Name] = b.State != Removed // A new broker may take a removed one's name.
 		for _, id := range b.RaftIDs {
-			if id == 0 || ids[id] {
+			if id == 0 || takenIDs[id] {
 				return false
 			}
-			ids[id] = true
+			takenIDs[id] = true
 		}
 	}
-	hasNumbers := m.Version > 0 && m.Cluster != 0 && m.Next > last && m.Replicas > 0
+	hasNumbers := m.Version > 0 && m.Cluster != 0 && m.Next > lastNumber && m.Replicas > 0
 	hasLists := len(m.Founders) > 0 && len(m.Brokers) > 0 && len(m.Groups) > 0
 	return hasNumbers && hasLists && !slices.ContainsFunc(m.Groups, func(p Placement) bool { return !m.validPlacement(p) })
 }
 
+// validPlacement checks one group. Its present brokers, and those from before a rebalance, must belong to the
+// active site. Its founders must be known raft ids. No list may have a duplicate.
 func (m *Members) validPlacement(p Placement) bool {
 	for _, numbers := range [][]uint64{p.Brokers, p.Before} {
 		for i, number := range numbers {
@@ -51,12 +53,14 @@ func (m *Members) Follows(before *Members) bool {
 	if m.Cluster != before.Cluster || m.Next < before.Next || len(m.Groups) < len(before.Groups) {
 		return false
 	}
+	// m.Founders holds the names of the cluster's first brokers, so a difference means that one was renamed.
 	if !slices.Equal(m.Founders, before.Founders) && len(before.Brokers) > 1 {
 		return false // Only a standalone broker may be renamed, since no peer knows its old name.
 	}
 	for i := range before.Brokers {
 		old := &before.Brokers[i]
 		now := m.Member(old.Number)
+		// Each broker stays in the list, its raft ids may only be appended to, and its removal is final.
 		if now == nil || len(now.RaftIDs) < len(old.RaftIDs) || !slices.Equal(now.RaftIDs[:len(old.RaftIDs)], old.RaftIDs) ||
 			(old.State == Removed && now.State != Removed) {
 			return false

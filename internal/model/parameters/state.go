@@ -46,9 +46,12 @@ func (s *State) AddVhost(name string) { s.vhosts[name] = make(table) }
 // DeleteVhost deletes a vhost with its parameters.
 func (s *State) DeleteVhost(name string) { delete(s.vhosts, name) }
 
-// tableOf returns the table that holds p, or nil if p's vhost does not exist.
+// tableOf returns the table that holds p, or nil if p's vhost does not exist. For the migration's record, it
+// returns nil unless a migration runs.
 func (s *State) tableOf(p *Parameter) table {
-	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) { // Static shovels and their positions have no vhost.
+	// The global table also holds the brokers' own records that have no vhost: the shovels from a broker's
+	// configuration, and their positions in streams.
+	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) {
 		return s.global
 	}
 	if p.Vhost == "" && p.key() == migrationKey {

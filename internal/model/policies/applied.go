@@ -37,7 +37,8 @@ func merge(of [2]*policy) *Applied {
 	}
 	for _, p := range of {
 		if p != nil && p.Definition["overflow"] != nil {
-			// Only a policy under RabbitMQ 4.2's rules (Revised) overrules the queue: see revision.go.
+			// A policy overrules the queue only if it follows RabbitMQ 4.2's rules (Revised), and not those of
+			// release 0.3.0. If both policies set overflow, the operator policy comes last, and decides.
 			a.overrules = p.Revised
 		}
 	}
@@ -48,8 +49,9 @@ func merge(of [2]*policy) *Applied {
 // smaller returns the smaller of the limits a and b. If either is not a number, it returns a. A
 // negative limit means no limit.
 func smaller(a, b any) any {
-	m, isNumber := amqp.Integer(a)
-	if n, both := amqp.Integer(b); isNumber && both && n >= 0 && (n < m || m < 0) {
+	limitA, aIsNumber := amqp.Integer(a)
+	limitB, bIsNumber := amqp.Integer(b)
+	if aIsNumber && bIsNumber && limitB >= 0 && (limitB < limitA || limitA < 0) {
 		return b
 	}
 	return a
@@ -64,14 +66,14 @@ func (a *Applied) Argument(queueType, name string, own any) any {
 	if a == nil {
 		return own
 	}
-	set, found := a.Definition[strings.TrimPrefix(name, "x-")]
+	ofPolicy, found := a.Definition[strings.TrimPrefix(name, "x-")]
 	switch {
 	case !found:
 		return own
 	case own == nil, queueType == "stream", name == "x-overflow" && a.overrules && queueType == "quorum":
-		return set
+		return ofPolicy
 	}
-	return smaller(own, set)
+	return smaller(own, ofPolicy) // For values that are not numbers, smaller returns own.
 }
 
 // First returns the ordinary policy, or else the operator policy. It returns nil if a is nil.

@@ -30,6 +30,7 @@ func (p *Policy) WithoutEffect() string {
 func (p *Policy) UnknownSettings() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Definition)), func(name string) bool {
 		a := catalogue.OfPolicyKey(name)
+		// True removes the name from the result: the setting is known, and this policy may set it.
 		return a != nil && (a.OperatorPolicy || !p.Operator)
 	})
 }

@@ -55,15 +55,17 @@ func (x *policyIndex) remove(p *policy) {
 
 // candidates calls visit once for each policy whose literal occurs in name.
 func (x *policyIndex) candidates(name string, visit func(*policy)) {
-	for length, count := range &x.lengths {
-		for at := 0; count > 0 && at+length <= len(name); at++ {
+	// For each length, try the substrings of that length. Stop early once all policies with a literal of that
+	// length have been visited.
+	for length, unvisited := range &x.lengths {
+		for at := 0; unvisited > 0 && at+length <= len(name); at++ {
 			part := name[at : at+length]
 			// A literal may occur in the name several times. Only its first occurrence counts.
 			if list := x.byLiteral[part]; list != nil && strings.Index(name, part) == at {
 				for _, p := range list {
 					visit(p)
 				}
-				count -= len(list)
+				unvisited -= len(list)
 			}
 		}
 	}
@@ -73,7 +75,7 @@ func (x *policyIndex) candidates(name string, visit func(*policy)) {
 // type "". Either result may be nil.
 func (x *policyIndex) find(queueType, name string) (found [2]*policy) {
 	x.candidates(name, func(p *policy) {
-		at := p.layer()
+		at := p.layer() // 0 for an ordinary policy, and 1 for an operator policy
 		if (found[at] == nil || comparePolicies(p, found[at]) < 0) && p.appliesTo(queueType) && p.matcher.Match(name) {
 			found[at] = p
 		}

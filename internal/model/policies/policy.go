@@ -47,6 +47,7 @@ type policyKey struct {
 func (p *Policy) key() policyKey { return policyKey{p.Operator, p.Name} }
 
 func newPolicy(p Policy) (*policy, error) {
+	// Set no limit on the pattern's complexity: a stored policy must always compile. Check limits new ones.
 	matcher, err := pattern.NewMatcher(p.Pattern, math.MaxInt32)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,8 @@ var formerRules = map[string][]string{
 // suits reports whether the queue type supports all of the policy's settings, under the policy's rules.
 func (p *Policy) suits(queueType string) bool {
 	for name := range p.Definition {
+		// A policy that is not revised follows formerRules. But release 0.3.0 had no streams, so they always follow
+		// the present rules, which are in package catalogue.
 		if former := formerRules[name]; former != nil && !p.Revised && queueType != "stream" {
 			if !slices.Contains(former, queueType) {
 				return false

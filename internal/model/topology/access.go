@@ -33,7 +33,7 @@ func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 func (s *State) CheckAccess(user, vhost string, action users.Action, kind ResourceKind, name string) *amqp.Error {
 	asked := name
 	if kind == ExchangeKind && name == "" {
-		asked = "amq.default"
+		asked = "amq.default" // Permissions know the default exchange by this name.
 	}
 	if s.users.Permits(user, vhost, action, asked) {
 		return nil
@@ -53,8 +53,8 @@ func (s *State) CheckClientTopics(user, client string, action users.Action, x *E
 		return nil
 	}
 	access := users.TopicAccess{User: user, Client: client, Action: action, Vhost: x.Vhost, Exchange: x.Name}
-	// A permission may contain names, such as {username}. They must be spelled as in MQTT's keys: see
-	// topic_keys.go.
+	// A permission may contain variables, such as {username}. If MQTT's topics become this exchange's routing keys
+	// by swapping dots and slashes (LiteralDots), the variables' values need the same swap.
 	access.LiteralDots = s.mqtt.topicKeys.hasLiteralDots(x.Name)
 	if refused, found := s.users.RefusedKey(access, key, more...); found {
 		return TopicRefused(refused, x.Name, x.Vhost, user)

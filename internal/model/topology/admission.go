@@ -19,8 +19,8 @@ type setAdmission struct {
 	token  uint64
 }
 
-// AppendAdmit admits a broker. Each admission needs a new token other than 0. The op must be the first of its
-// submission, because ChangesAdmissions looks only there.
+// AppendAdmit admits a broker. The token tells this admission from the broker's earlier ones, so it must be new,
+// and not 0. The op must be the first of its submission, because ChangesAdmissions looks only there.
 func AppendAdmit(dst []byte, broker string, token uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opSetAdmission)), broker), token)
 }

@@ -95,7 +95,7 @@ func (o deleteExchange) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Missing, Name: o.name}
 	case x.Predeclared:
 		return OpResult{Code: Refused, Name: o.name}
-	case o.ifUnused && len(x.out) > 0:
+	case o.ifUnused && len(x.out) > 0: // x.out holds the bindings from x.
 		return OpResult{Code: InUse, Name: o.name}
 	}
 	h.removeExchange(x, fx)
@@ -113,6 +113,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if old := h.queues[q.Name]; old != nil {
 		return OpResult{Code: Exists, Queue: old}
 	}
+	// A queue needs an unused id. An exclusive queue needs an owner, and no other queue may have one.
 	if !objects.ValidName(q.Name) || q.ID == 0 || s.registry.byID[q.ID] != nil || q.Exclusive != (q.Owner != "") {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
@@ -124,9 +125,10 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 		return full
 	}
 	if q.Exclusive {
-		q.Durable = false
+		q.Durable = false // It ends with its connection, even if it was declared durable.
 	}
 	s.registry.add(q)
+	// q.in will hold the bindings to the queue. q.stamp will tell cached routes of the queue's deletion.
 	q.in, q.stamp = new([]*binding), new(stamp)
 	q.policies = newPolicies(policiesOf(q, &h.policies))
 	h.federated.noteQueue(q, q.Policies())
@@ -135,9 +137,10 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
-	fx.noteQueue(q)
-	// The broker that declared the queue may not have seen all policies, or the current format level.
-	// So configure the queue again.
+	fx.noteIfTraceStream(q)
+	// The declaring broker has already given the queue's settings to the queue's group. But that broker may not
+	// have seen all policies, or the current format level, which may affect a quorum queue's defaults. So report
+	// the queue, which makes its group compute the settings again.
 	if s.hadPolicies || q.Type == "quorum" {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
@@ -155,6 +158,7 @@ func (o deleteQueue) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
 	q := h.queues[o.name]
+	// The id, if given, keeps a late op from deleting a newer queue of the same name.
 	if q == nil || (o.id != 0 && o.id != q.ID) {
 		return OpResult{Code: Missing, Name: o.name}
 	}
@@ -196,7 +200,7 @@ func (o unbind) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.binding.Vhost}
 	}
 	wanted, r := h.resolve(&o.binding)
-	if r.Code == Refused {
+	if r.Code == Refused { // One end is the default exchange.
 		return r
 	}
 	if r.Code != OK {
@@ -210,8 +214,8 @@ func (o unbind) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// deleteVolatile deletes a broker's volatile queues, except those declared during the given boot (one run
-// of the broker). No broker writes this op any more, but old logs have it. O(queues).
+// deleteVolatile deletes a broker's volatile (in-memory) queues, except those declared during the given boot (one
+// run of the broker). No broker writes this op any more, but old logs have it. O(queues).
 type deleteVolatile struct {
 	broker string
 	boot   uint64

@@ -24,6 +24,7 @@ import (
 func CheckNewQueue(q *Queue) *amqp.Error {
 	what := describe(QueueKind, q.Vhost, q.Name)
 	arguments := q.Arguments
+	// This argument and a stream's sizes have error texts of their own, so they are checked before the loop.
 	if e := checkText(arguments, "x-dead-letter-exchange", what); e != nil {
 		return e
 	}
@@ -48,14 +49,14 @@ func CheckNewQueue(q *Queue) *amqp.Error {
 			return e
 		}
 	}
-	return checkArguments(what, arguments)
+	return checkArgumentsSize(what, arguments)
 }
 
 // WithoutOnceIgnored returns a copy of the arguments without those that release 0.2.0 ignored. That
 // release stored any value for them, so its exports may have invalid ones.
 func WithoutOnceIgnored(arguments amqp.Table) amqp.Table {
-	if checkArguments("", arguments) != nil {
-		return arguments // Every release refuses arguments that are too large.
+	if checkArgumentsSize("", arguments) != nil {
+		return arguments // Every release refuses arguments of this size, so don't shrink them to a valid one.
 	}
 	rest := maps.Clone(arguments)
 	for _, a := range catalogue.All() {
@@ -147,14 +148,16 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	if v, found := arguments["x-cancel-on-ha-failover"]; found && !fieldvalue.IsBool(v) {
 		return invalidArgument("x-cancel-on-ha-failover", what, fieldvalue.Unacceptable(v))
 	}
-	if text, is := arguments["x-stream-offset"].(string); is && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
+	// An offset that is a text must be one of three words, or an age such as 7D.
+	if text, isText := arguments["x-stream-offset"].(string); isText && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
 		if _, isAge := fieldvalue.ParseAge(text); !isAge {
 			return invalidArgument("x-stream-offset", what, fmt.Sprintf("{invalid_stream_offset_arg,{longstr,%s}}", fieldvalue.AppendTerm(nil, text)))
 		}
 	}
+	// Each queue type refuses one argument: a stream has no consumer priorities, and other queues have no offsets.
 	foreign := "x-stream-offset"
 	if q.IsStream() {
-		foreign = "x-priority" // A federated queue's link consumes with a priority, so it can't read a stream.
+		foreign = "x-priority" // This also keeps out a federated queue's link, which consumes with a priority.
 	}
 	if _, found := arguments[foreign]; found {
 		return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", foreign, what, QueueType(q.Arguments)).

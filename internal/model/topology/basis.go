@@ -31,10 +31,11 @@ func stampsItsChanges(o op) bool {
 // covers the route's queues with their groups and policies, the user's rights, the members and the
 // format level. One goroutine owns it.
 type Basis struct {
-	readings []reading
-	version  uint64 // the last version at which the readings were current
+	readings []reading // nil until a route is recorded; such a Basis never holds
+	version  uint64    // the last version at which the readings were current
 }
 
+// reading is a stamp, with the value that it had when the route was computed.
 type reading struct {
 	stamp *stamp
 	value uint64

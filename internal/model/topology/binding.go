@@ -27,7 +27,7 @@ type binding struct {
 	// The arguments are stored as AppendTable encodes them, or as "" for an empty table. Equal
 	// tables have equal encodings.
 	arguments string
-	table     amqp.Table
+	table     amqp.Table // the same arguments, decoded
 	// binding.at is this binding's index in the destination's list of bindings.
 	at int
 	// match is the binding's entry in the index of a headers exchange.
@@ -51,6 +51,7 @@ func (b *binding) identity() bindingKey {
 	return bindingKey{b.exchange != nil, b.destination(), b.key, b.arguments}
 }
 
+// incoming returns the list of all bindings to b's destination.
 func (b *binding) incoming() *[]*binding {
 	if b.queue != nil {
 		return b.queue.in
@@ -65,6 +66,7 @@ func (b *binding) addIncoming() {
 	*in = append(*in, b)
 }
 
+// removeIncoming removes b from its destination's list in O(1): the list's last binding takes b's place.
 func (b *binding) removeIncoming() {
 	in := b.incoming()
 	last := len(*in) - 1

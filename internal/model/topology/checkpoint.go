@@ -39,7 +39,9 @@ func (w *checkpointWriter) recordChecked(op []byte, err error) {
 		return
 	}
 	w.records++
-	w.head, w.op = binary.AppendUvarint(append(w.head[:0], op[0]), uint64(len(op)-1)), op[:0]
+	// A record is the op with the length of its fields inserted after its code.
+	w.head = binary.AppendUvarint(append(w.head[:0], op[0]), uint64(len(op)-1))
+	w.op = op[:0] // The next op reuses this op's memory.
 	if _, w.err = w.w.Write(w.head); w.err == nil {
 		_, w.err = w.w.Write(op[1:])
 	}
@@ -100,7 +102,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	queues := s.registry.All()
 	for _, q := range queues {
 		w.recordChecked(AppendDeclareQueue(w.op, q))
-		q.checkpointHome(w)
+		q.checkpointHome(w) // the state of the queue's relocation, if any
 	}
 	s.vhosts.checkpointBindings(w, names, queues)
 	checkpointUsers(w, &s.users)

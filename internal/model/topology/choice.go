@@ -29,6 +29,7 @@ func (c choices) find(b *binding) int {
 }
 
 func (c *choices) add(b *binding) {
+	// Only consistentHash uses the weight, and the op that binds has already validated the key for that kind.
 	weight, _ := parseWeight(b.key)
 	*c = slices.Insert(*c, c.find(b), choice{b, StableHash(b.destination()) + uint64(boolInt(b.exchange != nil)), float64(weight)})
 }
@@ -68,6 +69,8 @@ func (x *exchange) choose(w *walk) {
 func (c choices) rendezvous(hash uint64) (best *binding) {
 	highest := 0.0
 	for _, one := range c {
+		// Turn 52 bits of a hash of message and destination into a fraction. With the paper's formula for the
+		// score, each destination then wins in proportion to its weight.
 		uniform := (float64(mix(hash^one.seed)>>12) + 0.5) / (1 << 52) // above 0 and below 1
 		if score := one.weight / -math.Log(uniform); score > highest {
 			best, highest = one.binding, score
@@ -84,7 +87,8 @@ func (c choices) preferLocal(w *walk) *binding {
 	for _, one := range c {
 		if w.IsLocal != nil && w.IsLocal(one.binding.queue) {
 			// The n-th local queue wins with the probability 1/n, so all local queues are equally likely.
-			if local++; w.draw()%local == 0 {
+			local++
+			if w.draw()%local == 0 {
 				chosen = one.binding
 			}
 		}
@@ -110,6 +114,7 @@ func StableHash[Text string | []byte](text Text) uint64 {
 	return mix(hash)
 }
 
+// mix is SplitMix64's finalizer: each bit of n affects all bits of the result.
 func mix(n uint64) uint64 {
 	n = (n ^ n>>30) * 0xbf58476d1ce4e5b9
 	n = (n ^ n>>27) * 0x94d049bb133111eb
@@ -129,7 +134,7 @@ const (
 func (x *exchange) hashOf(w *walk) uint64 {
 	var digits [20]byte
 	if name, given := cmp.Or(x.Arguments[hashHeaderArgument], x.Arguments[hashOnArgument]).(string); given {
-		v := w.headersTable()[name]
+		v := w.parsedHeaders()[name]
 		if n, isInteger := amqp.Integer(v); isInteger {
 			return StableHash(strconv.AppendInt(digits[:0], n, 10))
 		}
@@ -156,7 +161,7 @@ func (x *exchange) hashOf(w *walk) uint64 {
 			text = strconv.AppendUint(digits[:0], seconds, 10)
 		}
 	}
-	w.varies = true
+	w.varies = true // The route depends on a property. For a header, parsedHeaders sets this flag.
 	return StableHash(text)
 }
 

@@ -35,7 +35,7 @@ func appendStrings(dst []byte, list []string) []byte {
 }
 
 func parseStrings(r *varint.Reader) (list []string) {
-	for n := r.Count(1); n > 0 && !r.Failed(); n-- {
+	for n := r.Count(1); n > 0 && !r.Failed(); n-- { // Each string takes at least 1 byte, which bounds the count.
 		list = append(list, r.Text())
 	}
 	return list
@@ -48,7 +48,7 @@ func parseTable(r *varint.Reader) amqp.Table {
 		r.Fail("table")
 		return nil
 	}
-	r.Take(uint64(r.Len() - len(rest)))
+	r.Take(uint64(r.Len() - len(rest))) // Advance r past the table.
 	if len(t) == 0 {
 		return nil
 	}

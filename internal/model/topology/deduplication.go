@@ -41,7 +41,8 @@ func parseDeduplication(argument func(name string) any) (d Deduplication, name, 
 	for i, number := range []*int64{&d.Size, &d.TTL} {
 		name := [...]string{cacheSizeArgument, cacheTTLArgument}[i]
 		if v := argument(name); v != nil {
-			if *number = integerOrDigits(v); *number < 1 {
+			*number = integerOrDigits(v)
+			if *number < 1 {
 				return Deduplication{}, name, `"expected a positive integer"`
 			}
 		}
@@ -79,7 +80,8 @@ func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Er
 func (q *Queue) Deduplication() (d Deduplication) {
 	on := q.Argument(deduplicationArgument)
 	if applied := q.Policies(); on == nil && applied != nil {
-		on = applied.Definition[deduplicationArgument] // Unlike other policy keys, the plugin's key begins with "x-".
+		// q.Argument looks for a policy key without the "x-". But the key of RabbitMQ's plugin keeps that prefix.
+		on = applied.Definition[deduplicationArgument]
 	}
 	if on == true {
 		d, _, _ = parseDeduplication(q.Argument)
@@ -117,13 +119,15 @@ func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Dedu
 	for _, x := range exchanges {
 		before, next := len(w.dst), w.exchanges.Len()
 		// Visit x, and then each exchange that these visits add to the walk.
-		for v.visit(x, w); next < w.exchanges.Len(); next++ {
+		v.visit(x, w)
+		for ; next < w.exchanges.Len(); next++ {
 			v.visit(w.exchanges.At(next), w)
 		}
 		behind := Deduplicated{Exchange: x.Name, Deduplication: *x.deduplication}
 		for _, q := range w.dst[before:] {
 			if !reached[q] {
-				reached[q], behind.Queues = true, append(behind.Queues, q)
+				reached[q] = true
+				behind.Queues = append(behind.Queues, q)
 			}
 		}
 		if len(behind.Queues) > 0 {

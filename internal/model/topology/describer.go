@@ -96,12 +96,14 @@ func (d *describer) userEvents(u *users.User) (events []Event) {
 	switch {
 	case old == nil:
 		events = event("user.created", "", u.Name, nil)
-	case slices.Equal(old.PasswordHash, u.PasswordHash):
+	case slices.Equal(old.PasswordHash, u.PasswordHash): // The password is unchanged.
 	case len(u.PasswordHash) == 0:
 		events = event("user.password.cleared", "", u.Name, nil)
 	default:
 		events = event("user.password.changed", "", u.Name, nil)
 	}
+	// The op always replaces the tags, so it reports them even if they are the same. Only a new user without tags
+	// has nothing to report.
 	if old != nil || len(u.Tags) > 0 {
 		events = append(events, event("user.tags.set", "", u.Name, Tags(u.Tags))...)
 	}
@@ -120,6 +122,7 @@ func (d *describer) limitEvent(o putLimit) []Event {
 	if o.remove {
 		delete(limits, o.name)
 	}
+	// Removing any limit of a user is reported as "cleared". For a vhost, only removing its last limit is.
 	verb := "set"
 	if len(limits) == 0 || (o.remove && o.of.User) {
 		verb = "cleared"
@@ -158,7 +161,7 @@ func (d *describer) watchVhostEnd(name string, fx *Effects) {
 		fx.Events = append(fx.Events, d.expectedEvents(deletePolicy{name, p.Name, p.Operator})...)
 	}
 	for _, p := range d.parameters.OfVhost(name) {
-		p.Value = ""
+		p.Value = "" // An empty value stands for a deletion.
 		fx.Events = append(fx.Events, parameterEvent(p)...)
 	}
 	for _, x := range h.exchanges {

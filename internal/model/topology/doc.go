@@ -26,6 +26,12 @@
 //
 // policy.go describes how a policy reaches a queue. home.go describes how a queue is relocated to another group.
 //
+// # Internal and hidden queues
+//
+// An internal queue is one that the broker declares for its own work. Some internal queues are also hidden: no
+// client can list them or reach them by name. These are the streams of traces, and the history queues, which keep
+// the latest messages of x-recent-history exchanges.
+//
 // # Concurrency
 //
 // State has one writer (Apply) and any number of readers. The owner of a State must separate the
@@ -52,7 +58,9 @@
 //	table:      as AMQP encodes it, 4 bytes of length first
 //
 // A function such as AppendBind only encodes an op, and appends it to dst. The function's comment says what the op
-// does once it is applied, and "the result" there means the op's result Code.
+// does once it is applied, and "the result" there means the op's result Code. Each decoded op is a small type with
+// a method apply. The zero OpResult has the code OK. Many ops return Exists or Missing just to say that they have
+// changed nothing.
 //
 // A submission can also carry fences, which are conditions for its later ops (fence.go), and the limits on MQTT's
 // state (mqtt_limits.go).

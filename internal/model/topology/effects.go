@@ -82,7 +82,7 @@ func (r OpResult) Refusal(vhost string) *amqp.Error {
 	case InUse:
 		return ExchangeInUse(vhost, r.Name)
 	case Refused:
-		if r.Name == "" {
+		if r.Name == "" { // the name of the default exchange
 			return DefaultExchangeRefused()
 		}
 		return SystemExchangeRefused(vhost, r.Name)
@@ -145,7 +145,8 @@ type Effects struct {
 	isWatching bool // the current submission is watched
 }
 
-// Reset empties fx.
+// Reset empties fx, but keeps the caller's choices Watched and Audited. It clears the reused slices that hold
+// pointers, so that they don't keep old objects in memory.
 func (fx *Effects) Reset() {
 	clear(fx.Results)
 	clear(fx.QueuesAdded)

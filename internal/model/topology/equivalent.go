@@ -106,7 +106,7 @@ func CheckArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 		}
 		return inequivalent(name, what, plainText(received), plainText(current))
 	case name == "x-queue-type" && (current == "classic" || received == "classic"):
-		return nil
+		return nil // One table omits the type, which also means classic.
 	case has:
 		return inequivalent(name, what, "none", typedText(current))
 	}

@@ -48,9 +48,11 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		return s.carryOut(o, fx)
 	}
 	events := s.describer.expectedEvents(o)
+	// Report the vhost's permissions, policies, parameters and bindings while they still exist.
 	if gone, is := o.(deleteVhost); is && fx.isWatching {
 		s.describer.watchVhostEnd(gone.name, fx)
 	}
+	// fx also holds the deletions of earlier ops. This op's deletions will begin at these indexes.
 	queues, exchanges := len(fx.QueuesDeleted), len(fx.ExchangesDeleted)
 	r := s.carryOut(o, fx)
 	if r.Code != OK {
@@ -64,10 +66,11 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		deleted = append(deleted, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
 	recordsEach := sub.hasAuthor()
-	// A deleted vhost gets one entry in the journal, which counts its queues and exchanges.
+	// From the format level ObservationLevel on, a deleted vhost gets only one entry in the journal, which counts
+	// its queues and exchanges.
 	if gone, is := o.(deleteVhost); is && recordsEach && s.formatLevel >= ObservationLevel {
 		contents := vhostContents{exchanges: len(fx.ExchangesDeleted) - exchanges}
-		contents.queues = len(deleted) - contents.exchanges
+		contents.queues = len(deleted) - contents.exchanges // Internal queues have no events, so they don't count.
 		r.Journaled = s.recorder.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, s.now, fx)
 		recordsEach = false
 	}

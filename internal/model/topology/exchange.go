@@ -116,7 +116,7 @@ func (x *exchange) detach(b *binding) {
 	x.stamp.Add(1)
 	switch x.kind {
 	case direct:
-		if l := x.direct[b.key]; l.remove(b) {
+		if nowEmpty := x.direct[b.key].remove(b); nowEmpty {
 			delete(x.direct, b.key)
 		}
 	case fanout:

@@ -81,7 +81,7 @@ func ExchangeKinds() []string {
 func CheckNewExchange(e *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, e.Vhost, e.Name)
 	return cmp.Or(checkKind(e, what), checkText(e.Arguments, "alternate-exchange", what),
-		checkDeduplication(e.Arguments, e.EffectiveKind() == DeduplicationKind, what), checkArguments(what, e.Arguments))
+		checkDeduplication(e.Arguments, e.EffectiveKind() == DeduplicationKind, what), checkArgumentsSize(what, e.Arguments))
 }
 
 // checkKind validates an exchange's type, and the arguments that belong to that type.

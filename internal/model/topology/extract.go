@@ -31,7 +31,8 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	}
 	var queues []*Queue
 	for _, q := range s.registry.All() {
-		// A history queue belongs to an exchange. Try them all: the declaration below fails without that exchange.
+		// A history queue is wanted if its exchange is extracted, which is not known yet. So keep all history
+		// queues here. Below, the declaration of each one whose exchange is missing fails.
 		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() {
 			continue
 		}
@@ -57,13 +58,13 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 			}
 		}
 	}
-	to.followPolicies(fx)
+	to.followPolicies(fx) // Apply the copied policies to the exchanges.
 	for _, q := range queues {
 		do(declareQueue{q.withoutPlace()})
 	}
 	for _, v := range to.Vhosts() {
 		for _, b := range s.Bindings(v.Name) {
-			if selected.Queue == "" || !b.ToExchange {
+			if selected.Queue == "" || !b.ToExchange { // A single queue needs no bindings between exchanges.
 				do(bind{b})
 			}
 		}
@@ -91,14 +92,16 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 // the parameter's link runs. Without an owner, a restored link stays stopped. That is intended, because the
 // original link may still be running.
 func (s *State) extractRules(to *State, do func(op)) {
+	// The loops try all vhosts and users. An op fails, as intended, if its vhost or user was not extracted.
 	for _, of := range s.limits.Limited() {
 		for name, most := range s.limits.Of(of) {
 			do(putLimit{of: of, name: name, value: most})
 		}
 	}
 	for _, p := range s.parameters.All() {
+		// IsTracing finds the switch of the firehose, RabbitMQ's feed of copies of a vhost's messages.
 		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || to.users.Len() > 0) {
-			do(putParameter{p})
+			do(putParameter{p}) // This op doesn't store p.Owner.
 		}
 	}
 }

@@ -27,6 +27,8 @@ func (f *federated) noteQueue(q *Queue, applied *policies.Applied) {
 	}
 }
 
+// noteFederated puts an object into the index if its policies federate it, and removes it if they no longer do.
+// Both cases count as a change.
 func noteFederated[T any](index *map[string]*T, name string, object *T, applied *policies.Applied, changes *uint64) {
 	switch {
 	case applied.Federates():

@@ -87,7 +87,8 @@ func MayTravel[Table ~map[string]any](headers Table, to Downstream) bool {
 	var hops int64
 	for _, item := range list {
 		if hop, isTable := item.(Table); isTable {
-			if hops++; hops >= to.MaxHops || SiteOf(hop).Is(to.Site) {
+			hops++
+			if hops >= to.MaxHops || SiteOf(hop).Is(to.Site) {
 				return false
 			}
 		}

@@ -69,6 +69,7 @@ func (s *State) Holds(f Fence) bool {
 	case repairFence:
 		return s.repairEpoch == f.epoch
 	case queuesFence:
+		// Compare f with the fence for the vhost's present queues.
 		_, now := s.QueuesOnDisk(f.vhost)
 		return now == f
 	}
@@ -121,11 +122,13 @@ func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
 		if full := s.checkLimits(o, sub.limits); full.Code != OK {
 			return append(results, full)
 		}
-		if _, isFence := o.(Fence); !isFence {
-			results = append(results, s.carryOutObserved(o, sub, fx))
-		} else if r := o.apply(s, fx); r.Code != OK {
-			return append(results, r)
+		if _, isFence := o.(Fence); isFence {
+			if r := o.apply(s, fx); r.Code != OK {
+				return append(results, r)
+			}
+			continue // A fence that holds has no result.
 		}
+		results = append(results, s.carryOutObserved(o, sub, fx))
 	}
 	return results
 }

@@ -30,8 +30,8 @@ type headersMatch struct {
 	wanted  matching.Headers
 	// These fields locate a binding with x-match "all": they hold the key of the binding's bucket, and
 	// the binding's index in that bucket.
-	under string
-	at    int
+	bucketKey string
+	at        int
 }
 
 func (t *headersTable) bucket(key string) *headersBucket {
@@ -46,7 +46,7 @@ func (t *headersTable) bucket(key string) *headersBucket {
 	return bucket
 }
 
-func (t *headersTable) release(key string, bucket *headersBucket) {
+func (t *headersTable) deleteIfEmpty(key string, bucket *headersBucket) {
 	if bucket.any.empty() && len(bucket.all) == 0 {
 		delete(t.buckets, key)
 	}
@@ -71,11 +71,12 @@ func (t *headersTable) insert(b *binding) {
 			if bucket := t.buckets[key]; bucket != nil {
 				n = len(bucket.all)
 			}
+			// The binding will be appended, so the chosen bucket's length is also the binding's index there.
 			if i == 0 || n < m.at {
-				m.under, m.at = key, n
+				m.bucketKey, m.at = key, n
 			}
 		}
-		bucket := t.bucket(m.under)
+		bucket := t.bucket(m.bucketKey)
 		bucket.all = append(bucket.all, m)
 	}
 }
@@ -88,30 +89,33 @@ func (t *headersTable) remove(b *binding) {
 			key := m.wanted.Pairs[i].Key()
 			bucket := t.buckets[key]
 			bucket.any.remove(b)
-			t.release(key, bucket)
+			t.deleteIfEmpty(key, bucket)
 		}
 	case len(m.wanted.Pairs) == 0:
 		t.always.remove(b)
 	default:
-		bucket := t.buckets[m.under]
+		bucket := t.buckets[m.bucketKey]
+		// The bucket's last binding takes m's place.
 		last := len(bucket.all) - 1
 		moved := bucket.all[last]
 		bucket.all[m.at], moved.at = moved, m.at
 		bucket.all[last] = nil
 		bucket.all = bucket.all[:last]
-		t.release(m.under, bucket)
+		t.deleteIfEmpty(m.bucketKey, bucket)
 	}
 	b.match = nil
 }
 
-// match visits the bindings that the message's headers match.
+// match adds the destinations of the matching bindings to w, the state of routing one message.
 func (t *headersTable) match(w *walk) {
 	t.always.visit(w)
 	if len(t.buckets) == 0 {
 		return
 	}
 	var buffer [128]byte
-	table := w.headersTable()
+	table := w.parsedHeaders()
+	// Look each header up twice: with its value, and then by its name alone (the value nil). A missing bucket is
+	// nil, which visit accepts.
 	for name, v := range table {
 		if v != nil {
 			key := matching.AppendKey(buffer[:0], name, v)

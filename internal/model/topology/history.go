@@ -81,9 +81,9 @@ func (h *vhost) visibleQueue(name []byte) *Queue {
 // visitHistory adds the history queue of x to the message's destinations, unless the message asks not to be stored.
 func (h *vhost) visitHistory(x *exchange, w *walk) {
 	q := h.queues[x.history]
-	w.Basis.noteQueue(h, q)
-	if q != nil && w.headersTable()[noStoreHeader] != true {
-		w.leaves++
+	w.Basis.noteQueue(h, q) // A cached route must end when this queue is declared or deleted.
+	if q != nil && w.parsedHeaders()[noStoreHeader] != true {
+		w.leaves++ // The walk counts its sources of queues, and sorts w.dst if there are several.
 		w.dst = append(w.dst, q)
 	}
 }

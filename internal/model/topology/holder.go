@@ -46,7 +46,7 @@ func (o ifHolder) apply(s *State, fx *Effects) OpResult {
 		d := s.mqtt.Of(c.vhost)
 		// The writers of one retained topic must route their messages in the order in which they retained them. So
 		// put this writer's ticket in the topic's line. The ticket also remembers the message that is being
-		// replaced.
+		// replaced, so that the writer can put it back if the publish is refused.
 		d.Tickets().Join(o.holder, c.retained.Key, d.RetainedAt(c.retained.Key))
 	}
 	return s.carryOut(o.then, fx)

@@ -92,8 +92,9 @@ func (o relocationStep) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Missing}
 	}
 	q := *old
-	q.Stepped = s.now
-	if o.to.Next != 0 {
+	q.Stepped = s.now   // the time of the relocation's latest step
+	if o.to.Next != 0 { // This step is a hold, so it begins a new epoch.
+		// q.before keeps the result of PlaceBeforeEpochs from changing.
 		q.Epoch, q.before = s.applied, old.PlaceBeforeEpochs()
 	}
 	return s.rehome(old, &q, o.to, fx)
@@ -164,6 +165,8 @@ func appendHomes(dst []byte, id entry.QueueID, from, to Home) []byte {
 
 // checkpointHome writes what relocations have left in a queue's record.
 func (q *Queue) checkpointHome(w *checkpointWriter) {
+	// The checkpoint has just declared the queue, as settled in q.Group. One step from there restores Next and
+	// Former.
 	if at := q.Home(); !at.IsSettled() {
 		w.record(AppendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
 	}
@@ -191,7 +194,8 @@ func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 		q.Epoch, q.Stepped = r.Uvarint(), int64(r.Uint64())
 		q.before = Place{entry.GroupID(r.Uvarint()), r.Uvarint()}
 	case opRelocateQueue:
-		from, to, next := parseHome(r), parseHome(r), *q
+		from, to := parseHome(r), parseHome(r)
+		next := *q
 		if from != q.Home() || s.rehome(q, &next, to, fx).Code != OK {
 			r.Fail("groups of a queue")
 		}

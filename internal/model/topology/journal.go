@@ -45,7 +45,7 @@ type recorder struct {
 func (r *recorder) addEntry(e journal.Entry, now int64, fx *Effects) {
 	r.journal.Add(e, now)
 	if fx.isAuditing {
-		e.ID = r.journal.Last()
+		e.ID = r.journal.Last() // Add has numbered only its own copy of e.
 		fx.Journaled = append(fx.Journaled, e)
 	}
 }
@@ -73,11 +73,11 @@ func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf,
 		return journal.TemporaryShelf, lasting == journal.RemovalsShelf
 	case by.Via == journal.ViaHTTP && lasting == journal.RemovalsShelf: // An operator's removal always matters.
 		return lasting, true
-	case q.Exclusive:
+	case q.Exclusive: // It comes and goes with its connection.
 		return 0, false
-	case !q.Durable || q.AutoDelete || strings.HasPrefix(q.Name, reservedPrefix):
+	case !q.Durable || q.AutoDelete || strings.HasPrefix(q.Name, reservedPrefix): // The prefix marks a server-named queue.
 		return journal.TemporaryShelf, true
-	case by.Via == journal.ViaExpiry:
+	case by.Via == journal.ViaExpiry: // The queue was deleted because it had been unused for too long.
 		return journal.ExpiriesShelf, true
 	case q.Arguments["x-expires"] != nil:
 		return journal.TemporaryShelf, true

@@ -61,7 +61,8 @@ func (l *leaf) remove(b *binding) bool {
 		if !found {
 			panic("topology: binding to queue " + b.queue.Name + " isn't in its leaf")
 		}
-		if l.queues[i].n--; l.queues[i].n == 0 {
+		l.queues[i].n--
+		if l.queues[i].n == 0 {
 			l.queues = slices.Delete(l.queues, i, i+1)
 		}
 		return l.empty()
@@ -70,7 +71,8 @@ func (l *leaf) remove(b *binding) bool {
 	if !found {
 		panic("topology: binding to exchange " + b.exchange.Name + " isn't in its leaf")
 	}
-	if l.exchanges[i].n--; l.exchanges[i].n == 0 {
+	l.exchanges[i].n--
+	if l.exchanges[i].n == 0 {
 		l.exchanges = slices.Delete(l.exchanges, i, i+1)
 	}
 	return l.empty()
@@ -88,11 +90,11 @@ func (l *leaf) visit(w *walk) {
 		}
 		w.seen[l] = true
 	}
-	w.leaves++
+	w.leaves++ // If several leaves add to w.dst, it must be sorted and rid of duplicates later.
 	for i := range l.queues {
 		w.dst = append(w.dst, l.queues[i].queue)
 	}
 	for i := range l.exchanges {
-		w.push(l.exchanges[i].exchange)
+		w.push(l.exchanges[i].exchange) // The walk visits that exchange later.
 	}
 }

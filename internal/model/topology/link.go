@@ -19,7 +19,8 @@ func (s *State) Links() *linkstate.State { return s.links }
 
 // LinksVersion returns a number that rises when the definition of a link may have changed. These changes count:
 // parameters, vhosts, users, permissions, members, the format level, and the federated exchanges and queues with
-// their policies. Other queues and exchanges don't count, and neither do bindings.
+// their policies. Other queues and exchanges don't count, and neither do bindings. The counter s.access covers
+// vhosts, users and permissions, and s.linkDefinitions covers the rest.
 func (s *State) LinksVersion() uint64 { return s.linkDefinitions + s.access }
 
 type assignLink struct {
@@ -33,7 +34,7 @@ func (o assignLink) apply(s *State, _ *Effects) OpResult {
 	switch err := s.links.Assign(o.id, o.replaces, o.next); {
 	case errors.Is(err, linkstate.ErrOutdated):
 		return OpResult{Code: Exists, Name: o.id.Name}
-	case err != nil:
+	case err != nil: // There is no assignment to delete.
 		return OpResult{Code: Missing, Name: o.id.Name}
 	}
 	return OpResult{}

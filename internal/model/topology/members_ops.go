@@ -16,11 +16,14 @@ func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case s.members != nil && o.members.Version != s.members.Version+1:
 		return OpResult{Code: Exists}
+	// Follows refuses a record that, for example, drops a group or reassigns a broker's number.
 	case !o.members.Valid(), s.members != nil && !o.members.Follows(s.members):
 		return OpResult{Code: Invalid, Name: "members"}
 	}
 	s.members = o.members
-	s.linkDefinitions++ // Federation links carry the name and the id of their cluster.
+	// Make the brokers plan their links again. Federation links carry the cluster's name and id, which may come
+	// from this record.
+	s.linkDefinitions++
 	return OpResult{}
 }
 

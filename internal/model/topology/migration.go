@@ -52,7 +52,7 @@ func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 		s.parameters.PutMigrationRecord(o.value, o.owner, s.applied)
 		s.migration.progress.Fence = o.fence
 	}
-	s.linkDefinitions++
+	s.linkDefinitions++ // The migration runs as a link, so the brokers must plan their links again.
 	return OpResult{}
 }
 
@@ -95,6 +95,7 @@ func (m *Migration) checkpoint(w *checkpointWriter, all *parameters.State) {
 	}
 	record, fence, values := all.MigrationRecord(), m.Fence(), m.Values()
 	w.record(AppendSwapMigration(w.op, fence, "", record.Value, ""))
+	// A second op stores the owner, because only that op can also restore the record's revision number.
 	if record.Owner != "" {
 		w.record(appendOwnedParameter(w.op, &record, all.Revision(record)))
 	}

@@ -57,7 +57,7 @@ func (o changeMQTT) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
 	if !o.change(d, fx) {
-		return OpResult{Code: InUse}
+		return OpResult{Code: InUse} // The op's condition does not hold.
 	}
 	fx.MQTTChanged = true
 	return OpResult{}
@@ -73,7 +73,8 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 			applied := d.Apply(&c)
 			// c.IfHolder is the session's holder before the change: normally the id of the connection that owned
 			// it. Report that holder if it has lost the session.
-			if now := d.Session(c.Client); applied && c.IfHolder != 0 && (now == nil || now.ID != c.IfHolder) {
+			after := d.Session(c.Client) // A session's ID is the id of its holder.
+			if applied && c.IfHolder != 0 && (after == nil || after.ID != c.IfHolder) {
 				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
 			}
 			return applied
@@ -133,7 +134,7 @@ type mqttSnapshot struct {
 func (m *MQTT) snapshots() (list []mqttSnapshot) {
 	for _, name := range slices.Sorted(maps.Keys(m.byVhost)) {
 		d := m.byVhost[name]
-		list = append(list, mqttSnapshot{name, slices.Collect(d.Sessions()), d.Retained("#")})
+		list = append(list, mqttSnapshot{name, slices.Collect(d.Sessions()), d.Retained("#")}) // "#" matches all keys.
 	}
 	return list
 }
@@ -141,6 +142,7 @@ func (m *MQTT) snapshots() (list []mqttSnapshot) {
 func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {
 	byClient := func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) }
 	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
+		// A session is stored as the change that creates it. Parts selects the fields that are encoded.
 		c := mqttstate.Change{Parts: mqttstate.AllParts, Session: *s}
 		if s.Login == (mqttstate.Login{}) { // Omit an empty login, because release 0.4.0 can't read logins.
 			c.Parts &^= mqttstate.LoginPart

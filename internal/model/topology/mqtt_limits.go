@@ -42,6 +42,7 @@ type limitedOp interface {
 	checkLimits(*State, mqttstate.Limits) OpResult
 }
 
+// checkLimits returns Full if the op would exceed l. A submission without limits has the zero value for l.
 func (s *State) checkLimits(o op, l mqttstate.Limits) OpResult {
 	if limited, is := o.(limitedOp); is && l != (mqttstate.Limits{}) {
 		return limited.checkLimits(s, l)
@@ -90,7 +91,7 @@ func limitOfQueue(name string, l mqttstate.Limits) int64 {
 func (o changeMQTT) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	d := s.mqtt.byVhost[o.vhost]
 	switch {
-	case d == nil:
+	case d == nil: // The vhost is gone, so the op fails anyway.
 	case o.session != nil:
 		persistent, growth := d.SessionGrowth(o.session)
 		return s.mqtt.CheckSessionLimit(persistent, growth, l)
@@ -123,7 +124,7 @@ func (o bind) checkLimits(s *State, l mqttstate.Limits) OpResult {
 		return OpResult{}
 	}
 	b, r := h.resolve(&o.binding)
-	if r.Code != OK || b.source.out[b.identity()] != nil {
+	if r.Code != OK || b.source.out[b.identity()] != nil { // The op fails, or the binding exists already.
 		return OpResult{}
 	}
 	return s.mqtt.CheckSessionQueuesLimit(b.size(), limitOfQueue(b.queue.Name, l))

@@ -141,11 +141,11 @@ func parseOp(code opCode, r *varint.Reader) op {
 	case opRelocationStep:
 		return relocationStep{relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}, r.Uvarint()}
 	}
-	return parseLaterOp(code, r)
+	return parseRemainingOp(code, r)
 }
 
-// parseLaterOp decodes the remaining ops for parseOp: policies, limits, parameters and others.
-func parseLaterOp(code opCode, r *varint.Reader) op {
+// parseRemainingOp decodes the remaining ops for parseOp: policies, limits, parameters and others.
+func parseRemainingOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opDeleteSharedQueue:
 		return deleteSharedQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}

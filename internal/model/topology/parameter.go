@@ -19,7 +19,7 @@ func (s *State) Parameters() *parameters.State { return s.parameters }
 type putParameter struct{ parameter parameters.Parameter }
 
 func (o putParameter) apply(s *State, fx *Effects) OpResult {
-	fx.noteParameter(&o.parameter)
+	fx.noteIfTraceParameter(&o.parameter)
 	return s.storeParameter(&o.parameter, parameters.Stored{Value: o.parameter.Value})
 }
 
@@ -54,7 +54,8 @@ func parseParameter(r *varint.Reader) parameters.Parameter {
 // ClusterName returns the configured cluster name. If none is configured, it returns the first
 // broker's name, or "" if there are no brokers.
 func (s *State) ClusterName() (name string) {
-	if stored := s.parameters.Global(parameters.ClusterName); stored != "" && json.Unmarshal([]byte(stored), &name) == nil && name != "" {
+	stored := s.parameters.Global(parameters.ClusterName) // a JSON string
+	if stored != "" && json.Unmarshal([]byte(stored), &name) == nil && name != "" {
 		return name
 	}
 	if s.members != nil && len(s.members.Brokers) > 0 {

@@ -21,7 +21,7 @@ type putOwnedParameter struct {
 
 func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
 	p := &o.parameter
-	if s.users.Actor(p.Owner) == nil {
+	if s.users.Actor(p.Owner) == nil { // Actor also accepts owners without a user record, such as LDAP users.
 		return OpResult{Code: NoUser, Name: p.Owner}
 	}
 	return s.storeParameter(p, parameters.Stored{Value: p.Value, Owner: p.Owner, Revision: cmp.Or(o.revision, s.applied)})
@@ -30,7 +30,7 @@ func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
 // AppendPutOwnedParameter is like AppendPutParameter, but also stores p.Owner. The result is NoUser if
 // the owner does not exist.
 func AppendPutOwnedParameter(dst []byte, p parameters.Parameter) []byte {
-	if p.Owner == "" || p.Value == "" {
+	if p.Owner == "" || p.Value == "" { // An empty value means a deletion, which needs no owner.
 		return AppendPutParameter(dst, p)
 	}
 	return appendOwnedParameter(dst, &p, 0)
@@ -74,7 +74,7 @@ func (o deleteRevision) apply(s *State, _ *Effects) OpResult {
 	if o.revision == 0 || s.parameters.Revision(o.parameter) != o.revision {
 		return OpResult{Code: Missing, Name: o.parameter.Name}
 	}
-	return s.storeParameter(&o.parameter, parameters.Stored{})
+	return s.storeParameter(&o.parameter, parameters.Stored{}) // An empty value deletes the parameter.
 }
 
 // AppendDeleteRevision deletes the parameter with p's key if it still has the given revision. The

@@ -46,13 +46,15 @@ func (q *Queue) OverflowByPolicy() bool {
 func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	applied := policiesOf(q, &h.policies)
 	h.federated.noteQueue(q, applied)
+	// Comparing pointers is enough, because the same policies always give the same pointer.
 	return q.policies.Swap(applied) != applied
 }
 
 // updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange. Package policies
 // takes the queue type "" to mean an exchange.
 func (h *vhost) updateExchangePolicies(x *exchange) {
-	x.policies, x.alternate = h.policies.Of("", x.Name), x.Alternate
+	x.policies = h.policies.Of("", x.Name)
+	x.alternate = x.Alternate // The declared argument, if there is one, wins over a policy.
 	h.federated.noteExchange(x, x.policies)
 	if x.policies != nil && x.alternate == "" {
 		x.alternate, _ = x.policies.Definition["alternate-exchange"].(string)
@@ -69,6 +71,7 @@ func (s *State) followPolicies(fx *Effects) {
 		}
 	}
 	s.changedPolicies = nil
+	// The loops ran over maps. Sort the queues by age, so that all replicas report the same order.
 	base.Sort(fx.QueuesConfigured[before:], compareOrdinals)
 }
 

@@ -61,29 +61,33 @@ func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
 	return p
 }
 
-// Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the in-memory queues
-// of broker number 1. This rule must not change, because old logs must replay identically. To ask whether a queue
-// is in memory at any broker, use InMemory.
+// Volatile reports whether the op deleteVolatile, which only old logs have, may delete this queue. Each broker has
+// a group for its in-memory queues, but that op covers only the group of broker number 1, entry.Volatile. This rule
+// must not change, because old logs must replay identically. To ask whether a queue is in memory at any broker, use
+// InMemory.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
 // QueueType returns the vhost's default queue type. If the vhost has none, the broker's default applies, which the
 // caller passes (or "").
-func (v Vhost) QueueType(broker string) string { return cmp.Or(v.DefaultQueueType, broker, "classic") }
+func (v Vhost) QueueType(brokerDefault string) string {
+	return cmp.Or(v.DefaultQueueType, brokerDefault, "classic")
+}
 
-// TakeDefaultType sets x-queue-type to the vhost's default type, passed as "standard", if the declaration omits
-// that argument. The queue stays classic if it can't have the default type. It also stays classic if it already
-// exists as a classic queue, so that redeclarations still work after the default has changed. For a new queue,
-// existing is nil.
-func (q *Queue) TakeDefaultType(standard string, existing *Queue) {
+// TakeDefaultType sets x-queue-type to the vhost's default type if the declaration omits that argument. The queue
+// stays classic if it can't have the default type. It also stays classic if it already exists as a classic queue,
+// so that redeclarations still work after the default has changed. For a new queue, existing is nil.
+func (q *Queue) TakeDefaultType(defaultType string, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
-	if given || standard == "classic" || !q.Durable || q.Exclusive || q.AutoDelete ||
-		(standard == "stream" && neverStream(q.Name)) ||
-		(existing != nil && QueueType(existing.Arguments) == "classic") {
+	if given || defaultType == "classic" {
 		return
 	}
-	arguments := amqp.Table{"x-queue-type": standard}
+	needsClassic := !q.Durable || q.Exclusive || q.AutoDelete || (defaultType == "stream" && neverStream(q.Name))
+	if needsClassic || (existing != nil && QueueType(existing.Arguments) == "classic") {
+		return
+	}
+	arguments := amqp.Table{"x-queue-type": defaultType}
 	maps.Copy(arguments, q.Arguments)
-	q.Arguments, q.Type = arguments, standard
+	q.Arguments, q.Type = arguments, defaultType
 }
 
 // QueueType returns the x-queue-type argument, or "classic" by default.

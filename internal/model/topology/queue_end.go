@@ -38,7 +38,7 @@ func (s *State) QueuesOnDisk(vhost string) (queues []*Queue, unchanged Fence) {
 	for _, q := range h.queues {
 		if q.Group < entry.Volatile {
 			queues = append(queues, q)
-			unchanged.epoch += hashOfPlace(q)
+			unchanged.epoch += hashOfPlace(q) // A sum doesn't depend on the map's order.
 		}
 	}
 	return queues, unchanged

@@ -26,7 +26,8 @@ func (h *vhost) limitedQueues(formatLevel uint64) int {
 // CheckQueueLimit returns a result with the code Full if the vhost's queue limit leaves no room for a new queue.
 func (s *State) CheckQueueLimit(q *Queue) OpResult {
 	if h := s.vhosts[q.Vhost]; h != nil && q.isLimited(s.formatLevel) {
-		if most, limited := s.limits.Of(LimitOf{Name: q.Vhost}).Of(MaxQueues); limited && h.limitedQueues(s.formatLevel) >= most {
+		vhostLimits := s.limits.Of(LimitOf{Name: q.Vhost})
+		if most, limited := vhostLimits.Of(MaxQueues); limited && h.limitedQueues(s.formatLevel) >= most {
 			return OpResult{Code: Full, Name: fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", q.Name, q.Vhost, most)}
 		}
 	}
@@ -41,7 +42,7 @@ func (s *State) QueueCountsWith(added []*Queue) map[string]int {
 		if !q.isLimited(s.formatLevel) {
 			continue
 		}
-		if h := s.vhosts[q.Vhost]; h != nil && counts[q.Vhost] == 0 {
+		if h := s.vhosts[q.Vhost]; h != nil && counts[q.Vhost] == 0 { // Begin with the vhost's existing queues.
 			counts[q.Vhost] = h.limitedQueues(s.formatLevel)
 		}
 		counts[q.Vhost]++

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// compareOrdinals orders queues by the time of their declaration, oldest first.
 func compareOrdinals(a, b *Queue) int { return cmp.Compare(a.ordinal, b.ordinal) }
 
 func compareExchanges(a, b *Exchange) int {
@@ -152,6 +153,7 @@ func (s *State) UnsortedBindingsTo(vhost, destination string, toExchange bool) i
 	}
 }
 
+// views sorts the list in place, and returns its bindings in their exported form.
 func views(list []*binding) []Binding {
 	slices.SortFunc(list, compareBindings)
 	out := make([]Binding, len(list))

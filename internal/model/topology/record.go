@@ -18,7 +18,7 @@ func (o swapRecord) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Missing, Name: o.old.Name}
 	}
 	stored.Value = o.value
-	fx.noteParameter(&o.old)
+	fx.noteIfTraceParameter(&o.old)
 	return s.storeParameter(&o.old, stored)
 }
 

@@ -62,8 +62,10 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	s.applied = applied // Set this last. Otherwise putUser would use the applied index as each user's session epoch.
-	s.followPolicies(fx)
+	// The index had to stay 0 while the records were applied. The op putUser takes it as the user's session epoch,
+	// and a changed epoch would sign the user out of the web page.
+	s.applied = applied
+	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil
 }
 
@@ -79,7 +81,8 @@ func cutShort(err error) error {
 // other errors in ErrMalformed.
 func badNumber(err error) error {
 	var failed *fs.PathError
-	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {
+	err = cutShort(err)
+	if errors.Is(err, ErrMalformed) || errors.As(err, &failed) {
 		return err
 	}
 	return fmt.Errorf("%w: %v", ErrMalformed, err)
@@ -120,11 +123,13 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	old.stamp.Add(1) // No route of the old state stays valid.
+	// The version of links is the sum of this counter and s.access, so it needs no + 1 of its own.
 	s.linkDefinitions += old.linkDefinitions
 	s.links.Replace(old.links)
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
 	for id, q := range s.registry.byID {
 		if was := old.registry.byID[id]; was != nil {
+			// Put the new policies into the old record's atomic pointer, and let both records share that pointer.
 			was.policies.Store(q.policies.Load())
 			q.policies = was.policies
 		}

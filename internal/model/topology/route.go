@@ -50,7 +50,7 @@ type walk struct {
 
 func (w *walk) push(x *exchange) { w.exchanges.Add(x) }
 
-// follow adds the destination of one binding.
+// follow adds the destination of one binding. The binding counts as a leaf of its own.
 func (w *walk) follow(b *binding) {
 	w.leaves++
 	if b.queue != nil {
@@ -60,7 +60,9 @@ func (w *walk) follow(b *binding) {
 	}
 }
 
-func (w *walk) headersTable() amqp.Table {
+// parsedHeaders returns the message's headers, which it parses only once. The route now depends on more than the
+// keys, so it sets w.varies.
+func (w *walk) parsedHeaders() amqp.Table {
 	if !w.parsed && w.Headers != nil {
 		w.table = w.Headers()
 	}
@@ -90,8 +92,8 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 		return dst, false, NoSuchVhost(vhost)
 	}
 	before := len(dst)
-	m.Basis.note(s.stamp)
-	if len(name) == 0 {
+	m.Basis.note(s.stamp) // A stamp counts changes. A cached route is valid while its noted stamps stay the same.
+	if len(name) == 0 {   // the default exchange
 		dst = v.appendNamed(dst, m.Key, m.Basis)
 		for _, key := range m.More {
 			dst = v.appendNamed(dst, []byte(key), m.Basis)
@@ -107,7 +109,8 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 		w.seen = make(map[*leaf]bool)
 	}
 	w.push(x)
-	// Visit the deduplicating exchanges last, to learn which queues the message reaches only through them.
+	// A visit may add further exchanges to w.exchanges, which this loop then visits too. If the caller asks which
+	// queues the message reaches only through deduplicating exchanges, those exchanges are visited last.
 	var deduplicating []*exchange
 	for i := 0; i < w.exchanges.Len(); i++ {
 		if x := w.exchanges.At(i); x.deduplication != nil && m.Deduplicated != nil {
@@ -119,8 +122,10 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 	if deduplicating != nil {
 		*m.Deduplicated = v.visitDeduplicating(&w, deduplicating)
 	}
-	for i := 1; m.Passed != nil && i < w.exchanges.Len(); i++ {
-		*m.Passed = append(*m.Passed, w.exchanges.At(i).Name)
+	if m.Passed != nil {
+		for i := 1; i < w.exchanges.Len(); i++ {
+			*m.Passed = append(*m.Passed, w.exchanges.At(i).Name)
+		}
 	}
 	if w.leaves > 1 {
 		w.dst = sortUnique(w.dst, before)
@@ -164,7 +169,7 @@ func (v *vhost) visit(x *exchange, w *walk) {
 		}
 	case fanout:
 		// The exchange of a federation link drops a message that would circle, or has made too many hops.
-		if x.downstream == nil || MayTravel(w.headersTable(), *x.downstream) {
+		if x.downstream == nil || MayTravel(w.parsedHeaders(), *x.downstream) {
 			x.fanout.visit(w)
 		}
 	case topic:
@@ -176,9 +181,9 @@ func (v *vhost) visit(x *exchange, w *walk) {
 	case headers:
 		x.headers.match(w)
 	default:
-		x.choose(w)
+		x.choose(w) // The other kinds pick one binding, by hash or by chance.
 	}
-	if w.leaves == before && x.alternate != "" {
+	if w.leaves == before && x.alternate != "" { // No binding of x has matched.
 		if alternate := v.exchanges[x.alternate]; alternate != nil {
 			w.push(alternate)
 		} else {

@@ -14,7 +14,7 @@ import (
 // queues of the client "ab". A session from that release keeps these borrowed queues until it ends. Meanwhile the
 // client "ab" can have no queues, and ok is false for that client.
 func (m *MQTT) SessionQueues(vhost, client string) (names [2]string, ok bool) {
-	plain := StripName(client)
+	plain := StripName(client) // the id without CR and LF
 	switch borrower := m.borrowerOf(vhost, plain); {
 	case borrower != "" && client == borrower:
 		return mqttstate.SessionQueues(plain), true

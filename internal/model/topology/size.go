@@ -78,12 +78,12 @@ func CheckNewBinding(b *Binding) *amqp.Error {
 	if b.ToExchange {
 		kind = ExchangeKind
 	}
-	return checkArguments("a binding to "+describe(kind, b.Vhost, b.Destination), b.Arguments)
+	return checkArgumentsSize("a binding to "+describe(kind, b.Vhost, b.Destination), b.Arguments)
 }
 
-// checkArguments refuses arguments that are too large. Committed objects are never checked, so
+// checkArgumentsSize refuses arguments that are too large. Committed objects are never checked, so
 // existing objects above the limit stay usable.
-func checkArguments(what string, arguments amqp.Table) *amqp.Error {
+func checkArgumentsSize(what string, arguments amqp.Table) *amqp.Error {
 	if len(arguments) == 0 {
 		return nil
 	}

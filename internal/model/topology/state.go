@@ -103,8 +103,8 @@ type submission struct {
 	session  entry.SessionID
 	sequence uint64
 	ops      []op
-	limits   mqttstate.Limits // see AppendMQTTLimits
-	author   journal.Author   // see AppendAuthor
+	limits   mqttstate.Limits // the limits on MQTT's state that the ops must respect; zero for none
+	author   journal.Author   // the author that the journal records for the ops; zero for none
 }
 
 func (sub *submission) hasAuthor() bool { return sub.author != journal.Author{} }
@@ -154,6 +154,7 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	earlier := len(fx.Events)
 	result.Ops = s.carryOutAll(sub, fx)
 	s.followPolicies(fx)
+	// The events for side effects, such as a queue's new policy, have no author yet.
 	for i := earlier; i < len(fx.Events); i++ {
 		fx.Events[i].By = sub.author
 	}
@@ -171,6 +172,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	case changeMQTT, ifHolder: // changeMQTT changes no route either. ifHolder calls carryOut for the op that it wraps.
 		return o.apply(s, fx)
 	}
+	// fx also holds the effects of earlier ops. This op's effects will begin at these indexes.
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
 	r := o.apply(s, fx)
@@ -182,8 +184,10 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[queues:] {
 		s.registry.forget(q)
-		fx.noteQueue(q)
+		fx.noteIfTraceStream(q)
 	}
+	// An op counts as a change if it succeeded. Whatever its result, it also counts if it has deleted or added
+	// objects, or has touched users, permissions or vhosts.
 	if r.Code == OK || len(fx.QueuesDeleted) > queues ||
 		len(fx.ExchangesDeleted) > exchanges || len(fx.QueuesAdded) > added || s.access != access {
 		fx.Changed = true

@@ -23,7 +23,8 @@ const (
 	Mirrored
 )
 
-// InMemory reports whether a declared queue is in the memory of one broker.
+// InMemory reports whether a declared queue is in the memory of one broker. The groups of such queues have the ids
+// from entry.Volatile on.
 func (q *Queue) InMemory() bool { return q.Group >= entry.Volatile }
 
 // WantsStorage reports whether q is stored if it is declared now.
@@ -35,7 +36,7 @@ func (q *Queue) WantsStorage() bool {
 	case q.Durable || q.Mirroring == Mirrored:
 		return true
 	case q.AutoDelete || q.Mirroring == Unmirrored || strings.HasPrefix(q.Name, reservedPrefix):
-		return false // Such a queue holds replies or a subscription.
+		return false // Such a queue holds replies or a subscription. The prefix marks a server-named queue.
 	}
 	return q.Policies().Mirrors()
 }

@@ -1,9 +1,6 @@
 package topology
 
-import (
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/memberlist"
-)
+import "github.com/mirrormq/mirrormq/internal/model/memberlist"
 
 // Survive turns s into the state of a new cluster with the given members. A broker uses it to
 // continue after the other brokers are lost. Survive deletes all in-memory queues. It also stops
@@ -12,17 +9,18 @@ import (
 func (s *State) Survive(members *memberlist.Members) {
 	fx := new(Effects)
 	for _, q := range s.registry.All() {
-		if q.Group >= entry.Volatile {
+		if q.InMemory() {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
-	// A link runs only while its parameter has an owner, so clearing all owners stops all links. After a standby's
-	// promotion, the flag LinksStopped stops them instead. The owners then stay, so that one command can start all
-	// links again.
+	// A link runs only while its parameter has an owner, the user whose rights it uses. So clearing all owners
+	// stops all links. That is not needed if the caller promotes a standby, and has set LinksStopped: this flag
+	// stops the links too. The owners then stay, so that one command can start all links again.
 	if !members.LinksStopped {
 		s.parameters.Disown(func(string) bool { return true })
 	}
-	s.links.Clear()
+	s.links.Clear() // Forget which broker ran each link.
 	clear(s.admissions)
-	s.members, s.formatLevel = members, max(s.formatLevel, LowestLevel)
+	s.members = members
+	s.formatLevel = max(s.formatLevel, LowestLevel) // This release writes no lower level.
 }

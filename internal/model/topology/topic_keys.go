@@ -72,7 +72,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 		}
 	}
 	s.mqtt.topicKeys = TopicKeys(o)
-	s.access++
+	s.access++ // Topic permissions follow the form, so cached checks of permissions are now invalid.
 	fx.MQTTChanged = true
 	return OpResult{}
 }
@@ -93,10 +93,11 @@ func (o rebindSessions) apply(s *State, fx *Effects) OpResult {
 
 // rekeying holds the changes that bring one vhost to a form.
 type rekeying struct {
-	vhost             string
-	state             *mqttstate.State
-	sessions          []*mqttstate.Session
-	added, removed    []Binding
+	vhost          string
+	state          *mqttstate.State
+	sessions       []*mqttstate.Session
+	added, removed []Binding
+	// rekeyed[i] is retained[i] with its new key. Both are the same pointer if the key stays.
 	retained, rekeyed []*mqttstate.Retained
 }
 
@@ -124,7 +125,9 @@ func (m *MQTT) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle
 // key as the successor of the filter's keys in the other forms. Then it replaces each binding that has a successor.
 func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttstate.KeyForm) (obstacle string) {
 	type route struct{ queue, key string }
-	needed, successors, queues := map[route]bool{}, map[route][]string{}, map[string]bool{}
+	needed := map[route]bool{}         // the bindings that the session needs in the new form
+	successors := map[route][]string{} // for a binding in another form, the keys that replace it
+	queues := map[string]bool{}        // the queues that may have such a binding
 	own, _ := m.SessionQueues(p.vhost, session.Client)
 	for queue, filter := range session.BoundFilters(own) {
 		key := form.Key(filter)
@@ -132,6 +135,7 @@ func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttsta
 			return filter
 		}
 		needed[route{queue, key}] = true
+		// Try all forms, because the bindings of a restored session may have any of them.
 		for other := range mqttstate.KeyForms {
 			if old := (route{queue, other.Key(filter)}); old.key != key {
 				successors[old] = append(successors[old], key)
@@ -173,7 +177,7 @@ func (p *rekeying) rekeyRetained() {
 	var moved []*mqttstate.Retained
 	for i, old := range p.retained {
 		if p.rekeyed[i] != old {
-			p.state.Retain(&mqttstate.Retained{Key: old.Key})
+			p.state.Retain(&mqttstate.Retained{Key: old.Key}) // Retaining an empty message deletes the key.
 			moved = append(moved, p.rekeyed[i])
 		}
 	}
@@ -185,13 +189,14 @@ func (p *rekeying) rekeyRetained() {
 // disconnect gives each connected session a new holder's id, so that the late ops of its connection are refused.
 func (p *rekeying) disconnect(now int64, fx *Effects) {
 	for _, old := range p.sessions {
-		if old.Broker == "" {
+		if old.Broker == "" { // The session has no connection.
 			continue
 		}
 		c := mqttstate.Change{IfHolder: old.ID, Parts: mqttstate.HolderPart}
 		c.Client = old.Client
-		// An id must be random and not 0. The state machine has no randomness, so it derives the id from the old
-		// one.
+		// A holder's id is normally random, and never 0. The state machine has no randomness, so it adds 1 to the
+		// old id; max covers an overflow. The new holder has no broker, and Left is the time when the connection
+		// ended.
 		c.Holder = mqttstate.Holder{ID: max(old.ID+1, 1), Expiry: old.Expiry, Left: cmp.Or(old.Left, now)}
 		p.state.Apply(&c)
 		fx.FormerHolders = append(fx.FormerHolders, old.ID)

@@ -8,12 +8,12 @@ import (
 // A trace records the steps of selected messages. In the topology, it consists of a parameter that defines it, and
 // of a hidden stream that stores the steps. Effects.TracesChanged tells the broker to read its traces again.
 
-// noteParameter sets TracesChanged if a changed parameter defines a trace.
-func (fx *Effects) noteParameter(p *parameters.Parameter) {
+// noteIfTraceParameter sets TracesChanged if a changed parameter defines a trace.
+func (fx *Effects) noteIfTraceParameter(p *parameters.Parameter) {
 	fx.TracesChanged = fx.TracesChanged || p.Component == traces.Component
 }
 
-// noteQueue sets TracesChanged if a new or deleted queue is the stream of a trace.
-func (fx *Effects) noteQueue(q *Queue) {
+// noteIfTraceStream sets TracesChanged if a new or deleted queue is the stream of a trace.
+func (fx *Effects) noteIfTraceStream(q *Queue) {
 	fx.TracesChanged = fx.TracesChanged || traces.IsStream(q.Name)
 }

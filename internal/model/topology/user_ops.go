@@ -53,7 +53,7 @@ func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 	if s.users.Named(o.name) == nil {
 		return OpResult{Code: Missing, Name: o.name}
 	}
-	if err := s.users.Delete(o.name); err != nil {
+	if err := s.users.Delete(o.name); err != nil { // The user is the last administrator.
 		return OpResult{Code: Refused, Name: o.name}
 	}
 	s.access++
@@ -94,7 +94,7 @@ func (o deletePermission) apply(s *State, _ *Effects) OpResult {
 // AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
 // if no administrator would be left.
 func AppendPutUser(dst []byte, u users.User) []byte {
-	if u.Hashing != users.SHA256 {
+	if u.Hashing != users.SHA256 { // opPutUser implies SHA-256. The other op also names the algorithm.
 		return varint.AppendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
 	}
 	return appendUser(dst, opPutUser, u)

@@ -43,7 +43,9 @@ func (s *State) addVhost(v Vhost) {
 	for _, e := range predeclared(v.Name) {
 		h.exchanges[e.Name] = newExchange(e)
 	}
-	h.federated.changes, h.additions = &s.linkDefinitions, new(stamp)
+	// A change of the federated objects must make the brokers plan their links again.
+	h.federated.changes = &s.linkDefinitions
+	h.additions = new(stamp)
 	s.vhosts[v.Name] = h
 	s.parameters.AddVhost(v.Name)
 	s.mqtt.byVhost[v.Name] = new(mqttstate.State)
@@ -64,7 +66,7 @@ func (h *vhost) bind(b *binding) bool {
 // unbind removes a binding. It also removes an auto-delete source exchange that has no bindings
 // left.
 func (h *vhost) unbind(b *binding, fx *Effects) {
-	fx.unbound(b)
+	fx.unbound(b) // Report the event.
 	b.removeIncoming()
 	b.source.detach(b)
 	*h.accountOf(b.queue) -= b.size()
@@ -80,23 +82,25 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 	for work := []*exchange{x}; len(work) > 0; {
 		x := work[len(work)-1]
 		work = work[:len(work)-1]
-		if h.exchanges[x.Name] != x {
+		if h.exchanges[x.Name] != x { // x was removed already.
 			continue
 		}
 		delete(h.exchanges, x.Name)
-		x.stamp.Add(1)
+		x.stamp.Add(1) // Invalidate the cached routes through x.
 		h.federated.noteExchange(x, nil)
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
 		if q := h.queues[x.history]; q != nil {
 			h.removeQueue(q, fx)
 		}
+		// Remove the bindings from x at their destinations. x's own routing index goes away with x.
 		for _, b := range x.out {
 			fx.unbound(b)
 			b.removeIncoming()
 			*h.accountOf(b.queue) -= b.size()
 		}
 		x.out = nil
+		// Remove the bindings to x at their sources.
 		for _, b := range x.in {
 			fx.unbound(b)
 			source := b.source
@@ -118,7 +122,7 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	h.federated.noteQueue(q, nil)
 	*h.accountOf(q) -= q.size()
 	fx.QueuesDeleted = append(fx.QueuesDeleted, q)
-	for len(*q.in) > 0 {
+	for len(*q.in) > 0 { // q.in holds the bindings to q, and unbind removes each from that list.
 		h.unbind((*q.in)[len(*q.in)-1], fx)
 	}
 }
@@ -127,7 +131,7 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 // holds its name. The source is checked first, as in RabbitMQ.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	if b.Source == "" || (b.ToExchange && b.Destination == "") {
-		return nil, OpResult{Code: Refused}
+		return nil, OpResult{Code: Refused} // The default exchange, named "", takes no bindings.
 	}
 	r := &binding{source: h.exchanges[b.Source], key: b.RoutingKey, table: b.Arguments}
 	if r.source == nil {

@@ -32,9 +32,9 @@ func (vs vhosts) bindingsTo(vhost, queue string) []Binding {
 	return nil
 }
 
-// removeQueues deletes queues in O(n log n). It deletes the newest queue first, because that queue is
-// at the end of the routing indexes' lists (see the type leaf). Removing an older queue would shift
-// all later ones.
+// removeQueues deletes queues in O(n log n). It deletes the newest queue first, because that queue is at the end of
+// the routing indexes' lists (see the type leaf). Removing an older queue would shift all later ones. The result is
+// Missing if there was no queue.
 func (vs vhosts) removeQueues(queues iter.Seq[*Queue], fx *Effects) OpResult {
 	result := OpResult{Code: Missing}
 	for _, q := range slices.Backward(slices.SortedFunc(queues, compareOrdinals)) {

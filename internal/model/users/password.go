@@ -35,7 +35,8 @@ func (h Hashing) new() hash.Hash {
 	return nil
 }
 
-// IsHash reports whether b is empty or has a valid length for a salted hash.
+// IsHash reports whether b is empty or has a valid length for a salted hash. An empty hash means that the user has
+// no password. The upper bound only limits the size of the salt.
 func (h Hashing) IsHash(b []byte) bool {
 	function := h.new()
 	return function != nil && (len(b) == 0 || (len(b) >= function.Size() && len(b) <= 2*objects.MaxName))
@@ -45,6 +46,7 @@ func (h Hashing) IsHash(b []byte) bool {
 // salt of 4 bytes; 16 bytes are better.
 func HashPassword(salt []byte, password string) []byte { return SHA256.hash(salt, password) }
 
+// hash returns the salt, followed by the hash of salt and password.
 func (h Hashing) hash(salt []byte, password string) []byte {
 	sum := h.new()
 	sum.Write(salt)
@@ -63,6 +65,7 @@ func (s *State) VerifyPassword(name, password string) bool {
 	if u := s.users[name]; u != nil {
 		stored, how = u.PasswordHash, u.Hashing
 	}
+	// A stored hash begins with its salt. Without a stored hash, any salt will do, because the comparison fails.
 	salt := []byte(guestSalt)
 	if size := how.new().Size(); len(stored) >= size {
 		salt = stored[:len(stored)-size]

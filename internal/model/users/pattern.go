@@ -26,12 +26,14 @@ func compilePattern(text string) (namePattern, error) {
 	}
 	switch text {
 	case "":
-		text = "^$"
+		text = "^$" // As in RabbitMQ, an empty expression matches only the empty name.
 	case ".*", "^.*$", "^.*", ".*$":
 		// "." doesn't match a newline, but names contain none (docs/contributing/behaviours.md 8). So these
 		// expressions match every name.
 		return namePattern{all: true}, nil
 	}
+	// Set no limit on the expression's complexity: a stored expression must always compile. objects.CheckPattern
+	// limits new ones.
 	expression, err := pattern.NewMatcher(text, math.MaxInt32)
 	return namePattern{expression: expression}, err
 }

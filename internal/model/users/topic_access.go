@@ -29,7 +29,7 @@ func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused s
 	if variables := a.variablesFor(&p.TopicPermission); len(variables) > 0 {
 		var err error
 		if p, err = newTopicPermission(p.TopicPermission, variables...); err != nil {
-			return key, true
+			return key, true // A permission that doesn't compile allows nothing.
 		}
 	}
 	allowed := &p.write
@@ -49,6 +49,7 @@ func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused s
 func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 	u, where := s.users[a.User], topicKey{a.Vhost, a.Exchange}
 	if u == nil || u.topics[where] == nil {
+		// Without a topic permission, a user may use all keys. An unknown user may use none.
 		return func(string) bool { return u != nil }
 	}
 	given := u.topics[where].TopicPermission
