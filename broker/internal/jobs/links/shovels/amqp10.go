@@ -31,6 +31,7 @@ func (s *shovel) rewriter10(a *link.Attempt) func(*amqp10.Message) {
 		if s.addTimestamp {
 			m.Properties.CreationTime = new(time.Now())
 		}
+		// The pump supplies both maps, even if they are empty. Setting a map to nil leaves its section out.
 		if len(m.Annotations) == 0 {
 			m.Annotations = nil
 		}

@@ -42,7 +42,8 @@ func parseDeclarations(outer *linkkeys.Reader, key string) (declarations []*decl
 func parseDeclaration(k *linkkeys.Reader) *declaration {
 	text := func(key string) string { return link.OrEmpty(k.Text(key)) }
 	d := &declaration{method: text("method"), arguments: k.Table("arguments")}
-	k.Take("ticket", "nowait") // The shovel always waits for the answer.
+	// Accept and ignore two keys: "ticket" is obsolete in AMQP, and the shovel always waits for the answer.
+	k.Take("ticket", "nowait")
 	switch d.method {
 	case queueDeclare:
 		d.queue, d.exclusive = text("queue"), k.Flag("exclusive")
@@ -115,12 +116,15 @@ func (names declaredQueues) declare(at *pumps.End, declarations []*declaration) 
 }
 
 // declareQueue sends a queue.declare, and notes the queue's name. If the declaration lets the server choose the
-// name, declareQueue reuses the queue of an earlier attempt, if that queue still exists. Otherwise each attempt
-// would leave a queue behind, with its messages.
+// name, declareQueue reuses the queue of an earlier attempt, if that queue still exists. Without that, each
+// attempt would leave a queue behind, with its messages.
 func (names declaredQueues) declareQueue(at *pumps.End, d *declaration) error {
+	// An exclusive queue can't be reused, because it ends with the earlier attempt's connection.
 	if d.queue == "" && !d.exclusive && names[d] != "" {
-		if found, err := at.FindQueue(names[d]); found != nil || err != nil {
+		if found, err := at.FindQueue(names[d]); err != nil {
 			return err
+		} else if found != nil {
+			return nil
 		}
 	}
 	declare := at.Channel.QueueDeclare

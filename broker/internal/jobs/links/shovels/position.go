@@ -87,7 +87,7 @@ func streamPrefix(vhost, stream string) string { return fmt.Sprintf("%q %q ", vh
 // AppendDelete appends the ops that delete a parameter. For a shovel, a second op deletes its position. Otherwise a
 // new shovel of that name could skip messages. The caller should check only the first op's result.
 func AppendDelete(dst []byte, p parameters.Parameter) []byte {
-	p.Value = ""
+	p.Value = "" // Putting an empty value deletes a parameter.
 	dst = topology.AppendPutParameter(dst, p)
 	if p.Component != parameters.ShovelComponent {
 		return dst
@@ -144,13 +144,13 @@ type bookmark struct {
 	attempt *link.Attempt
 	from    *pumps.End
 	stream  string // see position.Stream
-	// isStream is false if the source may also be a queue. AMQP does not tell.
+	// isStream is set if the source is known to be a stream. AMQP has no way to ask for a queue's type.
 	isStream bool
 	cursor   *pumps.StreamCursor // follows the offsets that the pump receives and acks
 
 	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
 	mu longlock.Mutex
-	// beforeFirst is the position while the cursor has none.
+	// beforeFirst is the position at which the attempt begins. It is stored until the cursor knows a position.
 	beforeFirst position
 }
 
@@ -160,7 +160,7 @@ func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
 		return nil
 	}
 	b := &bookmark{run: s, attempt: a, from: from, isStream: s.consumerArgs[pumps.StreamOffset] != nil}
-	if from.Local {
+	if from.Local { // The source is in this cluster, so the topology knows its type.
 		a.Config.Metadata.View(func(t *topology.State) {
 			q := t.Queue(from.Vhost, s.from.queue)
 			b.isStream = q != nil && q.IsStream()
@@ -217,7 +217,7 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	if !b.isStream {
 		return nil
 	}
-	b.cursor.Follow()
+	b.cursor.Follow() // From now on, the cursor reads each delivery's offset.
 	if b.beforeFirst.Offset > 0 {
 		if err := b.checkOffset(ctx); err != nil {
 			return err
@@ -264,8 +264,9 @@ func (b *bookmark) close(ch *pumps.WatchedChannel) {
 // load returns the position that earlier attempts have left, if it still holds.
 func (b *bookmark) load() position {
 	p := b.run.lastPosition(b.attempt)
-	// A shovel that was stored again may be a new one of the same name, which wants all messages. A shovel
-	// that deletes itself counts its messages from its start again.
+	// Two kinds of shovels ignore their position. One whose parameter has a new revision may be a new shovel of the
+	// same name, which wants all messages. One that deletes itself counts its messages from its start again. Both do
+	// so only with a fixed start, because beginning anew at a start such as "next" would skip messages.
 	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
 	if p.Stream != b.stream || (beginsAgain && b.run.hasFixedStart()) {
 		return position{}
@@ -294,6 +295,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 		}
 		offset, _ := d.Headers[pumps.StreamOffset].(int64)
 		isSame := b.beforeFirst.Before == 0 || b.beforeFirst.Before == pumps.StreamChecksum(&d)
+		// A later offset means that retention has removed the message.
 		if offset > last || (offset == last && isSame) {
 			return nil
 		}
@@ -312,16 +314,18 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 	return nil
 }
 
-// markStart stores the time at which the shovel first reads its stream. Otherwise a failure before the first
-// delivery would skip the messages that are published meanwhile. REQUIRES: the attempt has no delivery yet.
+// markStart stores the time at which the shovel first reads its stream. Without that time, a failure before the
+// first delivery would skip the messages that are published until the next attempt. A shovel with a position or a
+// fixed start needs no time. REQUIRES: the attempt has no delivery yet.
 func (b *bookmark) markStart() {
 	since := time.Now().Add(-clockMargin)
 	start, _ := b.run.consumerArgs[pumps.StreamOffset].(string)
-	if age, isAge := fieldvalue.ParseAge(start); isAge {
+	if age, isAge := fieldvalue.ParseAge(start); isAge { // A start such as "1h" asks for the messages of the last hour.
 		since = since.Add(-age)
 	}
 	b.mu.Lock()
 	if b.beforeFirst == (position{}) && !b.run.hasFixedStart() {
+		// Since must be positive, because 0 means that the position is an offset.
 		b.beforeFirst = position{Stream: b.stream, Revision: b.run.revision, Since: max(since.Unix(), 1)}
 	}
 	b.mu.Unlock()

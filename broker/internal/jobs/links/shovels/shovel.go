@@ -80,7 +80,7 @@ func (s *shovel) run(ctx context.Context, a *link.Attempt) error {
 	if time.Since(run.began) < s.lifetime {
 		return err
 	}
-	return nil
+	return nil // The shovel's lifetime is over, so it has finished, whatever the attempt has returned.
 }
 
 // attempt connects the destination first, so that a shovel whose destination is down does not touch
@@ -94,12 +94,13 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	if err != nil {
 		return pumps.AtDestination(err)
 	}
-	defer func() { to.Disconnect() }()
+	defer func() { to.Disconnect() }() // Redial, below, may replace "to".
 	isTemporary := s.from.isTemporary()
 	// A temporary queue misses messages while the shovel is down, so the link is inexact. With any other queue the
 	// pump is cautious: if requeues count against a delivery limit, it takes only one message until the destination
 	// has stored one.
 	p.Inexact, p.Cautious = isTemporary, !isTemporary
+	// If the definition names no destination queue or exchange, each message keeps its own exchange.
 	p.OneExchange = s.to.queue != "" || s.to.exchange != nil
 	// Redial lets the pump reconnect a lost destination while the source stays connected. A shovel with a temporary
 	// queue ends its attempt instead, because that queue would meanwhile fill the source's memory.
@@ -117,10 +118,11 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 		return pumps.AtSource(err)
 	}
 	defer closeSource()
-	if s.left == 0 {
+	if s.left == 0 { // openSource has counted the messages for deleteQueueLength, and found none.
 		return nil
 	}
-	p.Limit, p.Rewrite = max(s.left, 0), s.rewriter(a)
+	p.Limit = max(s.left, 0) // deleteNever is negative, and the limit 0 means none.
+	p.Rewrite = s.rewriter(a)
 	transfer := func() error { return p.Transfer(ctx, a, from, to) }
 	if b := s.newBookmark(a, p.From); b != nil { // The source may be a stream: see position.go.
 		p.Cursor = b.cursor
@@ -147,6 +149,7 @@ func (s *shovelRun) openDestination(ctx context.Context, a *link.Attempt, p *pum
 		return nil, err
 	}
 	if s.to.queue != "" {
+		// The pump calls Redeclare if it later finds the queue missing.
 		p.Redeclare = func() error {
 			_, declared, err := s.to.ensureQueue(a, p.To)
 			a.Update(func(l *apitypes.Link) { l.Destination.Declared = l.Destination.Declared || declared })
@@ -170,6 +173,8 @@ func (s *shovelRun) openDestination(ctx context.Context, a *link.Attempt, p *pum
 // durable, unless the end is predeclared. An existing queue keeps its own arguments.
 func (e *shovelEnd) ensureQueue(a *link.Attempt, at *pumps.End) (messages int, declared bool, err error) {
 	q, err := at.Channel.QueueDeclarePassive(e.queue, true, false, false, false, nil)
+	// A refusal closes the channel. If err is the refusal NotFound, ReopenAfter opens a new channel, and returns that
+	// refusal. So a result other than nil means that the queue is missing.
 	if !e.predeclared && at.ReopenAfter(err, amqp091.NotFound) != nil {
 		q, err = at.Channel.QueueDeclare(e.queue, true, false, false, false, e.queueArgs)
 		if declared = err == nil; declared {
@@ -246,6 +251,7 @@ func (s *shovelRun) declareSource(a *link.Attempt, p *pumps.Pump) (err error) {
 		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
 	} else {
 		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, link.OrEmpty(s.from.key))
+		// Before each batch, the pump checks that the shovel's owner may still read a local exchange.
 		p.Check = func() error { return pumps.AtSource(p.From.CheckRead(topology.ExchangeKind, *s.from.exchange)) }
 	}
 	if err == nil && s.deleteAfter == deleteQueueLength {
@@ -315,7 +321,7 @@ func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoi
 		if s.addTimestamp {
 			out.SetHeader("x-shovelled-timestamp", time.Now().Unix())
 		}
-		return true
+		return true // The result false would drop the message.
 	}
 }
 
@@ -323,6 +329,7 @@ func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoi
 func (s *shovel) hop(a *link.Attempt) amqp091.Table {
 	cluster, _ := a.Config.Cluster()
 	hop := amqp091.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
+	// This call only reads the link's status, which has the URIs that the attempt has connected to.
 	a.Update(func(l *apitypes.Link) { hop["src-uri"], hop["dest-uri"] = l.Source.URI, l.Destination.URI })
 	if s.static {
 		hop["shovel-type"] = "static"

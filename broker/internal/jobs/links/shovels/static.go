@@ -70,11 +70,11 @@ func CheckStatic(name, value string) (problem string) { return staticSpec(name, 
 
 func staticSpec(name, value string) link.Spec {
 	parsed := &shovel{static: true}
-	problem := parsed.parse(value, true)
+	problem := parsed.parse(value, true) // as for an administrator, whose URIs may name files
 	spec := parsed.spec(parameters.Parameter{Name: name, Value: value, Owner: users.Operator}, problem)
 	spec.CleanUp = forgetStaticPosition
 	switch {
-	case problem != "":
+	case problem != "": // The spec has this problem already.
 	case name == "" || len(name) > pumps.MaxName || len(value) > maxStaticShovel:
 		spec.Problem = fmt.Sprintf("a shovel needs a name of up to %d bytes, and keys of up to %d bytes", pumps.MaxName, maxStaticShovel)
 	case spec.Finite:
@@ -124,13 +124,14 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 	records := staticRecords(s)
 	for _, r := range records {
 		_, isConfigured := c.Values[r.Name]
+		// Keep the records of the other members, and those of this broker that its configuration still has.
 		if isMember(s, r.Broker) && (r.Broker != c.Broker || isConfigured) {
 			continue
 		}
 		ops = AppendDelete(ops, r.parameter())
 		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
-		// This was the shovel's last record, so delete its position too. forgetStaticPosition is not enough, because
-		// it is called only if some broker runs the shovel.
+		// If this was the shovel's last record, and this broker adds none below, delete the shovel's position too.
+		// forgetStaticPosition is not enough, because it is called only if some broker runs the shovel.
 		if !isConfigured && !isShared {
 			ops = topology.AppendSwapRecord(ops, s.Parameters().Record("", positionParameter(linkstate.LinkID{Name: r.Name}).Name), "")
 		}
