@@ -68,6 +68,7 @@ func (d *definition) value() string {
 
 // queue returns the declaration of the trace's stream.
 func (d *definition) queue() topology.Queue {
+	// The stream's limit is one segment below MaxBytes, because retention removes only whole segments.
 	segment := d.MaxBytes / segments
 	return topology.Queue{Vhost: d.Vhost, Name: d.Stream, Durable: true, Type: "stream", Arguments: amqp.Table{
 		"x-queue-type": "stream", "x-max-age": fmt.Sprint(d.KeepSeconds, "s"),
@@ -138,12 +139,13 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
 	}
+	// AnyID lets MessageID match other ids too, such as a correlation id. It means nothing without a MessageID.
 	r.AnyID = r.AnyID && r.MessageID != ""
 	if r.Spans && s.Collector == nil {
 		return apitypes.Refused("this broker has no collector for spans: start all brokers with --otlp-endpoint")
 	}
 	d, err := s.find(vhost, name)
-	if err != nil {
+	if err != nil { // No trace has this name yet.
 		d, err = s.define(ctx, apitypes.Trace{Vhost: vhost, Name: name, User: user, TraceRequest: r})
 	}
 	if err != nil {
@@ -242,8 +244,11 @@ func (s *Service) update(ctx context.Context, vhost, name string, next func(*def
 			return err
 		}
 		results, err := s.Metadata.Change(ctx, topology.AppendSwapRecord(nil, d.stored, value))
-		if err != nil || results[0].Code == topology.OK {
+		if err != nil {
 			return err
+		}
+		if results[0].Code == topology.OK {
+			return nil
 		}
 	}
 }

@@ -33,12 +33,13 @@ func (s *Service) beginExports(all []definition) {
 		if !d.Spans || s.Collector == nil || s.mu.exports[d.Stream] {
 			continue
 		}
-		base.Put(&s.mu.exports, d.Stream, s.Spawn(func() {
+		isStarted := s.Spawn(func() {
 			s.export(d)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			delete(s.mu.exports, d.Stream)
-		}))
+		})
+		base.Put(&s.mu.exports, d.Stream, isStarted)
 	}
 }
 
@@ -75,12 +76,12 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	var stored uint64
+	var stored uint64 // the position after the stored offset, at which a new leader would continue
 	if info.HasOffset {
 		stored = info.Offset + 1
 	}
 	e.next = max(e.next, stored)
-	if e.next < info.First {
+	if e.next < info.First { // The stream has removed steps before they were exported.
 		e.Collector.OnDropped(info.First - e.next)
 		e.next = info.First
 	}
@@ -94,10 +95,11 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 		e.next = position + 1
 		return nil
 	})
+	// Send the finished spans even if the scan has failed midway. Its error is returned below.
 	if err := e.Collector.Send(e.Context, e.maker.Take()); err != nil {
 		return false, err // The offset stays, so the next leader sends these spans.
 	}
-	if err == nil && begun > stored { // The maker has kept only steps of this round.
+	if err == nil && begun > stored { // All steps before this round are exported, so store that offset.
 		ctx, cancel := context.WithTimeout(e.Context, streamTime) // The collector may have used up the first deadline.
 		defer cancel()
 		_, err = group.SubmitAndWait(ctx, queue.AppendStoreOffset(raftgroup.TakeOps(), stream.ID, exportReader, begun-1))

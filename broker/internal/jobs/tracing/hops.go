@@ -73,12 +73,12 @@ func (h *hop) inOrder() []*record {
 		i := slices.IndexFunc(attempts, func(t attempt) bool { return t.isOpen() && t[0].Connection == r.Connection })
 		if i >= 0 && r.Kind != traces.Delivered && !r.isRemoval() {
 			attempts[i] = append(attempts[i], r)
-		} else if r.Reason != traces.BrokerLost {
+		} else if r.Reason != traces.BrokerLost { // The next loop handles those.
 			attempts = append(attempts, attempt{r})
 		}
 	}
 	byRank := func(a, b attempt) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a[0].position, b[0].position)) }
-	base.Sort(attempts, byRank)
+	base.Sort(attempts, byRank) // This order decides which open delivery each loss gets.
 	for _, r := range h.steps {
 		if r.Reason != traces.BrokerLost {
 			continue
@@ -91,7 +91,7 @@ func (h *hop) inOrder() []*record {
 	}
 	base.Sort(attempts, byRank)
 	for i, t := range attempts {
-		if t[len(t)-1].Kind == traces.Withheld { // The delivery has not left the broker.
+		if t[len(t)-1].Kind == traces.Withheld { // The client never got the delivery, so leave that step out.
 			attempts[i] = t[len(t)-1:]
 		}
 	}

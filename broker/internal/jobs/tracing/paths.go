@@ -34,9 +34,10 @@ type assembler struct{ hops []*hop }
 func assemblePaths(g *group) (paths []*path) {
 	var asm assembler
 	for _, r := range g.steps {
+		// A step's Queue is where it has happened. Its Queues are the targets of a publish, a dead letter or a move.
 		if r.Queue != "" { // Only a publish and its refusal have no queue.
 			asm.add(r)
-		} else if p := refusedBy(r, paths); p != nil {
+		} else if p := pathRefusedBy(r, paths); p != nil {
 			p.steps = append(p.steps, r)
 		} else {
 			paths = append(paths, &path{group: g, steps: []*record{r}})
@@ -52,7 +53,7 @@ func assemblePaths(g *group) (paths []*path) {
 			p.markDoubtfulQueues()
 		}
 	}
-	for len(asm.hops) > 0 { // The trace lacks the publishes of these messages.
+	for len(asm.hops) > 0 { // No publish names the queues of these hops. Each call of enter takes at least one.
 		if i := slices.IndexFunc(paths, (*path).isInHistory); i >= 0 {
 			asm.enter(paths[i], []string{asm.firstQueue()})
 			continue
@@ -89,8 +90,8 @@ func (r *record) refuses(publish *record) bool {
 	return r.Kind == traces.Refused && r.Queue == "" && publish.Kind == traces.Published && publish.Connection == r.Connection
 }
 
-// refusedBy returns the path whose publish the step refuses, or nil.
-func refusedBy(r *record, paths []*path) *path {
+// pathRefusedBy returns the path whose publish the step refuses, or nil.
+func pathRefusedBy(r *record, paths []*path) *path {
 	for _, p := range slices.Backward(paths) {
 		if len(p.steps) == 1 && r.refuses(p.steps[0]) {
 			return p
@@ -154,6 +155,7 @@ func (asm *assembler) enter(p *path, queues []string) {
 			asm.enter(p, last.Queues)
 		case last.Reason == traces.Moved && len(asm.hops) > 0: // The move's step names no target, so guess it.
 			asm.enter(p, []string{asm.firstQueue()})
+		// No consumer has acked the message, and the queue has not removed it.
 		case !last.isDone() && !last.isRemoval():
 			p.open = append(p.open, h.queue)
 		}

@@ -43,12 +43,13 @@ func (q *Query) check() error {
 
 // needles returns texts that each matching record contains. Looking for them is far cheaper than parsing.
 func (q *Query) needles() (all [][]byte) {
-	all = traces.PartsOfID(q.MessageID)
+	all = traces.PartsOfID(q.MessageID) // the parts that all spellings of the id have in common
 	for _, text := range []string{q.Value, string(q.Kind), q.Queue, q.Header} {
 		if text != "" {
 			all = append(all, []byte(text))
 		}
 	}
+	// RoutingKey is a topic pattern. A matching key contains each of its literal words.
 	isSpecial := func(r rune) bool { return r == '.' || r == '*' || r == '#' }
 	return append(all, bytes.FieldsFunc([]byte(q.RoutingKey), isSpecial)...)
 }
@@ -66,10 +67,12 @@ func (q *Query) matches(r *record) bool {
 	return q.matchesKey(r) && q.matchesHeader(r)
 }
 
+// matchesID compares the message id. With AnyID it also tries the step's other ids, such as the correlation id.
 func (q *Query) matchesID(r *record) bool {
 	return r.MessageID == q.MessageID || (q.AnyID && r.IDs().Include(q.MessageID))
 }
 
+// matchesKey also tries FirstKey, the key that the message had before dead-lettering changed it.
 func (q *Query) matchesKey(r *record) bool {
 	return q.RoutingKey == "" || traces.MatchesKey(q.RoutingKey, []byte(r.RoutingKey)) ||
 		(r.FirstKey != "" && traces.MatchesKey(q.RoutingKey, []byte(r.FirstKey)))

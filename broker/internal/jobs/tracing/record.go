@@ -84,7 +84,8 @@ func appendHeaders(dst []byte, headers amqp.RawTable) []byte {
 		if len(dst) >= maxHeaders {
 			return varint.AppendTexts(dst, "…", "(further headers were not recorded)")
 		}
-		dst = varint.AppendBytes(varint.AppendBytes(dst, name), headerText(field, headers[:len(headers)-len(rest)]))
+		alone := headers[:len(headers)-len(rest)] // the bytes that Cut has just taken
+		dst = varint.AppendBytes(varint.AppendBytes(dst, name), headerText(field, alone))
 		headers = rest
 	}
 	return dst
@@ -102,7 +103,7 @@ func headerText(field amqp.RawField, alone amqp.RawTable) []byte {
 		}
 		return text
 	}
-	if text, ok := field.AsText(); ok {
+	if text, ok := field.AsText(); ok { // another simple value, such as a number
 		return text
 	}
 	table, _ := alone.Parse()
@@ -134,16 +135,17 @@ func (r *record) parse(position uint64, encoded []byte) error {
 		*text = in.Text()
 	}
 	for _, names := range [...]*[]string{&r.Exchanges, &r.Queues, &r.Exclusive} {
-		for range in.Count(1) {
+		for range in.Count(1) { // Each name takes at least 1 byte.
 			*names = append(*names, in.Text())
 		}
 	}
 	r.headers = in.Bytes()
 	r.bytes = in.Offset()
 	r.Body = in.Bytes()
-	if in.Len() > 0 {
+	if in.Len() > 0 { // A record of release 0.5.0 ends with the body.
 		r.CorrelationID, r.Parent, r.Client = in.Text(), in.Text(), in.Text()
 	}
+	// A move is stored with the kind Discarded and the reason Moved.
 	if r.Reason == traces.Moved {
 		r.Kind = traces.WasMoved
 	}

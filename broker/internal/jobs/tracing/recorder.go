@@ -37,6 +37,7 @@ func newRecorder(broker string, d *definition, c emit.Config) *recorder {
 // Take implements traces.Sink.
 func (r *recorder) Take(step traces.Step) {
 	var scratch [512]byte
+	// The size of scratch also serves as an estimate of a record without its body.
 	if !r.paused.Load() && r.publisher.HasRoom(len(scratch)+len(step.Body)) {
 		r.publisher.Publish(emit.Message{To: r.to, Body: bytes.Clone(appendRecord(scratch[:0], &step))})
 	} else {
@@ -70,5 +71,6 @@ func (r *recorder) markAbsent(broker string) {
 
 func (r *recorder) markWith(step traces.Step) {
 	step.Time, step.Broker = time.Now(), r.broker
+	// Urgent lets the mark pass a memory or disk alarm.
 	r.publisher.Publish(emit.Message{To: r.to, Body: appendRecord(nil, &step), Urgent: true})
 }

@@ -31,6 +31,8 @@ type rights struct {
 	err     error // an authorization backend has not answered, so the search must fail
 }
 
+// mayRead checks a read permission, and remembers the answer. Once a check has got no answer (v.err), mayRead
+// refuses all questions that it doesn't remember.
 func (v *rights) mayRead(q login.Question) bool {
 	q.Vhost, q.Action = v.vhost, users.Read
 	if may, known := v.answers[q]; known || v.err != nil {
@@ -38,7 +40,7 @@ func (v *rights) mayRead(q login.Question) bool {
 	}
 	err := v.Check(q)
 	if !errors.Is(err, apitypes.ErrForbidden) {
-		v.err = err
+		v.err = err // nil if the viewer has the permission
 	}
 	if v.answers == nil || len(v.answers) >= maxAnswers {
 		v.answers = map[login.Question]bool{}

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// recentSteps is how far a search reads back from Query.From, to find the start of its stories.
+	// recentSteps is how many of the newest steps Query.Recent selects. It is also how far a search reads back from
+	// Query.From, to find the start of its stories.
 	recentSteps = 20_000
 	// stride is how many steps findMatches reads at a time.
 	stride = 10_000
@@ -59,7 +60,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 		return found, err
 	}
 	from := s.From
-	if len(s.groups) > 0 {
+	if len(s.groups) > 0 { // The stories of the matches may begin before From.
 		from -= min(from-first, recentSteps)
 	}
 	if err := s.scan(from, end, nil, s.collect); err != nil {
@@ -67,7 +68,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	}
 	s.gaps.finish(s.known)
 	paths := s.matchingPaths(searched)
-	if len(paths) > s.Count {
+	if len(paths) > s.Count { // A group of equal messages gives several paths.
 		paths = paths[:s.Count]
 		searched = paths[s.Count-1].match
 	}
@@ -151,15 +152,17 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if err := s.parse(r, position, encoded); err != nil {
 		return err
 	}
+	// An interruption is a mark which says that a broker has started, has lost a lead, or was unreachable.
 	if position >= s.From && (dropped > 0 || r.isInterruption()) {
 		s.gaps.note(r, dropped)
 	}
 	if g == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses)) {
-		return s.rights.err
+		return s.rights.err // nil unless a permission check has got no answer
 	}
 	if g.body == "" && s.rights.maySeeBody(r) {
 		g.body = string(r.Body)
 	}
+	// Both fields point into the scanner's buffer, which the next read overwrites.
 	r.Body, r.headers = nil, bytes.Clone(r.headers)
 	g.add(r)
 	return nil

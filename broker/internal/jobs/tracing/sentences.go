@@ -31,7 +31,7 @@ func tell(p *path, viewer *rights, exists func(queue string) bool) apitypes.Stor
 		if i > 0 && p.steps[i-1].Kind == traces.Withheld && r.isRemoval() && r.Reason == traces.WasRejected {
 			step.Reason = wasWithheld
 		}
-		if !viewer.Owns(step.User) {
+		if !viewer.Owns(step.User) { // The viewer may not see this user's connections.
 			step.Connection = ""
 		}
 		story.Steps = append(story.Steps, apitypes.StoryStep{
@@ -71,7 +71,7 @@ func notesOf(p *path, viewer *rights, exists func(queue string) bool) (notes []s
 	if len(hidden) > 0 {
 		notes = append(notes, fmt.Sprintf("You may not read %s, so the steps there are left out.", named("queue", hidden, 0)))
 	}
-	if p.steps[0].Queue != "" {
+	if p.steps[0].Queue != "" { // A publish is a step without a queue.
 		notes = append(notes, "Its publish is not among the steps that were found.")
 	}
 	if p.hasEqual {
@@ -161,6 +161,7 @@ func client(noun string, s *traces.Step) string {
 	if s.Client != "" {
 		details += fmt.Sprintf(", client %q", s.Client)
 	}
+	// A connection's name is "client address -> broker address".
 	if from, _, _ := strings.Cut(s.Connection, " -> "); from != "" {
 		details += ", from " + from
 	}

@@ -105,6 +105,7 @@ func (s *Service) follow() {
 
 func (d *definition) owns(q *topology.Queue) bool { return q.Name == d.Stream && q.Vhost == d.Vhost }
 
+// run does the periodic work, until no trace and no stream is left. It logs only the first of consecutive failures.
 func (s *Service) run() {
 	failing := false
 	disk := diskWatch{room: s.DiskRoom()}
@@ -165,6 +166,7 @@ func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 		case d.Running && now.After(d.Ends):
 			errs = append(errs, s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, s.ended(d))))
 		case now.After(d.Ends.Add(seconds(d.KeepSeconds))):
+			// The empty value deletes the trace.
 			errs = append(errs, s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, "")))
 		}
 	}

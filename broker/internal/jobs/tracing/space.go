@@ -44,15 +44,17 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()
 	room := s.DiskRoom()
-	isShort, isFalling := room < minRoom, room < minRoom+lookAhead*(w.room-room)
+	usedInTick := w.room - room
+	isShort := room < minRoom
+	isFillingFast := room < minRoom+lookAhead*usedInTick
 	w.room = room
-	if isShort || isFalling {
+	if isShort || isFillingFast {
 		w.shortAt = time.Now()
 	}
 	for _, d := range all {
 		stream := s.Metadata.Queue(d.Vhost, d.Stream)
-		switch isHere := stream != nil && s.Metadata.Groups.Get(stream.Group) != nil; {
-		case isHere && (isShort || isFalling):
+		switch hasReplica := stream != nil && s.Metadata.Groups.Get(stream.Group) != nil; {
+		case hasReplica && (isShort || isFillingFast):
 			err = errors.Join(err, s.giveUpSpace(ctx, d, stream, isShort))
 		case d.Shortage.lasts() && time.Since(w.shortAt) >= pauseTime && s.mayEnd(d.Shortage):
 			d.Shortage.Ended = time.Now().UTC()
@@ -85,7 +87,9 @@ func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topolog
 	if err != nil || !trims {
 		return err
 	}
-	offset := info.Next // Only whole segments are freed.
+	// The cut removes the steps before this offset. It frees only whole segments, so cutting half of a short stream
+	// might free nothing.
+	offset := info.Next
 	if int64(info.Bytes) > 2*d.MaxBytes/segments {
 		offset -= (info.Next - info.First) / 2
 	}

@@ -44,6 +44,7 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
 	job.exists = func(queue string) bool { return s.Metadata.Queue(vhost, queue) != nil }
 	job.known = s.knownGaps(d)
+	// The id of such a trace may be an MQTT client's. The search needs it to add a note to that client's stories.
 	if d.AnyID {
 		job.selectedID = d.MessageID
 	}
@@ -58,7 +59,7 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 // knownGaps returns the gaps that are known without reading the stream: unreachable brokers, and the trace's latest
 // pause for lack of disk space.
 func (s *Service) knownGaps(d definition) (known []apitypes.TraceGap) {
-	if d.Running {
+	if d.Running { // An ended trace has stored which brokers were unreachable at its end.
 		d.Absent = s.absent()
 	}
 	for _, broker := range d.Absent {
@@ -71,8 +72,10 @@ func (s *Service) knownGaps(d definition) (known []apitypes.TraceGap) {
 	return known
 }
 
+// scannerOf returns a scanner for a trace's stream. The stream stores its records in chunks, and each read returns a
+// run of consecutive chunks. The scanner looks for the needles first in a whole chunk, and then in each record.
 func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner {
-	var run []byte
+	var run []byte // All reads reuse this buffer.
 	return func(from, before uint64, needles [][]byte, visit visitor) (err error) {
 		reader := s.Bodies.StreamReader(stream.Group, stream.ID, from, 0)
 		var decoder convert.Decoder
@@ -95,7 +98,7 @@ func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner
 					if position >= before || !containsAll(stored, needles) {
 						continue
 					}
-					m := decoder.Decode(stored, -1)
+					m := decoder.Decode(stored, -1) // With -1, Decode adds no header for the offset.
 					if err := visit(position, m.Body, droppedBefore(m.Properties)); err != nil {
 						return err
 					}
