@@ -24,6 +24,8 @@ var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers,
 func (c *connection) afterLeaving(ctx context.Context) {
 	rest, isAll := c.Rest()
 	c.cancelWillEarly(ctx, rest)
+	// The rest is small if Rest has returned all of it, and the packet at which the reader waits (packetSize) is not
+	// large. PassAlarm charges both to the budget, and reports whether they fit.
 	if isAll && c.packetSize < transport.LargeInput && c.PassAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
 		c.ReadDuringAlarms(true)
 	}

@@ -10,7 +10,7 @@ import (
 // answer is a PUBACK or a PUBREC.
 type answer struct {
 	sequence uint64 // the message's number at QoS 2 in a persistent session, and otherwise 0
-	retained uint32 // numbers the messages that the connection retains with tickets; 0 for others
+	retained uint32 // the message's number among the connection's messages with RETAIN; 0 for others
 	id       uint16
 	kind     mqtt.Kind
 	reason   mqtt.Reason
@@ -34,7 +34,8 @@ type answers struct {
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
-// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up.
+// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up. TakeInOrder passes
+// each of them to the callback, oldest first, with the result of its own message.
 func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
 	if c.State() != messaging.Running {
 		return dst
@@ -45,7 +46,7 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		switch {
 		case s.broken:
 			return false
-		case isStored:
+		case isStored: // The answer stays as it is.
 		case c.mayRefuse(ch, a):
 			a.reason = errNotStored.Reason
 		default:
@@ -59,12 +60,14 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		} else {
 			s.held = append(s.held, a)
 		}
+		// The session's next save notes these messages as stored. maxOldInbound, the most messages of QoS 2 that any
+		// client may leave unreleased, bounds the list.
 		if a.sequence > 0 && len(s.stored) < maxOldInbound {
 			s.stored = append(s.stored, a.sequence)
 		}
 		return true
 	})
-	return c.wrap(dst, from)
+	return c.wrap(dst, from) // This adds the frame for a client of WebSocket.
 }
 
 // mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end, so

@@ -23,7 +23,7 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 type predecessor struct {
 	mqttstate.Session                   // its ID is 0 if there is no session
 	names             [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
-	newNames          [2]string         // of a new session's queues; other names only if release 0.4.0 stored an id with CR or LF
+	newNames          [2]string         // of a new session's queues; equal to names, unless release 0.4.0 stored an id with CR or LF
 	own, shared       []*topology.Queue // the queues that exist
 }
 
@@ -39,7 +39,7 @@ func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanSta
 		}
 		t := c.planTakeover(old, mine, cleanStart)
 		c.WaitFor(func() { err = t.run(ctx) })
-		if err != errOvertaken {
+		if err != errOvertaken { // The takeover has succeeded, or has failed for good.
 			return t.held, t.continuesSession(), err
 		}
 		if c.State() != messaging.Running { // A deleted vhost refuses every change, so the loop would never end.

@@ -27,8 +27,8 @@ type connection struct {
 	queues          [2]string // the names of the session's queues: for QoS 0, and for the others
 	holder          uint64    // the connection's id as its session's holder
 	origin          uint64    // the hash of the client id, which marks the client's own messages for No Local
-	mechanism       string
-	willUser        string // whose rights are checked when the will is due; "" unless the topology has them
+	mechanism       string    // of the login: PLAIN or EXTERNAL
+	willUser        string    // whose rights are checked when the will is due; "" unless the topology has them
 	form            mqttstate.KeyForm
 	hasOldKeys      bool // the session's queues may hold routing keys of an earlier form
 	hasDisconnected bool // the client has sent DISCONNECT
@@ -54,23 +54,25 @@ type connection struct {
 	packetSize    int // of the packet that is next
 
 	// The hub owns these two fields, as scratch space of hub.Take.
-	matched   []*subscription
-	isOffered bool
-	answers   answers
-	sender    sender
-	pinged    atomic.Int64               // when the client last got CONNACK or PINGRESP, in Unix seconds
-	accepted  atomic.Bool                // CONNACK is queued
-	fatal     atomic.Pointer[mqtt.Error] // why this package has ended the connection
+	matched   []*subscription // the subscriptions that match the hub's current message
+	isOffered bool            // the connection is in hub.offered
+
+	// These fields are safe for concurrent use.
+	answers  answers
+	sender   sender
+	pinged   atomic.Int64               // when the client last got CONNACK or PINGRESP, in Unix seconds
+	accepted atomic.Bool                // CONNACK is queued
+	fatal    atomic.Pointer[mqtt.Error] // why this package has ended the connection
 }
 
-// errDisconnect ends the reader's loop after DISCONNECT.
+// errDisconnect ends the reader's loop without a report: after DISCONNECT, or when Admit says to stop.
 var errDisconnect = errors.New("disconnect")
 
 // serve runs a connection until its socket closes.
 func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolconf.Web) {
 	connect, err := c.handshake(ctx, socket, web)
 	if err != nil {
-		if c.version != 0 {
+		if c.version != 0 { // The client speaks MQTT, so it can read a refusal. Refuse sends the Farewell.
 			c.Farewell = c.appendClose(nil, reasonOf(err))
 		}
 		c.Refuse(err)
@@ -86,7 +88,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	c.leaveHub(ctx)
 	c.Finish(err)
 	c.sender.close()
-	c.Leave()
+	c.Leave() // This ends the use of the socket.
 	c.leaveSession(ctx)
 }
 
@@ -94,12 +96,14 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 // error only if the wait for more input fails. It reports a packet's error itself.
 func (c *connection) read(ctx context.Context) error {
 	for {
+		// The size is 0 if the input has no whole packet.
 		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
 		c.Take(size)
 		c.packetSize = size
 		if size == 0 && c.isWithinPublish() {
 			c.WillPublish()
 		}
+		// Admit returns false if the connection is closing, and must handle no further packet.
 		if err == nil && !c.Admit(nextOf(p.Kind), size) {
 			c.countUnread(p)
 			err = errDisconnect
@@ -109,7 +113,7 @@ func (c *connection) read(ctx context.Context) error {
 		if err == nil && size > 0 {
 			continue
 		}
-		// The packets before an error are valid.
+		// The input has run out, or there is an error. Commit in both cases: the packets before an error are valid.
 		if failed := c.commit(ctx); failed != nil {
 			err = failed
 		}
@@ -157,7 +161,7 @@ func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
 		return c.publish(p)
 	case p.Kind == mqtt.KindDisconnect:
 		return c.disconnect(p)
-	case c.State() != messaging.Running:
+	case c.State() != messaging.Running: // A closing connection handles only the two kinds above.
 		return nil
 	case p.Kind == mqtt.KindPingReq:
 		c.pinged.Store(time.Now().Unix())
@@ -168,7 +172,7 @@ func (c *connection) handle(ctx context.Context, p mqtt.Packet) error {
 			return err
 		}
 		return c.changeSubscriptions(ctx, p)
-	case p.Kind < mqtt.KindPubAck || p.Kind > mqtt.KindPubComp:
+	case p.Kind < mqtt.KindPubAck || p.Kind > mqtt.KindPubComp: // not PUBACK, PUBREC, PUBREL or PUBCOMP
 		return mqtt.Errorf(mqtt.ProtocolError, "a client may not send a packet of type %d now", p.Kind)
 	}
 	id, reason, err := p.Ack(c.version)
@@ -208,14 +212,14 @@ func (c *connection) commit(ctx context.Context) error {
 	if chores.mustSave {
 		b.parts |= mqttstate.FlightsPart
 	}
-	var refusal error
+	var refusal error // A limit has refused a part of the batch. The accepted part is still finished.
 	if !b.isEmpty() || b.catchesUp {
 		var err error
 		refusal, err = c.record(ctx, &b)
 		if err != nil {
 			return err
 		}
-		if b.ticket != nil {
+		if b.ticket != nil { // The batch retains messages, so it first waits for their topics' earlier writers.
 			err = c.routeInOrder(ctx, &b)
 		} else {
 			err = c.runWaiting(&b)

@@ -48,7 +48,7 @@ type flight struct {
 // flights is the part of a sender that follows the client's acknowledgements.
 type flights struct {
 	list      []*flight // oldest first
-	active    int
+	active    int       // how many of them count towards the window
 	lastSpare uint16    // the packet id that freeID has last chosen from the spare ones
 	orphaned  time.Time // when orphanTime began; zero unless there may be orphans
 	chores    chores
@@ -57,7 +57,7 @@ type flights struct {
 // chores is the work that a sender leaves to the connection's reader, which owns the channels.
 type chores struct {
 	settlements []settlement
-	mustSave    bool
+	mustSave    bool      // the reader must save the session's flights in the topology
 	unsaved     []*flight // their PUBLISH waits for the save
 	received    []*flight // their PUBREL waits for the save and for their settlements
 }
@@ -70,12 +70,13 @@ type settlement struct {
 
 func (c *chores) settle() {
 	for _, s := range c.settlements {
-		s.ch.Await() // The consumer timeout may be taking the messages back.
+		s.ch.Await() // Wait for the channel's running work: the consumer timeout may be requeuing its messages.
 		if s.why != nil {
 			s.ch.TraceEnd(s.tag, s.why)
 		}
 		if s.ch.IsOpen() {
-			_ = s.ch.Settle(s.tag, false, s.to) // After a pause of this broker, the message may be back in its queue.
+			// Ignore an error: after a pause of this broker, the message may be back in its queue.
+			_ = s.ch.Settle(s.tag, false, s.to)
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (f *flights) end(done *flight) {
 // settleSoon asks the reader to settle a delivery. Socket.Interrupt wakes the reader for its chores. REQUIRES: mu
 // held, here and in all methods down to noteReceived.
 func (s *sender) settleSoon(from source, why *traces.Step) {
-	if from.ch == nil {
+	if from.ch == nil { // The message comes from none of the session's queues.
 		return
 	}
 	to := messaging.Acked
@@ -147,6 +148,7 @@ func (o *outgoing) isRecognizable() bool {
 // dropCopies drops the waiting copies of a message that the client has finished with. A queue delivers a
 // message to the same connection again if it had counted this broker as lost.
 func (s *sender) dropCopies(uid uint64) {
+	// Look only at the messages that have not been admitted to the window. rejoin has handled the other copies.
 	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
 		isCopy := o.message != nil && o.uid == uid && o.isRecognizable()
 		if isCopy {
@@ -195,6 +197,7 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 // was never delivered before. A queue redelivers older messages first, so no copy can follow, unless the queue is
 // being relocated, which IsStillArriving reports.
 func (s *sender) endOrphans(h messaging.Handout) {
+	// While messages wait in the sender, one of them may be an orphan's copy.
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
 		return
 	}
@@ -226,7 +229,7 @@ func (s *sender) noteReceived(f *flight) {
 func (s *sender) acknowledge(k mqtt.Kind, id uint16, r mqtt.Reason) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	refused := r >= mqtt.Unspecified
+	refused := r >= mqtt.Unspecified // The reason codes from this one on are errors.
 	f := s.mu.find(id)
 	switch {
 	case f != nil && f.isWritten:
@@ -332,7 +335,7 @@ func (s *sender) finish(ctx context.Context, c chores) error {
 		}
 	}
 	for _, f := range c.received {
-		if f.id != 0 { // Only the reader changes the id.
+		if f.id != 0 { // An ended flight has the id 0. Only the reader changes the id, so this needs no lock.
 			s.conn.sendAck(mqtt.KindPubRel, f.id, mqtt.Success)
 		}
 	}

@@ -21,6 +21,7 @@ func (c *connection) appendFlights(dst []byte) []byte {
 			dst = binary.AppendUvarint(dst, n)
 		}
 	}
+	// First mark the client's messages that their queues have confirmed since the last save.
 	c.inbound.noteStored(c.answers.takeStored())
 	numbers(c.inbound.producer, c.inbound.last, uint64(len(c.inbound.sequences)))
 	for _, id := range slices.Sorted(maps.Keys(c.inbound.sequences)) {
@@ -70,7 +71,7 @@ func (s *sender) adopt(orphans []*flight) {
 	s.mu.list = orphans
 	s.mu.orphaned = time.Now()
 	for _, f := range orphans {
-		neverComesAgain := f.uid == 0 // No queue holds a retained message.
+		neverComesAgain := f.uid == 0 // Only a retained message has no uid, and no queue holds it.
 		if f.step == awaitsComp || neverComesAgain {
 			s.noteReceived(f) // This makes the flight's PUBREL due.
 		}

@@ -33,7 +33,7 @@ type hub struct {
 	vhost   string
 	form    mqttstate.KeyForm
 	queue   string
-	ready   chan struct{}
+	ready   chan struct{}        // closed when the hub has started, or has failed to start
 	unused  chan struct{}        // the last member closes it
 	err     error                // why the hub has not started; set before ready is closed
 	members map[*connection]bool // guarded by the server's mutex
@@ -44,16 +44,16 @@ type hub struct {
 	passed  int           // the bytes since the last Flush
 	mu      struct {
 		sync.RWMutex
-		index    index
-		bindings map[string]*hubBinding
-		bound    map[*subscription]*hubBinding
+		index    index                         // finds the subscriptions that match a delivery
+		bindings map[string]*hubBinding        // by key
+		bound    map[*subscription]*hubBinding // the binding that each subscription uses
 	}
 }
 
 // hubBinding is a binding of a hub's queue.
 type hubBinding struct {
 	key      string
-	users    int            // guarded by the hub's mutex
+	users    int            // how many subscriptions use it; guarded by the hub's mutex
 	changing longlock.Mutex // held while the topology changes, so that a bind and an unbind keep their order
 	isBound  bool           // guarded by changing
 }
@@ -98,10 +98,10 @@ func (c *connection) leaveHub(ctx context.Context) {
 		for _, sub := range c.subscriptions {
 			unused = append(unused, h.forget(sub))
 		}
-		if c.fatal.Load() == errHubLost {
+		if c.fatal.Load() == errHubLost { // The bindings end with the queue.
 			return
 		}
-		s.tasks.Go(func() { h.unbind(ctx, unused...) }) // The will must not wait for this.
+		s.tasks.Go(func() { h.unbind(ctx, unused...) }) // In the background, so that the client's will is not delayed.
 	})
 }
 
@@ -132,7 +132,7 @@ func (h *hub) run() {
 		h.retire() // Each member reports the cause itself.
 		return
 	}
-	client.Attend(h.unused)
+	client.Attend(h.unused) // This blocks while the hub works. Members remain afterwards only if the queue is lost.
 	for _, c := range h.retire() {
 		c.fail(errHubLost)
 	}
@@ -203,13 +203,14 @@ func (h *hub) Flush() {
 func (h *hub) add(ctx context.Context, s *subscription) error {
 	h.mu.Lock()
 	key := s.key
+	// A hub with many bindings uses a wider key: see exactBindings.
 	word, _, _ := strings.Cut(key, ".")
 	if h.mu.bindings[key] == nil && len(h.mu.bindings) >= exactBindings {
 		if key = word + ".#"; h.mu.bindings[key] == nil && len(h.mu.bindings) >= 2*exactBindings {
 			key = "#"
 		}
 	}
-	if len(key) > maxKey {
+	if len(key) > maxKey { // Adding ".#" has made the key too long.
 		key = s.key
 	}
 	b := h.mu.bindings[key]
@@ -287,7 +288,7 @@ func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
 func (h *hub) change(ctx context.Context, appendOp func([]byte, *topology.Binding) ([]byte, error), b *hubBinding) error {
 	s := h.server
 	binding := &topology.Binding{Vhost: h.vhost, Source: s.Exchange, Destination: h.queue, RoutingKey: b.key}
-	ops, _ := appendOp(nil, binding) // Only arguments can fail.
+	ops, _ := appendOp(nil, binding) // Only the encoding of arguments can fail, and this binding has none.
 	ctx, cancel := s.CallContext(context.WithoutCancel(ctx))
 	defer cancel()
 	results, err := s.Store.Change(ctx, ops)

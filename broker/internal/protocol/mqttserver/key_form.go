@@ -63,8 +63,10 @@ func (s *Server) setForm(ctx context.Context) error {
 	defer s.settingForm.Unlock()
 	old := s.topicKeys()
 	form := s.wantedForm(old.Form)
+	// The topology also stores MQTT's exchange, because that exchange's topic permissions follow the form. The name
+	// doesn't matter for the form 0, which has no flag set.
 	differs := form != old.Form || (form != 0 && old.Exchange != s.Exchange)
-	if differs && !s.isFormSet.Load() {
+	if differs && !s.isFormSet.Load() { // Another call may have set the form while this one waited.
 		if err := s.changeForm(ctx, form); err != nil {
 			return err
 		}
@@ -73,6 +75,8 @@ func (s *Server) setForm(ctx context.Context) error {
 	return nil
 }
 
+// changeForm commits a form. If the topology refuses it, changeForm logs that and returns nil, so that the broker
+// serves its clients with the old form.
 func (s *Server) changeForm(ctx context.Context, form mqttstate.KeyForm) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()

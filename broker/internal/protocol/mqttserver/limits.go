@@ -71,6 +71,7 @@ func (c *connection) admitSubscription(s *subscription) bool {
 	}
 	growth := c.batch.subscribed + int64(len(appendSubscription(nil, s)))
 	q := c.server.quota()
+	// For the limits, a session with the expiry 0 counts as clean, and any other as persistent.
 	mayUseReserve := s.isShared && c.expiry == 0
 	if q.checkRoom(c.expiry > 0, growth) != nil || q.checkQueueRoom(c.bindingOf(s), mayUseReserve) != nil {
 		return false
@@ -86,9 +87,9 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	if b.parts != 0 {
 		ops = topology.AppendChangeSession(ops, c.vhost, c.changeOf(b.parts))
 	}
-	accepted := 0
+	accepted := 0 // how many ops were applied
 	c.WaitFor(func() { accepted, err = c.server.Sessions.RecordWithin(ctx, limits, ops) })
-	if !mqttsessions.IsRefusal(err) {
+	if !mqttsessions.IsRefusal(err) { // The commit has succeeded, or has failed for another reason than a limit.
 		return nil, err
 	}
 	refusal, err = err, nil

@@ -40,11 +40,13 @@ func (s *Server) maxPacket() int {
 	return min(s.MaxMessage+s.MaxProperties, mqtt.MaxSize)
 }
 
-// handshake reads CONNECT, checks the login, and lists the connection. The result points into the input.
+// handshake reads CONNECT, checks the login, and registers the connection with package messaging. The result
+// points into the input.
 func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protocolconf.Web) (*mqtt.Connect, error) {
 	c.maxSize = mqtt.MaxSize
 	header, err := c.Open(ctx, c.server.Transport, socket, web, subprotocols)
 	var p mqtt.Packet
+	// Read until the input holds a whole packet. Until then, Cut returns the size 0.
 	for size := 0; err == nil && size == 0; {
 		if p, size, err = mqtt.Cut(c.Input.Unread(), maxConnect); err == nil && size == 0 {
 			err = c.Fill()
@@ -55,7 +57,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 		return nil, err
 	}
 	connect, err := p.Connect()
-	c.version = connect.Version
+	c.version = connect.Version // It is set even after an error, so that the refusal can have the right version.
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +113,9 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	} else if !p.CleanStart {
 		c.expiry = s.MaxExpiry
 	}
-	c.sender.init(c, min(p.Properties.Number(mqtt.ReceiveMaximum, s.Prefetch), s.Prefetch), min(p.Properties.Number(mqtt.AliasMaximum, 0), s.MaxAliases))
+	window := min(p.Properties.Number(mqtt.ReceiveMaximum, s.Prefetch), s.Prefetch)
+	aliases := min(p.Properties.Number(mqtt.AliasMaximum, 0), s.MaxAliases)
+	c.sender.init(c, window, aliases)
 	if p.KeepAlive > 0 {
 		c.Heartbeat.In = time.Duration(p.KeepAlive) * keepAliveShare
 		c.Heartbeat.MaxSilence = time.Duration(p.KeepAlive) * silenceShare
@@ -132,9 +136,9 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	_, port, _ := net.SplitHostPort(c.Socket.Conn.LocalAddr().String())
 	c.vhost, c.mechanism = s.mapped("mqtt_port_to_vhost_mapping", port, s.Vhost), "PLAIN"
 	switch colon := strings.LastIndexByte(p.User, ':'); {
-	case colon > 0 && !s.isWholeName(p.User, p.User[:colon]):
+	case colon > 0 && !s.isWholeName(p.User, p.User[:colon]): // "vhost:user"
 		c.vhost, given.User = p.User[:colon], p.User[colon+1:]
-	case p.User != "" || p.Password != "":
+	case p.User != "" || p.Password != "": // An ordinary login needs no change.
 	case certificate != nil && s.CertificateLogin:
 		given.Certificate, c.mechanism = certificate, "EXTERNAL"
 	case s.Anonymous:
@@ -202,7 +206,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 		c.accepted.Store(true)
 		return mqtt.AppendConnAck(dst, c.version, present, mqtt.Success, properties)
 	})
-	c.sender.resume(nil)
+	c.sender.resume(nil) // The sender begins paused, so that no message precedes CONNACK.
 	return nil
 }
 

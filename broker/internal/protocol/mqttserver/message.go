@@ -31,7 +31,7 @@ const encodedType, encodedContentType = "amqp-1.0", "message/vnd.rabbitmq.amqp"
 type message struct {
 	topic, payload []byte
 	kept           *messaging.Body // stands for the payload of a large message from a queue
-	properties     mqtt.Properties // see Properties.Content
+	properties     mqtt.Properties // the properties of MQTT 5 that travel with the message: see Properties.Content
 	uid            uint64          // random for QoS 2, and otherwise 0
 	origin         uint64          // the hash of the publisher's client id, or 0; the option No Local compares it
 	born           int64           // in Unix milliseconds, if expires is set
@@ -90,6 +90,8 @@ var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless the message is published by
 // an idempotent producer.
 func (m *message) encodeProperties(form mqttstate.KeyForm, producer, sequence uint64) amqp.RawProperties {
+	// Such a message needs no envelope. A topic with a dot needs one, because its routing key may not tell the dot
+	// from a slash.
 	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && !hasDot(m.topic) {
 		return plainProperties[m.qos]
 	}
@@ -108,6 +110,7 @@ func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 		const tenYears = 315_360_000 // the longest expiration
 		p.Expiration = strconv.FormatUint(1000*uint64(min(m.lifetime, tenYears)), 10)
 	}
+	// AMQP limits a content type, a correlation id and a header's name to maxKey bytes, as it does a routing key.
 	for id, v := range m.properties.All() {
 		switch name := string(v.Name); {
 		case id == mqtt.ContentType && len(v.Data) <= maxKey:
@@ -119,6 +122,8 @@ func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 		case id == mqtt.ResponseTopic:
 			p.Headers[responseHeader] = string(form.AppendKey(nil, v.Data))
 		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
+			// Only the envelope keeps the other properties, and user properties with long or repeated names.
+
 		// A user property is always a text. The broker interprets these four headers, and would refuse the message
 		// if it got them as texts.
 		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC":
@@ -135,6 +140,8 @@ func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	if envelope, found := headers.Lookup(envelopeHeader); found {
 		m = parseMessage(bytes.Clone(envelope.Bytes))
 	}
+	// One allocation holds the copies of the key and of the payload. Without an envelope, the key's copy is
+	// converted to the topic in place.
 	texts := append(append(append(make([]byte, 0, len(d.RoutingKey)+d.Size), d.RoutingKey...), d.Body...), d.LargeBody...)
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
 	if m == nil || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
@@ -204,7 +211,7 @@ func propertiesOf(from amqp.RawProperties, exchange []byte, form mqttstate.KeyFo
 	}
 	for name, field, rest, ok := headers.Cut(); ok; name, field, rest, ok = rest.Cut() {
 		switch string(name) {
-		case envelopeHeader, responseHeader, correlationHeader:
+		case envelopeHeader, responseHeader, correlationHeader: // These become no user properties.
 		default:
 			if text, is := field.AsText(); is && isPlain(name) && isPlain(text) {
 				p = p.With(mqtt.UserProperty, name, text)

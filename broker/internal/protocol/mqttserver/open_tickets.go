@@ -34,8 +34,8 @@ const (
 // except for finished.
 type openTickets struct {
 	list     []openTicket // oldest first
-	bytes    int64
-	messages uint32 // the number of the latest retained message: see nextNumber
+	bytes    int64        // the sum of their sizes
+	messages uint32       // the number of the latest retained message: see nextNumber
 	// A withdrawal finds its retained message by the content, so it could also remove an equal message of a later ticket.
 	// To make the two differ, each carries its ticket's stamp as its uid. No two open tickets have the same stamp.
 	stamp uint64
@@ -68,7 +68,9 @@ func (o *openTickets) nextNumber() uint32 {
 // begin t. One op ends a ticket together with all earlier tickets of the connection.
 func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []byte) (ops []byte) {
 	o.await(reader, mqttstate.MaxTickets-1)
-	return append(topology.AppendEndTicket(t.appendFence(nil), o.finished.Swap(0)), beginOp...)
+	fence := t.appendFence(nil)    // The next op applies only if the connection still holds its session.
+	finished := o.finished.Swap(0) // This batch takes over step 4.
+	return append(topology.AppendEndTicket(fence, finished), beginOp...)
 }
 
 // await waits until the open tickets are within the given number, and within maxOpenBytes.
@@ -92,7 +94,7 @@ func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 	if t.ask((*mqttstate.Tickets).MustWait) {
 		c.WaitFor(t.await)
 	}
-	if err := c.runWaiting(b); err != nil {
+	if err := c.runWaiting(b); err != nil { // This routes the batch's messages.
 		return err
 	}
 	routed := c.Mark() // stands for all publishes of the connection so far
@@ -135,7 +137,10 @@ func (o *openTickets) end(ctx context.Context, t *ticket) {
 	if t.ask((*mqttstate.Tickets).IsAwaited) {
 		pause = 0
 	}
-	for base.Sleep(ctx, pause) == nil && o.finished.Load() == t.number && t.end(ctx) != nil {
-		pause = watchTime
+	for base.Sleep(ctx, pause) == nil && o.finished.Load() == t.number {
+		if err := t.end(ctx); err == nil {
+			return
+		}
+		pause = watchTime // the longer pause before a retry
 	}
 }

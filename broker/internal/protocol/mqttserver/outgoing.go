@@ -12,17 +12,17 @@ import (
 
 // outgoing is a message on its way to one client.
 type outgoing struct {
-	*message          // nil once the sender has decided not to send it
-	ids      []uint32 // the identifiers of the subscriptions
-	from     source
-	retained *retainedList // if set, the entry stands for a long list of retained messages, and has no message
-	flight   *flight       // nil for QoS 0, and until the window has room for the message
-	size     int
-	place    uint64 // the message's place in its queue, which gives its packet id; 0 without a queue
-	qos      byte   // of this copy; message.qos is the publisher's
-	retain   bool   // of this copy; message.retain is the publisher's
-	dup      bool
-	isListed bool // the entry belongs to the retained messages with which a subscription begins
+	*message                // nil once the sender has decided not to send it
+	ids            []uint32 // the identifiers of the subscriptions
+	from           source
+	retained       *retainedList // if set, the entry stands for a long list of retained messages, and has no message
+	flight         *flight       // nil for QoS 0, and until the window has room for the message
+	size           int           // the bytes that the entry counts for while it waits
+	place          uint64        // the message's place in its queue, which gives its packet id; 0 without a queue
+	qos            byte          // of this copy; message.qos is the publisher's
+	retain         bool          // of this copy; message.retain is the publisher's
+	dup            bool          // the flag DUP: the client may have got the message before
+	isFromRetained bool          // the entry belongs to the retained messages with which a subscription begins
 	// slashed says that the client gets the topic with slashes for dots. The topics a.b and a/b can have the same
 	// routing key, so the filter a/b may get a message for a.b. The client must see a topic that matches its filter.
 	slashed bool
@@ -87,7 +87,7 @@ func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 // packetOf returns a message's packet, without an alias.
 func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	p := mqtt.Publish{Topic: o.topic, QoS: o.qos, Retain: o.retain, Dup: o.dup && o.qos > 0, Payload: o.payload}
-	if s.isLarge(o) {
+	if s.isLarge(o) { // The packet only announces the size, and writeLarge sends the payload after it.
 		p.Payload, p.Following = nil, o.payloadSize()
 	}
 	if o.slashed {
@@ -99,7 +99,7 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	if s.conn.version < mqtt.V5 {
 		return p
 	}
-	p.Properties = slices.Clip(o.properties)
+	p.Properties = slices.Clip(o.properties) // Clients share these bytes. After Clip, an append copies them.
 	if o.expires {
 		seconds, _ := o.remaining()
 		p.Properties = p.Properties.WithNumber(mqtt.MessageExpiry, seconds)
@@ -125,7 +125,8 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		}
 	}
-	s.mu.properties = max(s.mu.properties, len(p.Properties))
+	// holdOutput charges this size to the broker's budget for output.
+	s.mu.maxProperties = max(s.mu.maxProperties, len(p.Properties))
 	if o.flight != nil {
 		o.flight.isWritten = true
 	} else if o.kept == nil { // The payload is loaded already. Otherwise writeLarge settles the message.
@@ -144,7 +145,7 @@ func (s *sender) writeLarge(o *outgoing) {
 	if s.conn.IsWeb() {
 		head = websocket.Wrap(head, 0, body.Size(), false)
 	}
-	var loaded func()
+	var loaded func() // settles a message of QoS 0, once the connection has loaded its payload
 	if o.flight == nil && o.kept != nil {
 		loaded = s.settler(o.from)
 	}

@@ -40,6 +40,7 @@ func (c *connection) sendAck(k mqtt.Kind, id uint16, r mqtt.Reason) {
 
 // fail ends the connection. Safe from any goroutine that holds no lock of package messaging.
 func (c *connection) fail(e *mqtt.Error) {
+	// Package messaging takes only errors of AMQP. So keep the first error of MQTT for peer.AppendClose.
 	c.fatal.CompareAndSwap(nil, e)
 	c.Fail(amqp.NotAllowed("MQTT client %q: %s", c.client, e.Text))
 }
@@ -87,7 +88,7 @@ func (c *connection) appendClose(dst []byte, e *mqtt.Error) []byte {
 func isOutage(e *mqtt.Error) bool {
 	switch e.Reason {
 	case mqtt.Unavailable:
-		return e != errTooManyWills
+		return e != errTooManyWills // That error is no outage: the broker still serves clients without a will.
 	case mqtt.BrokerError, mqtt.ShuttingDown, mqtt.AdministrativeClose, mqtt.TakenOver:
 		return true
 	}

@@ -46,8 +46,8 @@ func sharedIDs(rank, queues int) idRange {
 	return idRange{first: uint16(first), size: uint16(size)}
 }
 
-// placeOf returns a number that grows by 1 with each message of a queue. Each queue begins at a random place, so
-// that a new queue of the same name doesn't repeat the ids of the former one.
+// placeOf returns a number that grows by 1 with each message of a queue. The first place depends on the queue's
+// random id, so that a new queue of the same name doesn't repeat the packet ids of the former one.
 func placeOf(d *messaging.Delivery) uint64 { return uint64(d.Queue)%queuedIDs + uint64(d.Message) }
 
 // at returns the packet id of the message at a place.

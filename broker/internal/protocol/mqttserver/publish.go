@@ -22,9 +22,12 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if err == nil {
 		err = c.aliases.resolve(&p, c.server.MaxAliases)
 	}
-	// A closing connection drops a message of QoS 1 or 2. The client gets no answer, so it knows of the failure.
-	if err != nil || (p.QoS > 0 && c.State() != messaging.Running) {
+	if err != nil {
 		return err
+	}
+	// A closing connection drops a message of QoS 1 or 2. The client gets no answer, so it knows of the failure.
+	if p.QoS > 0 && c.State() != messaging.Running {
+		return nil
 	}
 	if c.dropsAsReplaced(&p) {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
@@ -39,6 +42,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if !routed {
 		a.reason = mqtt.NoSubscribers
 	}
+	// At QoS 2, a known packet id marks a repeat. If the id still has a sequence number, the message may not be
+	// stored. It is then published again under that number, by which its queues drop a duplicate.
 	sequence, isRepeated := c.inbound.sequences[p.ID]
 	if p.QoS >= 2 {
 		a.kind = mqtt.KindPubRec
@@ -64,7 +69,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	if err != nil {
 		if p.QoS == 2 && !isRepeated {
-			c.inbound.forget(p.ID)
+			c.inbound.forget(p.ID) // The client's next attempt must not count as a repeat.
 		}
 		return err
 	}
@@ -72,6 +77,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		return c.route(m.topic, properties, m.payload, m.retain, a)
 	}
 	c.batch.messages++
+	// The closure takes copies, so that m and a need not move to the heap.
 	topic, payload, retained, later := m.topic, m.payload, m.retain, a
 	return c.batch.inOrder(func() error { return c.route(topic, properties, payload, retained, later) })
 }
@@ -147,14 +153,14 @@ func (c *connection) retain(m *message, a *answer) error {
 	if err != nil {
 		return err
 	}
-	if len(c.batch.ops) == 0 {
+	if len(c.batch.ops) == 0 { // The batch's first retained message begins the ticket for all of them.
 		t, beginOp := c.server.beginTicket(c.vhost, c.client, c.holder)
 		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
 		c.batch.ticket = t
 	}
 	if c.batch.ticket != nil {
 		a.retained = c.tickets.nextNumber()
-		replaced := r.Size() - growth
+		replaced := r.Size() - growth // the size of the topic's former retained message
 		c.batch.ticketBytes += r.Size() + replaced
 	}
 	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}
@@ -170,7 +176,7 @@ func (c *connection) retain(m *message, a *answer) error {
 // route publishes a message to the exchange. At QoS 1 and 2, where the packet has an id, the client gets the answer
 // once the queues have confirmed the message.
 func (c *connection) route(topic []byte, properties amqp.RawProperties, payload []byte, retained bool, a answer) (err error) {
-	ch := c.Plain
+	ch := c.Plain // the channel without confirms
 	if a.id != 0 {
 		if c.State() != messaging.Running {
 			return nil
@@ -188,6 +194,7 @@ func (c *connection) route(topic []byte, properties amqp.RawProperties, payload 
 }
 
 func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties amqp.RawProperties, payload []byte, retained bool) error {
+	// While the connection closes, only the channel without confirms may still take publishes.
 	if !ch.IsOpen() && !ch.TakesLatePublishes() {
 		return nil
 	}

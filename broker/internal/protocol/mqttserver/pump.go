@@ -27,7 +27,7 @@ import (
 func (s *sender) pump() {
 	defer s.holdOutput() // It reports the sender's memory to the broker's budget for output.
 	if s.mu.unwritten == 0 {
-		s.mu.properties = 0
+		s.mu.maxProperties = 0 // No packet waits for the socket, so no properties take memory.
 	}
 	for s.isSending() && len(s.mu.waiting) > 0 {
 		if s.mu.unwritten == 0 {
@@ -100,13 +100,15 @@ func (s *sender) isReady(i int) bool {
 // arranges a later call of pump. A sender with messages from a queue never waits: those messages count against the
 // same budget until they are written.
 func (s *sender) hasRoomFor(o *outgoing) bool {
+	// Packets before MQTT 5 have no properties.
 	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 {
 		return true
 	}
-	if size := len(o.properties); size <= s.mu.properties || s.conn.HasRoomForHeaders(size) {
+	// The sender has charged the budget for properties of up to maxProperties bytes already.
+	if size := len(o.properties); size <= s.mu.maxProperties || s.conn.HasRoomForHeaders(size) {
 		return true
 	}
-	s.mu.stuck = time.Time{} // The wait is not the client's fault.
+	s.mu.stuck = time.Time{} // The wait is not the client's fault, so isStuck must not count it.
 	if !s.mu.retries {
 		s.mu.retries = true
 		s.conn.AfterRoomForHeaders(func() { // A callback, because the caller may be the hub, which must not block.
@@ -122,8 +124,8 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 // holdProperties charges a message's properties to the budget before they are copied. The allocation may wait for
 // the garbage collector, and thousands of senders would otherwise count on the same free memory meanwhile.
 func (s *sender) holdProperties(o *outgoing) {
-	if o.message != nil && s.conn.version == mqtt.V5 && len(o.properties) > s.mu.properties {
-		s.mu.properties = len(o.properties)
+	if o.message != nil && s.conn.version == mqtt.V5 && len(o.properties) > s.mu.maxProperties {
+		s.mu.maxProperties = len(o.properties)
 		s.holdOutput()
 	}
 }
@@ -160,6 +162,7 @@ func (s *sender) writeReady() (written int) {
 // expectedOutput guesses how many bytes writeReady appends, so that the output grows only once.
 func (s *sender) expectedOutput() int {
 	const packetHead = 32 // a guess for a packet's bytes beside its properties and its payload
+	// The waiting bytes include the overhead outgoingSize for each message.
 	contents := s.mu.bytes - len(s.mu.waiting)*outgoingSize
 	return min(contents+len(s.mu.waiting)*packetHead, s.mu.writeSize)
 }

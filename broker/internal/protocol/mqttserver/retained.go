@@ -43,7 +43,7 @@ func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing
 	if counted <= longList {
 		return slices.AppendSeq(list, all)
 	}
-	return append(list, outgoing{retained: &retainedList{all: all}, isListed: true, qos: s.Options.QoS(), size: counted * outgoingSize})
+	return append(list, outgoing{retained: &retainedList{all: all}, isFromRetained: true, qos: s.Options.QoS(), size: counted * outgoingSize})
 }
 
 // copiesFor yields what a subscription gets of some retained messages.
@@ -57,8 +57,9 @@ func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq
 			}
 			m.uid = 0 // Otherwise the sender would take the same message from a queue for a redelivery of this copy.
 			o, wanted := outgoingFor(m, matched)
-			o.isListed = true
-			o.retain, o.size = true, outgoingSize // The payload is in memory anyway.
+			o.isFromRetained = true
+			o.retain = true
+			o.size = outgoingSize // Count only the entry's overhead, because the topology holds the payload anyway.
 			if wanted && !yield(o) {
 				return
 			}
@@ -81,7 +82,9 @@ func (s *sender) takeStep(l *retainedList) {
 	if l.next == nil {
 		l.next, l.stop = iter.Pull(l.all)
 	}
-	step, end := make([]outgoing, 0, listStep), s.mu.admitted
+	step := make([]outgoing, 0, listStep)
+	// The step replaces waiting[admitted:end]. That range is empty, unless the list's entry must go.
+	end := s.mu.admitted
 	for len(step) < listStep {
 		o, more := l.next()
 		if !more {
@@ -92,14 +95,14 @@ func (s *sender) takeStep(l *retainedList) {
 		step = append(step, o)
 	}
 	s.mu.waiting = slices.Replace(s.mu.waiting, s.mu.admitted, end, step...)
-	s.countListed(step)
+	s.countRetained(step)
 }
 
-// countListed adds retained messages to the waiting bytes. REQUIRES: the sender's mutex is held.
-func (s *sender) countListed(list []outgoing) {
+// countRetained adds retained messages to the waiting bytes. REQUIRES: the sender's mutex is held.
+func (s *sender) countRetained(list []outgoing) {
 	size := sizeOf(list)
 	s.mu.bytes += size
-	s.mu.listed += size
+	s.mu.retainedBytes += size
 }
 
 // abandon frees a list that the client won't get. The list may be nil.

@@ -37,21 +37,21 @@ type sender struct {
 	maxAliases int
 	mu         struct {
 		sync.Mutex
-		waiting    []outgoing
-		admitted   int       // how many of the first waiting messages have entered the window: see pump.go
-		bytes      int       // the sizes of the waiting messages
-		queued     int       // the part of those bytes that comes from queues
-		listed     int       // the part for retained messages; maxWaitingQoS0 ignores it, or their updates would be dropped
-		unwritten  int       // the bytes of packets that wait for the socket
-		writeSize  int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
-		properties int       // the size of the largest properties among the unwritten packets
-		retries    bool      // a timer will call pump
-		held       int       // the bytes that holdOutput has last reported
-		stuck      time.Time // when isStuck was first called since the last message was sent
-		paused     bool
-		closed     bool
-		aliases    map[string]uint32
-		index      index // the subscriptions of a persistent session, except the shared ones
+		waiting       []outgoing
+		admitted      int       // how many of the first waiting messages have entered the window: see pump.go
+		bytes         int       // the sizes of the waiting messages
+		queued        int       // the part of those bytes that comes from queues
+		retainedBytes int       // the part for the retained messages with which subscriptions begin
+		unwritten     int       // the bytes of packets that wait for the socket
+		writeSize     int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
+		maxProperties int       // the size of the largest properties among the unwritten packets
+		retries       bool      // a timer will call pump
+		held          int       // the bytes that holdOutput has last reported
+		stuck         time.Time // when isStuck was first called since the last message was sent
+		paused        bool
+		closed        bool
+		aliases       map[string]uint32 // the topic aliases that the client has got, by topic
+		index         index             // the subscriptions of a persistent session, except the shared ones
 		flights
 	}
 }
@@ -101,7 +101,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if len(matched) == 0 { // The subscription has ended since, or the message came by another way.
 		wanted = true
 		o.qos = min(m.qos, ch.qos)
-		o.slashed = false
+		o.slashed = false // Send the topic as it is, because it need not fit a filter.
 	}
 	o.from = source{ch, d.Tag, d.Handout}
 	o.place = placeOf(d)
@@ -109,7 +109,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if ch.isOwnReliableQueue() && !d.Redelivered {
 		s.endOrphans(d.Handout) // Redeliveries come first, so old flights can stop waiting for theirs.
 	}
-	if !wanted {
+	if !wanted { // All matching subscriptions refuse the message, for example because of No Local.
 		s.settleSoon(o.from, matched[0].refusal(m))
 		return
 	}
@@ -139,7 +139,8 @@ func (s *sender) offer(o outgoing) {
 	switch {
 	case s.mu.closed:
 		s.conn.server.dropped[figures.MQTTEnded].Add(1)
-	case o.qos == 0 && s.mu.bytes-s.mu.listed > maxWaitingQoS0:
+	// Retained messages don't count here. A long list of them would make the client miss their topics' updates.
+	case o.qos == 0 && s.mu.bytes-s.mu.retainedBytes > maxWaitingQoS0:
 		s.conn.server.dropped[figures.MQTTSlow].Add(1)
 	case s.mu.bytes > maxWaiting:
 		s.mu.closed = true
@@ -167,8 +168,8 @@ func (s *sender) push(o outgoing) {
 // uncount takes a message off the waiting bytes. REQUIRES: mu held.
 func (s *sender) uncount(o *outgoing) {
 	s.mu.bytes -= o.size
-	if o.isListed {
-		s.mu.listed -= o.size
+	if o.isFromRetained {
+		s.mu.retainedBytes -= o.size
 	}
 	if o.from.ch != nil {
 		s.mu.queued -= o.size
@@ -194,7 +195,7 @@ func (s *sender) resume(first []outgoing) {
 		return
 	}
 	s.mu.waiting = slices.Insert(s.mu.waiting, s.mu.admitted, first...)
-	s.countListed(first)
+	s.countRetained(first)
 	s.mu.paused = false
 	s.pump()
 }
@@ -203,8 +204,8 @@ func (s *sender) resume(first []outgoing) {
 func (s *sender) written(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.unwritten = max(s.mu.unwritten-n, 0) // The bytes include other packets.
-	if n >= s.mu.writeSize {                  // The client takes a large message.
+	s.mu.unwritten = max(s.mu.unwritten-n, 0) // n includes packets such as acks, which unwritten doesn't count.
+	if n >= s.mu.writeSize {                  // The client is reading a large message, so it is not stuck.
 		s.mu.stuck = time.Time{}
 	}
 	s.pump()
@@ -246,7 +247,7 @@ func (s *sender) holdOutput() {
 	const outputBuffers = 2
 	held := 0
 	if !s.mu.closed {
-		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize) + outputBuffers*s.mu.properties) / step * step
+		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize) + outputBuffers*s.mu.maxProperties) / step * step
 	}
 	if held != s.mu.held {
 		s.conn.HoldOutput(held - s.mu.held)

@@ -71,6 +71,7 @@ func New(config Config) *Server {
 	s.Sessions = mqttsessions.New(mqttsessions.Config{Store: s.Store, Queues: s.Transport.Service, CallContext: s.CallContext})
 	s.mu.holders = map[uint64]*connection{}
 	s.mu.hubs = map[string]*hub{}
+	// Without either setting, this broker leaves the cluster's form as it is.
 	s.isFormSet.Store(s.DotsSeparate == nil && s.Sparkplug == nil)
 	s.Store.WatchMQTT(s.mqttChanged)
 	return s
@@ -142,6 +143,7 @@ func (s *Server) mqttChanged(formerHolders []uint64, unknown bool) {
 	s.mu.Unlock()
 	for _, c := range suspects {
 		if c != nil && !c.holdsSession() {
+			// If the cluster's form has changed, name that as the cause.
 			c.fail(cmp.Or(c.checkForm(), errTakenOver))
 		}
 	}

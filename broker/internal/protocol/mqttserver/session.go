@@ -30,7 +30,7 @@ const (
 //
 //  1. Check the will, and that a new session fits the limits.
 //  2. Replace the former holder: see claim.
-//  3. List the connection at the server, which from then on closes it if it loses the session.
+//  3. Register the connection with the server, which from then on closes it if it loses the session.
 //  4. Check that it has not lost the session between steps 2 and 3, which the server would have missed.
 //  5. Resume the subscriptions.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
@@ -39,6 +39,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err
 		}
+		// During an alarm, the broker accepts wills only within a budget.
 		if !c.PassAlarm(messaging.Wills, len(mine.Will)) {
 			return false, errTooManyWills
 		}
@@ -73,6 +74,7 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.MQTT().QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
+	// A client may resume a session with the expiry 0. That session still uses its queues until the connection ends.
 	c.persistent = c.expiry > 0 || present || len(queues) > 0
 	if !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
@@ -85,7 +87,7 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 			c.batch.parts |= mqttstate.SubscriptionsPart | mqttstate.FlightsPart
 			continue
 		}
-		c.list(s)
+		c.list(s) // This adds it to c.subscriptions.
 		c.sender.add(s)
 	}
 	if present {
@@ -103,7 +105,7 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 			}
 		}
 	}
-	c.divideSharedIDs()
+	c.divideSharedIDs() // Each shared queue gets its range of packet ids.
 	return present, nil
 }
 
@@ -148,7 +150,7 @@ func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 // subscription is deleted: a change without parts means deletion. Any other session is marked as disconnected. The
 // steward then publishes its will, and ends it when it expires.
 func (c *connection) leaveSession(ctx context.Context) {
-	if c.holder == 0 {
+	if c.holder == 0 { // The connection has never tried to take the session.
 		return
 	}
 	change := c.changeOf(0)
@@ -157,6 +159,8 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
+	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too. The new holder's id
+	// belongs to no connection, so a late change of this connection is refused.
 	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
 		change.Parts = mqttstate.HolderPart
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}

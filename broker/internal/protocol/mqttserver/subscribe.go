@@ -27,7 +27,7 @@ const (
 func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) error {
 	id, list, err := p.Subscriptions(c.version)
 	if err == nil {
-		err = c.commit(ctx)
+		err = c.commit(ctx) // Finish the earlier packets first.
 	}
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func (c *connection) changeSubscriptions(ctx context.Context, p mqtt.Packet) err
 			return err
 		}
 	}
-	c.divideSharedIDs()
+	c.divideSharedIDs() // The remaining shared queues get new ranges of packet ids.
 	if err = c.commitEnded(ctx, ended...); err == nil {
 		c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindUnsubAck, id, results) })
 	}
@@ -83,12 +83,14 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 			results[i] = mqtt.QuotaExceeded
 		default:
 			if err := c.replace(ctx, old, s); err != nil {
-				if results[i], refusal = reasonOf(err).Reason, err; results[i] != mqtt.NotAuthorized {
+				results[i] = reasonOf(err).Reason
+				if results[i] != mqtt.NotAuthorized {
 					return err
 				}
+				refusal = err // It ends the connection, but only after SUBACK.
 				continue
 			}
-			results[i] = mqtt.Reason(s.Options.QoS())
+			results[i] = mqtt.Reason(s.Options.QoS()) // The code for success is the granted QoS.
 			if !s.isShared && s.Options.WantsRetained(old == nil) {
 				wantRetained = append(wantRetained, s)
 			}
@@ -179,6 +181,8 @@ func (c *connection) unlist(s *subscription) {
 	delete(c.subscriptions, s.Filter)
 }
 
+// list adds a subscription to c.subscriptions. After one with No Local, the client's publishes carry its origin, by
+// which the broker recognizes them as the client's own.
 func (c *connection) list(s *subscription) {
 	c.sender.mu.Lock()
 	defer c.sender.mu.Unlock()
@@ -215,6 +219,7 @@ func (c *connection) unbind(ctx context.Context, s *subscription) (err error) {
 	ch := c.consumers[name]
 	switch {
 	case s.isShared:
+		// Apply the client's acknowledgements first, because closing the channel requeues its unsettled messages.
 		chores := c.sender.takeSettlements()
 		chores.settle()
 		ch.Close(func(dst []byte) []byte { return dst }) // MQTT has no packet for a closed channel.
@@ -273,6 +278,7 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	ch.SetPrefetch(uint32(c.sender.window))
 	// Exclusive: while the former connection holds messages, this one must not get the later ones.
 	spec := messaging.ConsumerSpec{Queue: name, Tag: name, Exclusive: !isShared}
+	// Retry with growing pauses while another consumer has the queue. Any other result, also success, ends the loop.
 	for began := time.Now(); ; {
 		err = ch.finish(ch.Consume(ctx, spec, func(string) {}))
 		if amqp.KindOf(err) != amqp.KindExclusiveUse {
@@ -295,6 +301,8 @@ func (c *connection) declare(ctx context.Context, ch *channel, name string) erro
 		return nil
 	}
 	q := declare.QueueSpec{Name: name, Durable: true, SkipCounts: true}
+	// In seconds. x-expires exceeds the longest expiry of a session by the margin. The queue gets none if sessions
+	// may last for ever (MaxUint32), or if it would reach ten years.
 	const margin, tenYears = 60, 315_360_000
 	if seconds := int64(c.server.MaxExpiry) + margin; c.server.MaxExpiry != math.MaxUint32 && seconds < tenYears {
 		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}

@@ -131,7 +131,7 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 	if t.mine.Login != (mqttstate.Login{}) {
 		change.Parts |= mqttstate.LoginPart
 	}
-	if !t.willIsDue {
+	if !t.willIsDue { // A will that is due stays in the session until it is published.
 		change.Parts |= mqttstate.WillPart
 	}
 	if t.endsOld {
@@ -141,7 +141,7 @@ func (t *takeover) replaceHolder(ctx context.Context) (err error) {
 		change.Expiry = 0
 	}
 	t.held, err = t.conn.server.Sessions.Take(ctx, t.limits(), t.conn.vhost, &change)
-	if err == nil && t.held == nil {
+	if err == nil && t.held == nil { // Another holder has the session.
 		return errOvertaken
 	}
 	return err
@@ -159,6 +159,7 @@ func (t *takeover) storeNewWill(ctx context.Context) error {
 	err := t.saveMine(ctx, mqttstate.WillPart)
 	if mqttsessions.IsRefusal(err) {
 		c := t.conn
+		// A change from changeOf carries no will, so it deletes the stored one.
 		return cmp.Or(c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart)), err)
 	}
 	return err

@@ -69,6 +69,7 @@ func (t *ticket) end(ctx context.Context) error {
 // because the topology can't tell it from another writer's later deletion. "retains" lists all messages of the
 // ticket, and "refused" holds the numbers of the refused ones.
 func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
+	// By routing key: the ticket's last message, and its last message that may stay.
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
 	for _, r := range retains {
 		last[r.Key] = r.Retained
@@ -84,10 +85,10 @@ func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused 
 	}
 	for key, m := range base.InKeyOrder(last) {
 		former := cmp.Or(accepted[key], t.replaced(key))
-		if former == nil {
+		if former == nil { // The message to restore is unknown: see replaced.
 			return errNotStored
 		}
-		if former != m {
+		if former != m { // The key's last message was refused.
 			ops = topology.AppendWithdrawRetained(t.appendFence(ops), m, former)
 		}
 		if len(ops) >= maxWithdrawals {

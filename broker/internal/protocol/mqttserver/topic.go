@@ -40,7 +40,7 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 		if !mqtt.IsTopic([]byte(group)) || len(group) > maxKey || s.Options.NoLocal() {
 			return nil
 		}
-		// A member's unacknowledged message goes to another member, so it may arrive twice.
+		// Grant at most QoS 1. A member's unacknowledged message goes to another member, so it may arrive twice.
 		s.Options = s.Options.WithQoS(min(s.Options.QoS(), 1))
 	}
 	if !mqttstate.IsFilter(s.topics) {
@@ -96,13 +96,17 @@ func (s *subscription) keepsRetain() bool { return s.Options.KeepsRetain() || s.
 
 // matches reports whether the filter matches a topic by the rules of MQTT, in which a dot separates nothing.
 func (s *subscription) matches(topic string) bool {
-	more := true
+	more := true // the topic has a further level
 	for wanted := range strings.SplitSeq(s.topics, "/") {
-		if wanted == "#" || !more {
-			return wanted == "#"
+		if wanted == "#" {
+			return true
+		}
+		if !more {
+			return false
 		}
 		var level string
-		if level, topic, more = strings.Cut(topic, "/"); wanted != "+" && wanted != level {
+		level, topic, more = strings.Cut(topic, "/")
+		if wanted != "+" && wanted != level {
 			return false
 		}
 	}

@@ -68,7 +68,7 @@ func (s *Server) parseWill(vhost string, held *mqttstate.Session) *will {
 	}
 	w.vhost = vhost
 	w.form = s.topicKeys().Form
-	w.born = time.Now().UnixMilli()
+	w.born = time.Now().UnixMilli() // The message's expiry counts from now, and not from CONNECT.
 	w.key = w.form.AppendKey(nil, w.topic)
 	return w
 }
@@ -143,7 +143,7 @@ func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*
 
 // checkWill returns an error if the will's user is deleted, or has lost the right to publish it.
 func (s *Server) checkWill(w *will, client string) (err error) {
-	if len(w.key) > maxKey {
+	if len(w.key) > maxKey { // The key fitted at CONNECT, but the form may have changed since.
 		return errors.New("its routing key is too long with mqtt.sparkplug")
 	}
 	if w.user == "" {
@@ -154,6 +154,7 @@ func (s *Server) checkWill(w *will, client string) (err error) {
 			t.CheckAccess(w.user, w.vhost, users.Write, topology.ExchangeKind, w.exchange),
 			t.CheckClientTopics(w.user, client, users.Write, t.Exchange(w.vhost, w.exchange), string(w.key)),
 		)
+		// A nil pointer must not be assigned to err, which would then differ from nil.
 		if refusal != nil {
 			err = refusal
 		}
@@ -175,6 +176,7 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 	}
 	retained := w.retained(w.form)
 	t, ops := s.beginTicket(w.vhost, held.Client, held.ID)
+	// This call only checks the limit, so that a hopeless change stays out of the log.
 	_, err := s.quota().growthBy(w.vhost, retained, 0)
 	if err == nil {
 		_, err = s.Sessions.RecordWithin(ctx, s.Store.MQTTLimits(), retainAs(ops, w.vhost, held.Client, held.ID, retained))
