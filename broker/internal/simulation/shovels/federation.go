@@ -40,6 +40,7 @@ func (l line) openDownstream() []request {
 // federate defines an upstream in the vhost "/", and a policy that applies it. "objects" is "queues" or "exchanges",
 // and "source" names the upstream's queue or exchange.
 func (l line) federate(objects, source string) []request {
+	// l.federation is "queue" or "exchange", which is also the key that names the source.
 	upstream := stage.Object{"uri": l.anyEnd("%2F"), l.federation: source, "prefetch-count": l.prefetch(), "reconnect-delay": 1}
 	policy := stage.Object{"pattern": "^" + l.name + "$", "apply-to": objects, "definition": stage.Object{"federation-upstream": l.name}}
 	return []request{

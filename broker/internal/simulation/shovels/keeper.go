@@ -33,7 +33,7 @@ type keeper struct {
 }
 
 func (k *keeper) play() {
-	if k.shovel == nil {
+	if k.shovel == nil { // This line uses moves instead of a shovel: see moves.go.
 		k.keepMoving()
 	} else {
 		k.keepLinks()
@@ -65,7 +65,7 @@ func (k *keeper) keepLinks() {
 		k.askUntilAgreed(o.remove(k.line)...)
 	}
 	k.obstructed = false
-	if k.finite { // The shovel may have deleted itself. From the phase Calm on, a definition has no such limit.
+	if k.finite { // The shovel may have deleted itself. One that is defined from the phase Calm on never does.
 		k.askUntilAgreed(k.define(k.definition()))
 	}
 	for !k.publishersHaveEnded() {
@@ -109,12 +109,12 @@ func (k *keeper) redefine() bool {
 // the link: the link ran before, it now gives a reason for waiting, and no fault has happened in between.
 func (k *keeper) obstruct(o obstacle) {
 	faults := k.Faults()
-	passed := k.allRunning(k.seen)
+	ranBefore := k.allRunning(k.seen)
 	k.obstructed = true
 	k.record.Troubled(k.World.Now())
 	k.ask(o.put(k.line)...)
 	k.watchFor(k.Between(500*time.Millisecond, 3*time.Second))
-	if passed && k.Faults() == faults && len(k.seen) > 0 && k.seen[0].Reason != "" {
+	if ranBefore && k.Faults() == faults && len(k.seen) > 0 && k.seen[0].Reason != "" {
 		k.Reach(o.event)
 	}
 	if k.ask(o.remove(k.line)...) {
@@ -159,7 +159,7 @@ func (k *keeper) publish() {
 	message := stage.Object{"routing_key": k.key(), "properties": properties, "payload": string(m.Body()), "payload_encoding": "string"}
 	var answer struct{ Routed bool }
 	if k.API(http.MethodPost, "exchanges/%2F/amq.topic/publish", message, &answer) == nil && answer.Routed {
-		m.Promised()
+		m.Promised() // From now on, the ledger expects the message at the destination.
 	}
 }
 
@@ -172,6 +172,7 @@ func (k *keeper) pollStatus() bool {
 	}
 	for _, link := range links {
 		k.Tell("sees the %s %s at %q after %d messages: %s", link.Kind, link.State, link.Node, link.Passed, link.Reason)
+		// No link may stop for good. A running link must report exactly-once, unless its line is known as inexact.
 		wantsExactlyOnce := k.repeats != losses.InexactLink
 		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce != wantsExactlyOnce) {
 			k.Failf("the status of a link is %+v", link)
@@ -199,14 +200,16 @@ func (k *keeper) noteTrouble(links []apitypes.Link) {
 		return
 	}
 	k.steadySince = k.World.Now()
-	isFirstPoll := k.polledAt == 0
+	isFirstPoll := k.polledAt == 0 // It has no earlier status to compare with.
 	if k.Faults() > 0 || (len(k.obstacles) > 0 && !isFirstPoll) {
-		k.record.Troubled(k.polledAt)
+		k.record.Troubled(k.polledAt) // The trouble may have begun right after the previous poll.
 	}
 }
 
 // publishersHaveEnded reports whether all actors except the keepers have ended, so that the source gets no more messages.
 func (k *keeper) publishersHaveEnded() bool {
+	// The names of all keepers begin with the constant role. In the phase Ending, Stuck names the actors that still
+	// run.
 	isOther := func(name string) bool { return !strings.HasPrefix(name, role) }
 	return k.Context().Err() != nil || (k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther))
 }
@@ -262,7 +265,9 @@ func (k *keeper) ask(requests ...request) bool {
 		k.Tell("has the answer %v", err)
 		refusal, _ := errors.AsType[*stage.StatusError](err)
 		switch {
-		case err == nil, refusal != nil && refusal.Status == http.StatusNotFound && r.method == http.MethodDelete:
+		case err == nil:
+		case refusal != nil && refusal.Status == http.StatusNotFound && r.method == http.MethodDelete:
+			// The object is gone already, which counts as success.
 		case refusal != nil && refusal.Status == http.StatusBadRequest:
 			k.Failf("%v", err)
 			return false

@@ -35,13 +35,16 @@ func remove(path string) request                 { return request{http.MethodDel
 // lay declares the line's objects, and offers its ends to all troupes.
 func (l line) lay() error {
 	destination := &ledger.Queue{Name: l.to()}
+	// Tell the ledger that a link feeds this queue, and whether that link may repeat messages.
 	l.Ledger.Link(destination, l.repeats)
 	if err := l.Declare(l.to(), stage.Object{"x-overflow": "reject-publish"}); err != nil {
 		return err
 	}
 	l.Share(destination)
+	// A route tells the troupes how to publish: to amq.topic with Key, or straight to the queue Direct. The ledger
+	// expects those messages in Queues.
 	route := &ledger.Route{Key: l.key(), Stream: l.isStream(), Queues: []*ledger.Queue{destination}}
-	var bound []string
+	var bound []string // the queues that AddRoute binds to amq.topic
 	if l.source != nil {
 		if err := l.Declare(l.from(), l.source); err != nil {
 			return err
@@ -76,8 +79,11 @@ func (l line) start() error {
 	// A federated exchange misses the messages that are published before its link has first run.
 	for end := l.World.Now() + startTimeout; ; l.Rest(100*time.Millisecond, 100*time.Millisecond) {
 		links, err := l.links(l.Brokers[0])
-		if err != nil || l.allRunning(links) {
+		if err != nil {
 			return err
+		}
+		if l.allRunning(links) {
+			return nil
 		}
 		if l.World.Now() > end {
 			return fmt.Errorf("its links don't run: %+v", links)
@@ -93,7 +99,7 @@ func (l line) definition() stage.Object {
 		"dest-uri": l.anyEnd("%2F"), "dest-queue": l.to(), "dest-add-forward-headers": l.Chance(4),
 		"src-prefetch-count": l.prefetch(), "reconnect-delay": stage.Pick(l.Actor, []float64{0.1, 1}),
 	}
-	l.shovel(l, definition)
+	l.shovel(l, definition) // The line's kind adapts the definition.
 	return definition
 }
 

@@ -39,9 +39,9 @@ func (k *keeper) move() {
 	case move.State == apitypes.MoveFailed, move.WithoutQueue+move.Refused > 0:
 		k.Failf("a move has ended as %+v", move)
 	case move.State == apitypes.MoveStopped:
-		k.Reach(moveStopped)
+		k.Reach(moveStopped) // Reach counts an event that the run has covered.
 	default:
-		k.Progress()
+		k.Progress() // This records that the cluster has served the keeper.
 	}
 	if move.Interrupted {
 		k.Reach(moveRepeated)
@@ -51,5 +51,6 @@ func (k *keeper) move() {
 		k.record.Troubled(began)
 		k.steadySince = k.World.Now()
 	}
+	// Tell the ledger since when the moves have had no trouble.
 	k.record.Steady(k.steadySince)
 }
