@@ -31,6 +31,7 @@ func (c *Copy) enqueueChunk(change chunks.Change) {
 	g, chunk := change.Segment, change.Chunk
 	job := c.mu.joinable[change.Queue]
 	if job != nil && job.segment.First == g.First && len(job.run.Data)+len(chunk) <= maxJoined {
+		// pending counts the capacity of the jobs' buffers, which the append may change.
 		c.mu.pending -= cap(job.run.Data)
 		job.run.Data = append(job.run.Data, chunk...)
 		c.mu.pending += cap(job.run.Data)
@@ -41,6 +42,7 @@ func (c *Copy) enqueueChunk(change chunks.Change) {
 	if c.mu.pending > maxPending/4 { // shrink allocates, so it runs only while the writer is behind.
 		chunk = shrink(chunk)
 	}
+	// The segment g already counts the new chunk, as its last one.
 	at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(chunk))}
 	next := &appendJob{queue: change.Queue, run: chunks.Run{Place: at, Data: chunk}, segment: g}
 	c.mu.pending += cap(chunk)
@@ -63,11 +65,12 @@ func shrink(chunk chunks.Chunk) chunks.Chunk {
 func (c *Copy) appendChunks(job *appendJob) error {
 	c.mu.Lock()
 	if c.mu.joinable[job.queue] == job {
-		delete(c.mu.joinable, job.queue)
+		delete(c.mu.joinable, job.queue) // No chunk may join a write that has begun.
 	}
 	c.mu.Unlock()
 
-	err := c.write(job.queue, job.run, true)
+	const withChunks = true // Write the segment, and not only its index.
+	err := c.write(job.queue, job.run, withChunks)
 	size := cap(job.run.Data)
 	chunks.Chunk(job.run.Data).Recycle()
 	job.run.Data = nil // The writer holds its finished jobs for a while.
@@ -79,6 +82,7 @@ func (c *Copy) appendChunks(job *appendJob) error {
 	}
 	c.mu.pending -= size
 	s := c.stream(job.queue)
+	// After any failed write, also an earlier one, readers get no further chunks.
 	if err == nil && c.mu.err == nil {
 		s.Put(job.segment)
 		c.wake(job.queue)

@@ -49,13 +49,15 @@ func (c *Copy) fillAll(ctx context.Context, streams Streams, index uint64) error
 		}
 	}
 	reached := func(position uint64) { c.setProgress(Progress{Done: before + position, Total: total}) }
+	// needsAll accepts a gap only if all other replicas have answered.
 	why := purpose{index: index, needsAll: true, reached: reached}
 	for q, s := range base.InKeyOrder(streams) {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			have, _ := c.listed(key)
+			have, _ := c.listed(key) // the part that this replica has already; zero for a new segment
 			reached(have.Bytes)
 			// Missing chunks are expected here, so the callback for damage does nothing.
+			// ErrGone is no failure either: the other replica has removed the segment since the checkpoint.
 			if err := c.fill(ctx, key, have, g, why, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
 				return err
 			}
@@ -91,7 +93,7 @@ func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	if c.mu.index > index {
 		return false
 	}
-	c.mu.awaited = nil
+	c.mu.awaited = nil // Forget the checkpoint of an earlier catch-up: see setAwaited.
 	c.enqueue(func() error { return c.dropExpired(streams) })
 	return true
 }
@@ -116,6 +118,8 @@ func (c *Copy) dropExpired(later Streams) error {
 		})
 	}
 	c.mu.Unlock()
+	// Files may exist for a segment that this replica's lists lack. Keep them if they begin with the right chunk, as
+	// after an earlier catch-up. Remove the others, which may belong to a former stream with the same id.
 	for q, s := range base.InKeyOrder(later) {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
@@ -135,7 +139,7 @@ func (c *Copy) resume(streams Streams, t target) error {
 	for q, s := range streams {
 		for _, g := range s.Segments[c.dir.dropped(t, q, s):] {
 			key := segmentKey{q, g.First}
-			if c.dir.isShort(key, g) || c.dir.isMarked(key) {
+			if c.dir.isShort(key, g) || c.dir.hasGapFile(key) {
 				c.suspect(key)
 			}
 		}

@@ -74,7 +74,7 @@ type Copy struct {
 		suspects     map[segmentKey]uint // the segments to repair, and how many runs of repairSuspects each has waited
 		timer        *time.Timer         // runs repairSuspects; nil if it is not set
 		scrub        *time.Timer         // runs Copy.scrub; nil if it is not set
-		err          error
+		err          error               // the first failure of a write or a sync
 	}
 	progress sync.Cond // signals a finished job
 }
@@ -152,6 +152,7 @@ func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 		for c.mu.pending > maxPending {
 			c.progress.Wait()
 		}
+		// The replica follows the log, so it no longer awaits the checkpoint of a catch-up.
 		c.mu.index, c.mu.awaited = index, nil
 		switch {
 		case change.Chunk != nil:
@@ -195,7 +196,7 @@ func (c *Copy) work() {
 		c.mu.jobs = nil
 		c.mu.Unlock()
 		for _, job := range jobs {
-			_ = c.fail(job())
+			_ = c.fail(job()) // fail records an error, and ignores nil.
 		}
 		c.mu.Lock()
 		c.mu.done += uint64(len(jobs))
@@ -238,7 +239,7 @@ func (c *Copy) Flush() error {
 func (c *Copy) stream(q entry.QueueID) *chunks.Stream {
 	if c.mu.streams[q] == nil {
 		c.mu.streams[q] = new(chunks.Stream)
-		c.scrubLater()
+		c.scrubLater() // The weekly check of the segments runs only while there are streams.
 	}
 	return c.mu.streams[q]
 }
@@ -268,6 +269,8 @@ func (c *Copy) enqueueRemoval(q entry.QueueID, g chunks.Segment) {
 	})
 }
 
+// removeOldest takes a stream's oldest segment off its list, and deletes the segment's files. After a failed write
+// or sync, it leaves the list as it is.
 func (c *Copy) removeOldest(key segmentKey) {
 	c.mu.Lock()
 	s := c.stream(key.queue)
@@ -303,7 +306,7 @@ func (c *Copy) reset(streams Streams) error {
 	for q, s := range streams {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
-			if c.dir.isShort(key, g) || c.dir.isMarked(key) {
+			if c.dir.isShort(key, g) || c.dir.hasGapFile(key) {
 				c.suspect(key)
 			}
 			if err := c.dir.truncateSegment(key, g); err != nil {
@@ -314,7 +317,7 @@ func (c *Copy) reset(streams Streams) error {
 	return c.removeAllBut(streams)
 }
 
-// list lets readers see the lists' segments.
+// list replaces the lists that readers see, and wakes the waiting readers.
 func (c *Copy) list(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

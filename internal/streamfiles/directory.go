@@ -40,10 +40,11 @@ func (d *directory) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 
 	return map[string]uint64{path + segmentSuffix: g.Bytes, path + indexSuffix: g.Chunks * recordSize}
 }
 
-// absent returns how many of a stream's oldest segments have no file, and are not known as a gap.
+// absent counts a stream's segments from the oldest one on, until it meets one that has a segment file or a gap
+// file.
 func (d *directory) absent(q entry.QueueID, s *chunks.Stream) int {
 	for i, g := range s.Segments {
-		if key := (segmentKey{q, g.First}); !d.isAbsent(key) || d.isMarked(key) {
+		if key := (segmentKey{q, g.First}); !d.isAbsent(key) || d.hasGapFile(key) {
 			return i
 		}
 	}
@@ -104,8 +105,8 @@ func (d *directory) remove(path string) {
 	}
 }
 
-// isMarked reports whether a segment had a gap when it was last checked, perhaps before a restart.
-func (d *directory) isMarked(key segmentKey) bool {
+// hasGapFile reports whether a segment had a gap when it was last checked, perhaps before a restart.
+func (d *directory) hasGapFile(key segmentKey) bool {
 	_, err := d.files.Stat(d.path(key) + gapSuffix)
 	return err == nil
 }

@@ -82,6 +82,7 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 		return err
 	}
 	_, err = f.WriteAt(b, int64(position))
+	// If the write has completed any pieces of writeBackBytes, start sending them to the disk.
 	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
 		f.StartWriteBack(int64(from*writeBackBytes), int64(to*writeBackBytes))
 	}
@@ -93,7 +94,7 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 func (c *Copy) changed(path string, created bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.unsynced[path] = false
+	c.mu.unsynced[path] = false                     // The value says whether the path is a directory.
 	for level := 0; created && level < 4; level++ { // These are the stream's directory and its parents, up to the data directory.
 		path = filepath.Dir(path)
 		c.mu.unsynced[path] = true
@@ -137,6 +138,7 @@ func (c *Copy) Bytes() (size int64) {
 
 // removeAllBut removes the files and directories that the lists don't have.
 func (c *Copy) removeAllBut(streams Streams) error {
+	// The file "catch-up", at targetPath, always stays.
 	wanted := map[string]bool{c.dir.targetPath(): true}
 	for q, s := range streams {
 		wanted[c.dir.streamDirectory(q)] = true

@@ -32,6 +32,7 @@ func (c *Copy) Missing() (joined []Missing) {
 	for key, gaps := range c.mu.gaps {
 		g, _ := segmentOf(c.mu.streams, key)
 		for _, gap := range gaps {
+			// Leave out a gap beyond the part that readers see. It belongs to a catch-up that has not ended.
 			if gap.From.Offset < g.Next {
 				all = append(all, Missing{key.queue, gap.From.Offset, gap.To.Offset})
 			}
@@ -51,7 +52,7 @@ func (c *Copy) Missing() (joined []Missing) {
 
 // GapOf returns the known gap that has caused a read's error, if there is one.
 func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
-	if d.File != c.dir.path(d.segment)+segmentSuffix {
+	if d.File != c.dir.path(d.segment)+segmentSuffix { // The damage is in the index.
 		return chunks.Gap{}, false
 	}
 	for _, gap := range c.gapsOf(d.segment) {
@@ -76,15 +77,16 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if c.config.Probe == nil {
 		return chunks.Finding{}, ErrNoProbes
 	}
-	others, silence := c.config.Probe(ctx, c.config.Group, chunks.Probe{Queue: key.queue, Oldest: g.Oldest, At: at})
+	// An error says that not all replicas have answered. The answers of the rest are still valid.
+	others, probeErr := c.config.Probe(ctx, c.config.Group, chunks.Probe{Queue: key.queue, Oldest: g.Oldest, At: at})
 	if i := slices.IndexFunc(others, func(f chunks.Finding) bool { return len(f.Data) > 0 }); i >= 0 {
 		return others[i], nil
 	}
-	if errors.Is(silence, ErrNoProbes) || ctx.Err() != nil {
-		return chunks.Finding{}, cmp.Or(ctx.Err(), silence)
+	if errors.Is(probeErr, ErrNoProbes) || ctx.Err() != nil {
+		return chunks.Finding{}, cmp.Or(ctx.Err(), probeErr)
 	}
-	if silence != nil && needsAll {
-		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", silence)
+	if probeErr != nil && needsAll {
+		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", probeErr)
 	}
 	// Shorten g to the end of the shortest gap that another replica reports. This replica need not look further.
 	for _, other := range others {
@@ -92,7 +94,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
 		}
 	}
-	return c.reader.look(key, g, at)
+	return c.reader.look(key, g, at) // this replica's own answer
 }
 
 // mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It reads no good chunks
@@ -145,6 +147,8 @@ func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
 		return
 	}
 	c.mu.gaps[key] = gaps
+	// A suspect is a segment that waits for a repair. Adding it again would reset the growing pause between its
+	// repairs.
 	if _, suspected := c.mu.suspects[key]; !suspected {
 		c.suspectLocked(key)
 	}

@@ -184,7 +184,7 @@ func TestAGapOutlastsAPowerCutAndIsRepairedSoonAfterAChunkAppears(t *testing.T) 
 		b.setOthers(source, flipped(t))
 		pass(repairRetry)
 		b.expectRun(chunks.Query{Offset: 8, MaxBytes: 1000}, 8, 10)
-		if gaps := b.Missing(); len(gaps) > 0 || b.dir.isMarked(segmentKey{stream, 6}) {
+		if gaps := b.Missing(); len(gaps) > 0 || b.dir.hasGapFile(segmentKey{stream, 6}) {
 			t.Errorf("got the gaps %v or a marked segment, want neither after the repair", gaps)
 		}
 	})

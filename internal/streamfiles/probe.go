@@ -50,7 +50,7 @@ func provesLoss(err error) bool {
 // end. It then narrows the gap by that chunk's header, or else by the index. It may read all bytes of the gap.
 func (s *segmentReader) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
 	run, err := s.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
-	if !provesLoss(err) {
+	if !provesLoss(err) { // The read has succeeded, or its error leaves a doubt.
 		return chunks.Finding{Data: run.Data}, err
 	}
 	end := chunks.Edge{Place: chunks.Place{Segment: g.First, Slot: g.Chunks, Position: g.Bytes}, Offset: g.Next}
@@ -110,6 +110,8 @@ func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chun
 		if _, err := io.ReadFull(records, r[:]); err != nil {
 			break
 		}
+		// A record has the offset after its chunk at byte 0, and the chunk's position at byte 16. The records of a
+		// known gap all point to that gap's beginning, so they name no later chunk.
 		position := uint64(binary.BigEndian.Uint32(r[16:]))
 		if !isIntact(r) || position <= gap.From.Position {
 			continue
@@ -125,6 +127,7 @@ func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chun
 // checkEmpty makes sure that a gap hides no good chunk. It scans the gap's bytes, and fails if it finds the header
 // of any of the gap's chunks after the first.
 func checkEmpty(segment io.ReaderAt, gap chunks.Gap) error {
+	// The reads overlap by the size of a header, so that each header lies whole in one of them.
 	buffer := make([]byte, min(repairBytes, gap.To.Position-gap.From.Position)+chunks.HeaderSize)
 	for position := gap.From.Position; position < gap.To.Position; position += repairBytes {
 		n, err := segment.ReadAt(buffer[:min(uint64(len(buffer)), gap.To.Position-position)], int64(position))

@@ -24,8 +24,8 @@ type Damage struct {
 	File     string
 	Position uint64 // in bytes
 	Err      error
-	segment  segmentKey
-	next     uint64
+	segment  segmentKey // the segment to which File belongs
+	next     uint64     // see NextOffset
 }
 
 func (d *Damage) Error() string { return fmt.Sprintf("%s at byte %d: %v", d.File, d.Position, d.Err) }
@@ -70,30 +70,32 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 	if cap(buffer) > largeChunk { // The buffer may be a large chunk from an earlier Read, which other readers share.
 		buffer = nil
 	}
+	// The loop retries in one case: a read has failed because its segment was removed meanwhile. The next round then
+	// looks among the remaining segments.
 	for c.context.Err() == nil {
 		cut := c.cutFor(q)
 		if q.Offset < cut {
-			q.Offset, q.Hint = cut, chunks.Place{}
+			q.Offset, q.Hint = cut, chunks.Place{} // The hint was the place of the former offset.
 		}
 		g, end, found := c.find(q)
-		if !found || q.MaxBytes == 0 {
+		if !found || q.MaxBytes == 0 { // A query for 0 bytes asks only for the stream's end.
 			return chunks.Run{End: end}, nil
 		}
 		key := segmentKey{q.Queue, g.First}
 		at, err := c.reader.locate(key, g, q)
+		isIndexDamaged := err != nil // locate reads only the index.
 		var run chunks.Run
-		inIndex := err != nil
-		if err == nil {
-			run, err = c.reader.readAt(key, g, at, q, readInto{buffer: buffer, shares: true})
+		if !isIndexDamaged {
+			run, err = c.reader.readAt(key, g, at, q, readInto{buffer: buffer, sharesLargeChunks: true})
 		}
-		run.End = end
 		if err == nil {
-			return run.From(cut), nil
+			run.End = end
+			return run.From(cut), nil // The first chunk may begin before the cut.
 		}
-		if _, still := c.listed(key); still && c.context.Err() == nil { // Otherwise the file was removed meanwhile.
+		if _, stillExists := c.listed(key); stillExists && c.context.Err() == nil {
 			// Report a damaged index here. A repair would not notice it, because it rewrites the index without
 			// reading it.
-			if inIndex && c.config.OnDamage != nil {
+			if isIndexDamaged && c.config.OnDamage != nil {
 				c.config.OnDamage()
 			}
 			return chunks.Run{}, err
@@ -126,8 +128,11 @@ func (c *Copy) IDs() []entry.QueueID {
 func (c *Copy) TimeAt(stream entry.QueueID, offset uint64) (millis int64, known bool) {
 	q := chunks.Query{Queue: stream, Offset: offset}
 	g, _, found := c.find(q)
-	if !found || offset <= g.First {
-		return g.Oldest, found
+	if !found {
+		return 0, false
+	}
+	if offset <= g.First {
+		return g.Oldest, true // the time of the segment's first chunk
 	}
 	key := segmentKey{stream, g.First}
 	at, err := c.reader.locate(key, g, q)
@@ -140,10 +145,11 @@ func (c *Copy) TimeAt(stream entry.QueueID, offset uint64) (millis int64, known 
 	}
 	defer f.Close()
 	r, err := readRecord(f, at.Slot)
-	return int64(binary.BigEndian.Uint64(r[8:])), err == nil
+	return int64(binary.BigEndian.Uint64(r[8:])), err == nil // A record has the time at byte 8.
 }
 
-// find returns the segment that has a query's first chunk, and the stream's end.
+// find returns the segment that has a query's first chunk, and the stream's end. That chunk is the oldest one that
+// ends after q.Offset and is not older than q.Time.
 func (c *Copy) find(q chunks.Query) (g chunks.Segment, end uint64, found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -52,6 +52,7 @@ func (c *Copy) Complete(ctx context.Context) error {
 	c.mu.Unlock()
 	for _, key := range keys {
 		err := c.repair(ctx, key, purpose{needsAll: true})
+		// A gap is no failure here, because all replicas have answered that they lack its chunks.
 		if err != nil && !errors.Is(err, errGap) {
 			c.suspect(key) // A background repair needs no answer from every replica, so it can record the gap meanwhile.
 			return err
@@ -63,6 +64,7 @@ func (c *Copy) Complete(ctx context.Context) error {
 // Repair checks the whole segment in which Read has found damage. It fetches the damaged chunks from another
 // replica, and rebuilds the index. It fails if a gap is left, but repairs the rest.
 func (c *Copy) Repair(ctx context.Context, d *Damage) error {
+	// Don't read the segment for a known gap whose chunks the other replicas still can't supply.
 	if _, known := c.GapOf(d); known && !c.mayShrink(ctx, d.segment) {
 		return fmt.Errorf("%v: %w", d, errGap)
 	}
@@ -93,7 +95,8 @@ func (c *Copy) repairSuspects() {
 	c.mu.Lock()
 	for key, rounds := range c.mu.suspects {
 		c.mu.suspects[key]++
-		keys, due[key] = append(keys, key), bits.OnesCount(rounds) <= 1
+		keys = append(keys, key)
+		due[key] = bits.OnesCount(rounds) <= 1 // 0, or a power of two
 	}
 	c.mu.Unlock()
 	// A fixed order keeps the simulation reproducible.
@@ -225,7 +228,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			if err != nil {
 				return fmt.Errorf("%v; fetching it from another replica: %w", damage, err)
 			}
-			if len(got.Data) == 0 {
+			if len(got.Data) == 0 { // No replica has supplied the chunk. Record the gap, and continue after it.
 				if err := c.writeGap(key, got.Gap); err != nil {
 					return err
 				}
@@ -235,7 +238,8 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			}
 			run = chunks.Run{Place: q.Hint, Data: got.Data}
 		}
-		if err := c.write(key.queue, run, damage != nil); err != nil {
+		withChunks := damage != nil // Chunks that were good in the file need only their records.
+		if err := c.write(key.queue, run, withChunks); err != nil {
 			// Unlike a failed append, this error doesn't fail the replica. The log doesn't rely on these bytes, and
 			// a deletion of the stream may have removed the directory.
 			return err
@@ -256,12 +260,14 @@ func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q c
 	if failure == nil || errors.Is(failure, ErrGone) {
 		return chunks.Finding{Data: run.Data}, failure
 	}
+	// The fetch has failed, so probe all replicas. Only a repair expects its segment in this replica's lists: a
+	// catch-up also fills new segments.
 	catchesUp := why.index > 0
 	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, why.needsAll)
 	if _, there := c.listed(key); !there && !catchesUp { // Retention has overtaken the repair, and that is no gap.
 		return chunks.Finding{}, ErrGone
 	}
-	if errors.Is(err, ErrNoProbes) {
+	if errors.Is(err, ErrNoProbes) { // This cluster can't probe, so report the fetch's error.
 		err = failure
 	}
 	return found, err

@@ -28,7 +28,7 @@ func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query)
 	at.Segment = g.First
 	switch {
 	case q.Offset <= g.First && q.Time <= g.Oldest:
-		return at, nil
+		return at, nil // the segment's first chunk
 	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
 		return q.Hint, nil
 	}
@@ -38,6 +38,7 @@ func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query)
 		return at, &Damage{path, 0, err, key, g.Next}
 	}
 	defer f.Close()
+	// Binary search. The result "at" holds the earliest fitting chunk so far.
 	for low, high := uint64(0), g.Chunks; low < high; {
 		slot := low + (high-low)/2
 		r, err := readRecord(f, slot)
@@ -79,7 +80,9 @@ func (s *segmentReader) endOfChunk(key segmentKey, g chunks.Segment, slot uint64
 // readInto says where a read puts its chunks.
 type readInto struct {
 	buffer []byte
-	shares bool // a large chunk may come from another reader's memory, and so proves nothing about the file
+	// sharesLargeChunks lets the read return a large chunk that another reader has in memory. Such a read proves
+	// nothing about the file.
+	sharesLargeChunks bool
 }
 
 // readAt reads and verifies chunks. It fails only if the first of them is damaged.
@@ -99,16 +102,18 @@ func (s *segmentReader) readAt(key segmentKey, g chunks.Segment, at chunks.Place
 	return chunks.Run{Place: at, Data: data}, nil
 }
 
-// readChunks returns the good chunks at a position of a file, at least one. The parameter "more" is the number of
-// bytes that the segment should have from that position on.
-func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes int, into readInto) ([]byte, error) {
+// readChunks returns the good chunks at a position of a file. It returns up to maxBytes, but at least one chunk. The
+// parameter "remaining" is the number of bytes that the segment should have from that position on.
+func (s *segmentReader) readChunks(path string, position, remaining uint64, maxBytes int, into readInto) ([]byte, error) {
 	f, err := files.Open(s.dir.files, path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	fill := func(data []byte, size int) ([]byte, error) {
-		size = int(min(uint64(size), more))
+	// readUpTo extends data, the bytes read so far, to the given size. It stops early at the end of the segment or
+	// of the file.
+	readUpTo := func(data []byte, size int) ([]byte, error) {
+		size = int(min(uint64(size), remaining))
 		data = slices.Grow(data, size-len(data))
 		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
 		if errors.Is(err, io.EOF) {
@@ -116,16 +121,18 @@ func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes 
 		}
 		return data[:len(data)+n], err
 	}
-	data, err := fill(into.buffer[:0], max(maxBytes, chunks.HeaderSize))
+	data, err := readUpTo(into.buffer[:0], max(maxBytes, chunks.HeaderSize))
 	if err != nil {
 		return nil, err
 	}
+	// This is the size of the first chunk. A bad header gives the size 0, and Verified then reports the error.
 	size, _ := chunks.Size(data)
 	if size <= len(data) {
 		return Verified(data)
 	}
+	// The first chunk is longer than the bytes read so far. finish reads its rest.
 	finish := func(beginning []byte) ([]byte, error) {
-		whole, err := fill(beginning, size)
+		whole, err := readUpTo(beginning, size)
 		if err != nil {
 			return nil, err
 		}
@@ -134,10 +141,10 @@ func (s *segmentReader) readChunks(path string, position, more uint64, maxBytes 
 	if size <= largeChunk {
 		return finish(data)
 	}
-	// A large chunk is read again from its start. Thousands of readers may wait for their turn, and none should hold
+	// A large chunk is read again from its start. Thousands of readers may wait to read it, and none should hold
 	// the bytes that it has read so far.
 	readLarge := func() ([]byte, error) { return finish(nil) }
-	if into.shares {
+	if into.sharesLargeChunks {
 		return s.large.share(filePlace{path, position}, readLarge)
 	}
 	return s.large.read(readLarge)

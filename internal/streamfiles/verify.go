@@ -60,6 +60,8 @@ func (s *segmentReader) verify(key segmentKey, g chunks.Segment) (damaged []erro
 		damaged = append(damaged, &Damage{File: path, Err: err, segment: key})
 	}
 	var run chunks.Run
+	// Each round reads one run. q.Hint is the place that the loop has reached, and Tail returns the offset and the
+	// place after the run.
 	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
 		if run, err = s.readAt(key, g, q.Hint, q, readInto{buffer: run.Data}); err != nil {
 			return append(damaged, err)
@@ -69,7 +71,7 @@ func (s *segmentReader) verify(key segmentKey, g chunks.Segment) (damaged []erro
 		}
 		want, start := appendRecords(nil, run), run.Slot*recordSize
 		got := make([]byte, len(want))
-		n, err := index.ReadAt(got, int64(start))
+		n, err := index.ReadAt(got, int64(start)) // A failed read is reported below, at the first record that it lacks.
 		for at := 0; at < len(want) && len(damaged) == 0; at += recordSize {
 			if end := at + recordSize; end > n || !bytes.Equal(got[at:end], want[at:end]) {
 				damaged = append(damaged, &Damage{File: path, Position: start + uint64(at), Err: cmp.Or(err, errIndex), segment: key})
