@@ -54,9 +54,9 @@ func (r *replica) adopt(state *topology.State) {
 	r.applied.Notify()
 	r.mu.Unlock()
 	r.quorums.change(added, deleted)
-	// outdateRoutes has raised the version under the lock. Raise it a second time, as Apply does.
-	r.version.Add(1)
 	r.relocated(state.Applied(), differences(old, state))
+	// The version must rise again after the flush has started: see outdateRoutes.
+	r.version.Add(1)
 	if r.isCurrent() {
 		r.jobs.policies.Apply(state.Registry().All())
 	}
