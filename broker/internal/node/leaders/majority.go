@@ -37,8 +37,9 @@ func (s *Elections) LacksMajority(g entry.GroupID) bool {
 // votersOf returns a group's voters. It uses raft's list if the local replica is a voter and will stay
 // a voter. If not, it uses the layout, but omits joining brokers, because they have no vote yet.
 func (s *Elections) votersOf(g entry.GroupID) []string {
-	if s.IsVoter(g) && s.KeepsReplica(g) && g < entry.Volatile {
-		return *s.byGroup.Get(g).known.Load()
+	e := s.byGroup.Get(g) // Look it up only once, because RemoveGroup may run at any time.
+	if e != nil && e.votes.Load() && s.KeepsReplica(g) && g < entry.Volatile {
+		return *e.known.Load()
 	}
 	return slices.DeleteFunc(slices.Clone(s.Layout.BrokersOf(g)), s.Layout.IsJoining)
 }

@@ -1,6 +1,7 @@
 package leaders
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
@@ -21,5 +22,27 @@ func TestAWaitForMembersSkipsACopyThatIsGone(t *testing.T) {
 	b.byGroup.Put(group, &election{group: group, loop: ended})
 	if err := b.AwaitMembers(t.Context(), "b2", func(replicate.Members) bool { return false }); err != nil {
 		t.Errorf("the wait has failed with %v, want it to skip the group", err)
+	}
+}
+
+func TestAGroupHasVotersWhileItsReplicaIsRemoved(t *testing.T) {
+	b := newBroker(t, "b1", "b1", "b2", "b3")
+	const group, rounds = 1, 100_000
+	b.Layout = placement.NewLayout(placement.LayoutConfig{Self: "b1", Cluster: b.Layout.Names(), Replicas: 3, Groups: 1}, nil, 1)
+	e := &election{group: group}
+	e.votes.Store(true)
+	e.known.Store(&[]string{"b1", "b2", "b3"})
+	var remover sync.WaitGroup
+	defer remover.Wait()
+	remover.Go(func() {
+		for range rounds {
+			b.byGroup.Put(group, e)
+			b.byGroup.Delete(group)
+		}
+	})
+	for range rounds {
+		if got := b.votersOf(group); len(got) != 3 {
+			t.Fatalf("the voters are %q, want all three brokers", got)
+		}
 	}
 }
