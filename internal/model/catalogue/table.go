@@ -95,6 +95,11 @@ func delivery() []Argument {
 		Title: "Delivery limit", Help: "A message is dead-lettered or dropped after this many redeliveries. -1 sets no limit.",
 		Flag: "delivery-limit", Usage: "dead-letter a message after `N` redeliveries; for quorum queues",
 	}, {
+		Name: "x-dead-letter-strategy", Quorum: Compared, Kind: Choice,
+		Choices: []string{"at-most-once", "at-least-once"}, Refusal: "invalid_dlx_strategy",
+		PolicyKey: "dead-letter-strategy", PolicyRefusal: notValid + "dead letter strategy",
+		Title: "Dead-letter strategy", Help: "With at-least-once and the overflow mode reject-publish, the queue keeps a dead letter that has no route, or whose target is full.",
+	}, {
 		Name: "x-max-priority", Classic: Compared, Kind: Count, Max: atMost(255),
 		Refusal: "{max_value_exceeded,%v}",
 		Title:   "Maximum priority",
@@ -305,11 +310,6 @@ func ofStorage() []Argument {
 		Refusal:   `"unsupported queue version '%v'"`,
 		PolicyKey: "queue-version", OperatorPolicy: true, PolicyRefusal: notValid + "queue-version value",
 		Title: "Queue version", Help: "MirrorMQ has one kind of storage.", NoEffect: "there is one kind of storage",
-	}, {
-		Name: "x-dead-letter-strategy", Quorum: Compared, Kind: Choice,
-		Choices: []string{"at-most-once", "at-least-once"}, Refusal: "invalid_dlx_strategy",
-		PolicyKey: "dead-letter-strategy", PolicyRefusal: notValid + "dead letter strategy",
-		Title: "Dead-letter strategy", Help: "With at-least-once and the overflow mode reject-publish, the queue keeps a dead letter that has no route, or whose target is full.",
 	}, {
 		Name: "x-max-in-memory-length", Quorum: Compared, Kind: Count, Traits: Limit,
 		PolicyKey: "max-in-memory-length", OperatorPolicy: true, PolicyRefusal: notValid + "maximum memory in bytes",
