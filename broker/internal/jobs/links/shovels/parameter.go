@@ -151,7 +151,7 @@ func (e *shovelEnd) parseURIs(k *linkkeys.Reader, key string, isAdministrator bo
 		case e.protocol == protocolLocal:
 			e.uris[i] = pumps.LocalURI(parsed.Vhost)
 		case e.protocol == protocol10 && parsed.IsLocal():
-			k.Fail("%s needs a host, because this broker does not speak AMQP 1.0", key)
+			k.Fail("%s needs a host with AMQP 1.0; for this broker, name its host or use the protocol \"local\"", key)
 		}
 	}
 }

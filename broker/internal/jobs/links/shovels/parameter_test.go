@@ -32,7 +32,7 @@ func TestShovelsAreValidated(t *testing.T) {
 		{queue + `"dest-publish-properties":{"headers":{}}`, "dest-publish-properties: Unrecognised terms: headers"},
 		{queue + `"dest-publish-properties":{"priority":256}`, "priority should be"},
 		{queue + `"dest-address":"a"`, "Unrecognised terms: dest-address"},
-		{queue + `"dest-protocol":"amqp10","dest-address":"a"`, "needs a host"},
+		{queue + `"dest-protocol":"amqp10","dest-address":"a"`, "needs a host with AMQP 1.0"},
 		{ends10 + `"ack-mode":"on-confirm"`, `Key "dest-address" not found`},
 		{ends10 + `"dest-address":"b","src-delete-after":"queue-length"`, "with AMQP 1.0"},
 		{ends10 + `"dest-address":"b","dest-properties":{"subject":5}`, "subject"},
