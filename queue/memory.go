@@ -38,7 +38,8 @@ func (m *Machine) MemoryUse(d *Dispatcher, id entry.QueueID) MemoryUse {
 	if q == nil {
 		return MemoryUse{}
 	}
-	use := MemoryUse{Vhost: q.settings.Vhost, Name: q.settings.Name, Messages: int64(q.length()) * messageBytes, Contents: int64(q.bytes)}
+	records := q.length() - q.retained() // A stream keeps no record for each message.
+	use := MemoryUse{Vhost: q.settings.Vhost, Name: q.settings.Name, Messages: int64(records) * messageBytes, Contents: int64(q.bytes)}
 	use.Messages += int64(q.annotationBytes())
 	use.Keys = int64(m.KnownKeys(id)) * keyBytes
 	if q.delayed != nil {

@@ -227,3 +227,11 @@ func TestStreamsKeepTheirBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestRetainedMessagesCountAsNoMemory(t *testing.T) {
+	s := sideWith(streaming(1000, 1000, 0))
+	s.expectChanges(t, 1, appended(1, "", 0, 0, 0), "+0…3@0")
+	if got := s.m.MemoryUse(nil, 1).Messages; got != 0 {
+		t.Errorf("the stream's messages count as %d bytes of memory, want 0", got)
+	}
+}
