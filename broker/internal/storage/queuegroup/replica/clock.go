@@ -29,7 +29,7 @@ func newClock(wall, monotonic func() time.Time) clock {
 
 func (c *clock) sinceStart() int64 { return int64(c.monotonic().Sub(c.started)) }
 
-// now returns the group's time on the leader, in Unix nanoseconds. The argument is the time of the
+// now returns the group's time, or a mirror's estimate of it, in Unix nanoseconds. The argument is the time of the
 // last entry.
 func (c *clock) now(last int64) int64 {
 	if !c.known {

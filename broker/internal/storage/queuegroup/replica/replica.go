@@ -54,7 +54,8 @@ func (r *Replica) FollowClock(term uint64) { r.clock.follow(term, r.State.Now())
 // WallTime reads the wall clock.
 func (r *Replica) WallTime() time.Time { return r.clock.wall() }
 
-// Time returns the group's time in Unix nanoseconds. Only the leader may call it.
+// Time returns the group's time in Unix nanoseconds. A mirror gets an estimate. That comes from its wall clock until
+// the first call of FollowClock replaces it.
 func (r *Replica) Time() int64 { return r.clock.now(r.State.Now()) }
 
 // ProposeOwn submits OwnOps to the loop now, instead of leaving them for the next entry. They follow the submissions
