@@ -272,3 +272,18 @@ func TestOpenBeyondTheTargetDiscardsWhatWasFetched(t *testing.T) {
 		t.Errorf("looking for the target gives %v, want it removed", err)
 	}
 }
+
+func TestDroppedAndAbsentDefaultToTheRealFiles(t *testing.T) {
+	b := newBroker(t, 10)
+	own := b.checkpoint()
+	b.interrupt(trimmed(t, 19, 1))
+	b.Close()
+	config := b.config
+	config.Files = nil
+	if got := slices.Collect(maps.Values(Dropped(config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
+		t.Errorf("Dropped returns %v, want one segment", got)
+	}
+	if got, want := Absent(config, own.lists()), Absent(b.config, own.lists()); !maps.Equal(got, want) {
+		t.Errorf("Absent returns %v, want %v", got, want)
+	}
+}

@@ -22,7 +22,7 @@ type directory struct {
 }
 
 func newDirectory(config Config) *directory {
-	return &directory{files: config.Files, root: Directory(config.Data, config.Group), logger: config.Logger}
+	return &directory{files: files.OrOS(config.Files), root: Directory(config.Data, config.Group), logger: config.Logger}
 }
 
 func (d *directory) streamDirectory(q entry.QueueID) string {
