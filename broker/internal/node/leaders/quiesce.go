@@ -34,12 +34,23 @@ func (e *election) MayQuiesce(now time.Time) bool {
 	}
 	if e.elector.Leads() {
 		// A leader needs ticks to change members and to pass leadership on. So three things must hold: the layout
-		// and raft's members are still those that last needed no change (stableAt), no peer is the replacement of a
-		// broker that lost its data, and no preferred broker is due to take over.
-		return e.stableAt == e.membershipVersion() && len(e.Peers.Replacements(now)) == 0 && !e.elector.BalanceDue(now)
+		// and raft's members are still those that last needed no change (stableAt), no replacement of a broker
+		// is under way, and no preferred broker is due to take over.
+		return e.stableAt == e.membershipVersion() && !e.awaitsReplacement(now) && !e.elector.BalanceDue(now)
 	}
 	// A mirror needs ticks until it is a voter, and while it receives a checkpoint.
 	return e.votes.Load() && !e.Transfers.Receiving(e.group)
+}
+
+// awaitsReplacement reports whether one of the group's brokers has a replacement id that the layout lacks. A broker
+// keeps that id for ever, so Peers.Replacements also returns replacements that are complete.
+func (e *election) awaitsReplacement(now time.Time) bool {
+	for name, id := range e.Peers.Replacements(now) {
+		if wanted := e.Layout.WantedIDs(e.group)[name]; wanted != 0 && wanted != id {
+			return true
+		}
+	}
+	return false
 }
 
 // Quiesced is called when the loop stops ticking. A leader marks the group as quiescent in its heartbeats. A mirror
