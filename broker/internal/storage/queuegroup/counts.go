@@ -39,7 +39,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
 	// A mirror has no dispatcher, so it knows none of the figures below this block.
 	if cs.replica.Dispatcher == nil {
-		if c.Delayed > 0 { // Only the leader may read the group's clock, so use the wall clock.
+		if c.Delayed > 0 {
 			c.DueIn = time.Duration(max(info.NextDue-cs.replica.WallTime().UnixNano(), 0))
 		}
 		return c
