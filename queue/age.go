@@ -18,7 +18,7 @@ const ageStep = int64(time.Second)
 // can't share one if its messages expire by their queue's TTL (needsTime), because their expiry needs the exact
 // time.
 func (es *liveEntries) noteTime() {
-	// The times are in a table, which can't store 0. Without a time, the messages' age stays unknown.
+	// No batch has carried a time yet, and a table can't store 0. So these messages' age stays unknown.
 	if es.current.now <= 0 {
 		return
 	}
@@ -27,8 +27,9 @@ func (es *liveEntries) noteTime() {
 	}
 }
 
-// forgetTime removes the timestamp of an entry whose last message has left. If the next entry has no timestamp of
-// its own, that entry inherits the removed timestamp.
+// forgetTime removes the timestamp of an entry whose last message has left. The next entry that still holds
+// messages (es.counts lists those) may have shared that timestamp. If it has none of its own, it inherits the
+// removed one.
 func (es *liveEntries) forgetTime(index uint64) {
 	at, ok := es.times.get(index)
 	if !ok {
@@ -66,8 +67,8 @@ func (es *liveEntries) readySince(q *queueState, message Message) int64 {
 // maxSkippedPauses is how many paused messages Oldest skips in each priority before it gives up.
 const maxSkippedPauses = 256
 
-// Oldest returns the readySince of a queue's oldest message that does not pause for a retry. It
-// returns 0 if it finds no such message. O(priorities).
+// Oldest returns when a queue's oldest message was enqueued or, if it was delayed, became ready. It skips the
+// messages that pause for a retry. It returns 0 if it finds no such message. O(priorities).
 func (m *Machine) Oldest(q entry.QueueID) int64 {
 	s := m.queues.find(q)
 	if s == nil {

@@ -94,6 +94,7 @@ type annotator struct {
 
 // annotate applies an Annotate. If the queue or the group has no room, the message keeps its former annotations.
 func (an *annotator) annotate(q *queueState, op *Op, fx *Effects) {
+	// In this op, the field Number is the message's id.
 	id := op.Number
 	former := q.annotationsOf(id)
 	// complete is false if Merge had to leave out annotations, because one message's annotations have a size limit

@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// Apply applies the committed entry with the given index and fills fx with its effects. An empty
-// payload is an entry without ops. Indexes must ascend. The indexes that are skipped belong to
-// entries that were not for the state machine (membership changes).
+// Apply applies the committed entry with the given index and fills fx with its effects. An empty payload is an
+// entry without ops. Indexes must ascend. Any indexes that are skipped belong to entries that were not for the
+// state machine (membership changes).
 //
 // An error wraps ErrMalformed and means that a leader proposed a malformed op. The ops before that
 // op were applied, and the machine must not be used any more.
@@ -93,6 +93,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 		// The session remembers only its latest refusals. known is false if it has forgotten those of this
 		// submission.
 		refused, known := s.refused.has(m.current.batch.Seq, uint32(ordinal))
+		// The op RestoreStream reports every refusal with the code Full.
 		if m.op.Kind == RestoreStream && (refused || !known) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
 		}
@@ -102,8 +103,8 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
-		// For a numbered publish, the producer's record decides. p is nil if the producer has not enqueued the
-		// number.
+		// For a numbered publish, the producer's record decides. p is nil if the number is new. Otherwise the
+		// number was enqueued, or is too old to check.
 		if m.op.Sequence > 0 {
 			if p := m.producers.findEnqueued(&m.op, m.queues.epochOf(&m.op)); p != nil {
 				if p.below(m.op.Sequence) {
@@ -217,7 +218,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.keys.keysOf(q).sweep(op.Limit, op.Lifetime, m.current.now)
 		m.current.touch(q, fx)
 	case Configure:
-		return m.configure(q, op, fx)
+		return m.applyConfigure(q, op, fx)
 	case NoteConsumer:
 		q.noteConsumer(fx)
 	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Vacate:
@@ -231,7 +232,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 
 // settle removes messages for an op Settle, or for one of its variants.
 func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
-	// These two calls only update the lists that fx keeps for backups and for traces.
+	// These two calls change no replicated state. The first keeps this submission's dead letters out of a running
+	// backup, which has their originals. The second lists the discarded messages for traces.
 	fx.forgetOwnDeadLetters()
 	fx.Losses.settling(q, ranges)
 	// "length" includes the delayed messages. "before" omits them, because they never count as unacked.
@@ -272,8 +274,8 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	q.removeBodySizes(first, last)
 }
 
-// countDelivery adds one to a message's delivery count. It keeps the count below the special value
-// droppedCount. It always returns true, so that table.update goes on to the next message.
+// countDelivery adds one to a message's delivery count. It never raises the count to droppedCount, the special
+// value that marks a message as dropped. It always returns true, so that table.update goes on to the next message.
 func countDelivery(_ uint64, r *record) bool {
 	if r.deliveries() < maxDeliveries-1 {
 		// The delivery count is in the low bits of this field.
@@ -306,7 +308,7 @@ func (m *Machine) purge(ordinal int, q *queueState, op *Op, fx *Effects) {
 		purged = append(purged, r)
 	})
 	// A long queue loses most of the messages in bulk, and the loop removes the rest: see bulk_removal.go.
-	m.entries.cutMessages(q, purged)
+	m.entries.removeInBulk(q, purged)
 	for _, r := range purged {
 		m.remove(q, uint64(r.First), uint64(r.Last), fx)
 	}
@@ -325,7 +327,7 @@ func (q *queueState) length() uint64 {
 // allows only those in op.Ranges, and a DeleteOwn allows at most op.Number messages in the queue's whole life.
 func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 	if q.stream != nil {
-		m.streams.seal(q, fx) // The entry's earlier messages count too.
+		m.streams.seal(q, fx) // Finish the open chunk, so that q.length includes this entry's earlier messages.
 	}
 	result := OpResult{Op: ordinal, Kind: op.Kind, N: q.length()}
 	if (op.Kind == Delete && op.IfEmpty && result.N > 0) || (op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges)) ||
@@ -342,7 +344,7 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 
 // removeQueue removes a queue with its messages.
 func (m *Machine) removeQueue(q *queueState, fx *Effects) {
-	m.entries.cutMessages(q, []entry.Range{{Last: math.MaxUint64}})
+	m.entries.removeInBulk(q, []entry.Range{{Last: math.MaxUint64}})
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil

@@ -92,10 +92,10 @@ func (q *queueState) number() uint64 {
 	return q.arrival.number
 }
 
-// AppendAdopt appends the op with which another group takes over a queue. It returns false if the
-// queue does not exist. The caller picks the number at random (see queueState.number). The
-// op captures the queue's current state, so publishes must be held back until the other group has
-// the queue.
+// AppendAdopt appends the op with which another group takes over a queue. It returns false if the queue does not
+// exist. The caller picks the number at random. Later ops name it, so that they can't affect an earlier or later
+// queue with the same id. The op captures the queue's current state, so publishes must be held back until the other
+// group has the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
 	q := m.queues.find(id)
 	if q == nil {
@@ -140,9 +140,9 @@ func (ps *producers) forAdopt(q *queueState) (producers []formerProducer) {
 	return producers
 }
 
-// AppendRelocated appends a message's state from the queue's former group. The caller then appends an
-// Enqueue op that names only that queue. A message that has already arrived is ignored. A message that
-// was published to the former group after AppendAdopt goes to the end of the queue.
+// AppendRelocated appends a message's id and delivery state from the queue's former group. The caller then appends
+// an Enqueue op that names only that queue. A message that has already arrived is ignored. A message that was
+// published to the former group after AppendAdopt goes to the end of the queue.
 func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(Relocated)), uint64(id))
 	return varint.AppendFlags(binary.AppendUvarint(dst, uint64(deliveries)), redelivered)
@@ -330,16 +330,16 @@ func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	return false, true
 }
 
-// forgetFormerProducers drops the producers of former groups once the period producerMemory has
-// passed since the op Adopt.
+// forgetFormerProducers drops the producers of former groups a day (producerMemory) after the queue came to this
+// group.
 func (q *queueState) forgetFormerProducers(now int64) {
 	if a := q.arrival; a != nil && a.producers != nil && now-a.since >= int64(producerMemory) {
 		a.producers = nil
 	}
 }
 
-// hadPublish reports whether a former group of the queue already enqueued a producer's publish.
-func (q *queueState) hadPublish(op *Op) bool {
+// hadInFormerGroup reports whether a former group of the queue already enqueued a producer's publish.
+func (q *queueState) hadInFormerGroup(op *Op) bool {
 	enqueued, _ := q.wasEnqueued(op)
 	return enqueued
 }
@@ -382,11 +382,12 @@ func (d *Dispatcher) arrived(fx *Effects) {
 			owner, _ := dq.owners.get(id)
 			d.owners.track(dq, id, owner)
 		}
-		// The message may have expired in the former group, or have been requeued too often there. Raising
-		// l.checked denies it the one chance of delivery that a new message with a TTL of 0 gets.
+		// A new message with a TTL of 0 gets one chance of delivery, if its id is above l.checked. This message is
+		// not new, so it gets none.
 		l.checked = max(l.checked, id)
+		// The message may have been requeued too often in the former group.
 		if dq.state.settings.LimitsDeliveries {
-			d.remover.removeByCount(dq, entry.Range{First: m.Message, Last: m.Message})
+			d.remover.removeByDeliveryCount(dq, entry.Range{First: m.Message, Last: m.Message})
 		}
 	}
 	for _, q := range fx.Arrived {

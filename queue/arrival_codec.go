@@ -42,8 +42,8 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time()}
 	in.next().Flags(&a.complete, &a.awaitsDelayed, &a.hasEpoch)
-	// The former group may have used at most half of a level's ids. With several priority levels (q.lower), a level
-	// has only the bits below the rank.
+	// Accept a last id only in the lower half of its level's range. That range is smaller in a queue with several
+	// priority levels (q.lower), because the top bits of an id then hold the level's rank.
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
 		most = 1 << (rankShift - 1)

@@ -15,7 +15,7 @@ import (
 // read from disk sequentially. To do so, it merges one cursor for each priority level of each queue.
 //
 // Each cursor keeps its level's order of delivery. That order differs from the log's if messages were delayed or
-// relocated, and the Backlog then goes back to earlier entries: see Backlog.Revisited.
+// relocated, and the Backlog then goes back to earlier entries. Backlog.Revisited says how far back.
 //
 // A Backlog belongs to one goroutine.
 type Backlog struct {
@@ -29,7 +29,7 @@ type Backlog struct {
 	messages          uint64
 	bytes             uint64
 	revisited         uint64
-	delayed, returned uint64 // the results of Delayed and Returned
+	delayed, returned uint64 // how many messages wait for a delay or a pause; how many have a RetryState
 }
 
 // Backlogged describes a message in one queue, for a backup. Unacked messages count as ready.
@@ -44,7 +44,7 @@ type Backlogged struct {
 	// Expires is set if the message expires. The field Left then holds the remaining time to live.
 	Expires bool
 	Left    time.Duration
-	Retry   RetryState // see AppendRetryState
+	Retry   RetryState // how often the message has returned, and the rest of its pause before a retry
 	// Delayed is set if the message has not been ready yet. DueIn is then the rest of its delay, which
 	// may be negative. The field Left holds the message's own expiration, which has not begun.
 	Delayed bool
@@ -180,6 +180,7 @@ func (b *Backlog) expiry(c *backlogCursor) int64 {
 	if at, ok := c.queue.expirations.find(c.id); ok {
 		return at
 	}
+	// Expires means that the queue has a message TTL.
 	if !c.queue.settings.Expires {
 		return never
 	}

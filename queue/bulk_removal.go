@@ -7,9 +7,9 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 //  1. Applying the op takes whole chunks, of up to 256 messages each, out of the queue. Those messages are gone.
 //  2. Later calls of Free release the log entries of those messages, a few chunks at a time.
 //
-// Replicas take step 2 at different times. That is harmless. Neighbouring log entries share a timestamp (see
-// age.go), and step 2 only affects which of them stores it. So a message's age may differ between replicas by
-// ageStep.
+// Replicas take step 2 at different times. In the machine's state, that affects only the ages of messages. Entries
+// that are less than a second apart may share a timestamp, and a released entry passes its timestamp on to the next
+// one (see age.go). So a message's age may differ between replicas by a second.
 
 const (
 	// bulkChunks is the least number of chunks that a table needs for these steps. A smaller table loses its
@@ -19,22 +19,23 @@ const (
 	freeChunks = 32
 )
 
-// cutMessages is step 1. If the queue is long, it removes the chunks that lie entirely within the ranges, and keeps
+// removeInBulk is step 1. If the queue is long, it removes the chunks that lie entirely within the ranges, and keeps
 // them in es.unfreed for step 2. The caller removes the other messages of the ranges.
-func (es *liveEntries) cutMessages(q *queueState, ranges []entry.Range) {
-	cut := q.messages.cut(ranges)
-	bytes := sumOfCut(cut, &q.messages, q.bytes, func(r record) uint64 { return uint64(r.size) })
+func (es *liveEntries) removeInBulk(q *queueState, ranges []entry.Range) {
+	extracted := q.messages.extract(ranges)
+	bytes := sumOfExtracted(extracted, &q.messages, q.bytes, func(r record) uint64 { return uint64(r.size) })
 	q.bytes -= bytes
 	es.removedBytes += bytes
-	es.unfreed = append(es.unfreed, cut...)
-	// The table bodySizes stores each size plus 1.
-	q.bodyBytes -= sumOfCut(q.bodySizes.cut(ranges), q.bodySizes, q.bodyBytes, func(size uint32) uint64 { return uint64(size - 1) })
-	q.expirations.cut(ranges)
-	q.orderKeys.cut(ranges)
+	es.unfreed = append(es.unfreed, extracted...)
+	// The queue's other tables lose their chunks too. bodySizes stores each size plus 1, because a table can't
+	// store 0.
+	q.bodyBytes -= sumOfExtracted(q.bodySizes.extract(ranges), q.bodySizes, q.bodyBytes, func(size uint32) uint64 { return uint64(size - 1) })
+	q.expirations.extract(ranges)
+	q.orderKeys.extract(ranges)
 }
 
-// cut removes and returns the chunks that lie entirely within one of the ascending ranges. t may be nil. O(chunks).
-func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
+// extract removes and returns the chunks that lie entirely within one of the ascending ranges. t may be nil. O(chunks).
+func (t *table[V]) extract(ranges []entry.Range) (extracted []*chunk[V]) {
 	if t == nil || len(t.chunks) < bulkChunks {
 		return nil
 	}
@@ -44,7 +45,7 @@ func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
 			ranges = ranges[1:]
 		}
 		if len(ranges) > 0 && uint64(ranges[0].First) <= c.base {
-			cut = append(cut, c)
+			extracted = append(extracted, c)
 			t.live -= c.live
 		} else {
 			kept = append(kept, c)
@@ -52,21 +53,21 @@ func (t *table[V]) cut(ranges []entry.Range) (cut []*chunk[V]) {
 	}
 	// t.recent caches positions in t.chunks, which are no longer valid.
 	t.chunks, t.recent = kept, [2]int{}
-	return cut
+	return extracted
 }
 
-// sumOfCut adds up of(v) for all values in the chunks that were cut from a table. The argument "rest" is the
-// remaining table, and "whole" is the sum before the cut. If fewer chunks remain than were cut, it is faster to add
-// up the remaining chunks, and to subtract their sum from "whole".
-func sumOfCut[V comparable](cut []*chunk[V], rest *table[V], whole uint64, of func(V) uint64) uint64 {
+// sumOfExtracted adds up of(v) for all values in the chunks that were extracted from a table. The argument "rest"
+// is the remaining table, and "whole" is the sum before the extraction. If fewer chunks remain than were extracted,
+// it is faster to add up the remaining chunks, and to subtract their sum from "whole".
+func sumOfExtracted[V comparable](extracted []*chunk[V], rest *table[V], whole uint64, of func(V) uint64) uint64 {
 	sum := func(chunks []*chunk[V]) (sum uint64) {
 		for _, v := range pairs(chunks) {
 			sum += of(v)
 		}
 		return sum
 	}
-	if len(cut) == 0 || len(cut) < len(rest.chunks) {
-		return sum(cut)
+	if len(extracted) == 0 || len(extracted) < len(rest.chunks) {
+		return sum(extracted)
 	}
 	return whole - sum(rest.chunks)
 }
@@ -81,13 +82,14 @@ func (m *Machine) Free() (released []uint64) {
 	return released
 }
 
-// freeAll completes step 2. It must precede a snapshot, because the snapshot's reference counts of log entries must
-// not include removed messages.
+// freeAll completes step 2. It must precede a snapshot, because the log entries' reference counts and timestamps in
+// a snapshot must match the messages that remain.
 func (es *liveEntries) freeAll() { es.free(len(es.unfreed)) }
 
 // free does step 2 for the given number of chunks.
 func (es *liveEntries) free(chunks int) {
 	for _, r := range pairs(es.unfreed[:chunks]) {
+		// Each message is one reference to its log entry. The call returns true if it has dropped the last one.
 		if es.releaseApplied(r.index(), 1) {
 			es.freed = append(es.freed, r.index())
 		}

@@ -15,17 +15,19 @@ import (
 // this group would drop as duplicates.
 //
 // The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. The
-// redelivered flag doesn't tell new messages from repeats either. A new message may have the flag, because a
-// resumed source first delivers it to consumers that are gone. A duplicate may lack the flag, because a replaced
-// link's first copy may arrive after the copy from the link's successor.
+// source's redelivered flag doesn't tell new messages from repeats either. A new message may have the flag: the
+// resumed source first delivers it to a consumer that no longer exists, and then requeues it. A repeat may lack the
+// flag: if a link is replaced, its successor's redelivered copy may arrive here first, and the old link's unflagged
+// copy second.
 //
 // So a link's publish carries a checksum of its message, and the producer's window keeps that checksum. A publish
 // with a known number and a different checksum is new. If a repeat has a different checksum by mistake, the message
 // is stored twice, but not lost.
 
-// maxLinkProducers bounds the producers of one link and source, because each takes up to 32 KiB. A link takes a
-// new producer for each ProducerWindow ids, so its last million messages are remembered in 4 MiB. Without this
-// bound, one busy link would fill maxProducerBytes, and push the clients' producers out.
+// maxLinkProducers bounds the producers of one link and source, because each takes up to 32 KiB. A link changes to
+// a new producer name after every 8192 ids (ProducerWindow), and numbers its publishes from 1 under each name, so
+// its last million messages are remembered in 4 MiB. Without this bound, one busy link would fill maxProducerBytes,
+// and push the clients' producers out.
 const maxLinkProducers = 128
 
 // maxLinkScan bounds the producers that limitLink looks at. Any client can name its producers as a link does.
@@ -143,8 +145,8 @@ func (p *producer) hasChecksums() bool {
 	return len(p.window.checksums) > 0 || slices.ContainsFunc(p.later, func(w epochWindow) bool { return len(w.checksums) > 0 })
 }
 
-// linkOf is like splitProducer, but returns only the part of the name that all producers of a link share.
-// That part follows entry.LinkProducerPrefix, and ends before a slash.
+// linkOf splits a producer's key into vhost, name and user, but returns only the part of the name that all
+// producers of a link share. That part follows entry.LinkProducerPrefix, and ends before a slash.
 func linkOf(key string) (vhost, link, user []byte) {
 	vhost, name, user := splitProducer([]byte(key))
 	link, _, _ = bytes.Cut(bytes.TrimPrefix(name, []byte(entry.LinkProducerPrefix)), []byte("/"))

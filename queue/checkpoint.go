@@ -61,7 +61,7 @@ type producerImage struct {
 	later   []epochWindow // the windows for relocated queues and for single queues: see producer_epochs.go
 }
 
-// tableImage is a snapshot of a table of times, body sizes or dead-lettering records.
+// tableImage is a snapshot of a table. It shares the table's chunks.
 type tableImage[V comparable] struct {
 	count  int
 	chunks []*chunk[V]
@@ -74,11 +74,11 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 	return tableImage[V]{t.live, t.snapshot()}
 }
 
-// Snapshot returns the machine's current state. It costs O(queues + sessions + producers + streams +
-// messages/256): 1,000,000 messages take less than 0.1 ms. The snapshot shares the messages with the
-// machine. The machine copies a chunk of up to 256 messages when it next changes that chunk, and does
-// the same for a producer's deduplication window. Snapshot first releases all log entries that a large purge has
-// left for Machine.Free.
+// Snapshot returns the machine's current state. It costs O(queues + sessions + producers + streams + messages/256):
+// 1,000,000 messages take less than 0.1 ms. The snapshot shares the messages with the machine. The machine copies a
+// chunk of up to 256 messages when it next changes that chunk, and does the same for a producer's deduplication
+// window. A large purge releases its messages' log entries only gradually (see Machine.Free), so Snapshot first
+// finishes that work.
 func (m *Machine) Snapshot() *Snapshot {
 	m.entries.freeAll()
 	s := &Snapshot{

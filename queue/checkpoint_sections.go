@@ -38,6 +38,7 @@ func (q *queueState) snapshotSections() (sections []section) {
 	if hashes := imageOf(q.orderKeys); hashes.count > 0 {
 		sections = append(sections, orderKeysSection{hashes})
 	}
+	// This is the record of tracked publishes. The record of dead letters is stored before the sections.
 	if r := &q.received[publishers]; !r.empty() {
 		sections = append(sections, &trackedSection{r.clone()})
 	}
@@ -47,7 +48,7 @@ func (q *queueState) snapshotSections() (sections []section) {
 			sections = append(sections, epochs)
 		}
 	}
-	// The fence is the queue's state in its latest relocation: see handover.go.
+	// The fence holds the epoch of the queue's latest relocation, and whether the queue is sealed: see handover.go.
 	if q.fence.epoch != 0 {
 		sections = append(sections, q.fence)
 	}

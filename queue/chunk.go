@@ -22,17 +22,17 @@ type chunk[V comparable] struct {
 	live int      // keys not deleted. Invariant: > 0 while in a table
 	// The first slot that is live. Invariant: all slots before it are deleted.
 	first int
-	epoch uint64 // the table's epoch when the chunk was created; chunks of older epochs are shared with a snapshot
+	epoch uint64 // the table's count of snapshots when the chunk was created; any later snapshot shares the chunk
 }
 
 func (c *chunk[V]) full() bool          { return len(c.keys) == cap(c.keys) }
 func (c *chunk[V]) key(slot int) uint64 { return c.base + uint64(c.keys[slot]) }
 func (c *chunk[V]) end() uint64         { return c.key(len(c.keys) - 1) }
 
-// holds reports whether a key fits into the chunk as a 32-bit offset from base. The key need not be present.
-func (c *chunk[V]) holds(key uint64) bool { return key >= c.base && key-c.base <= math.MaxUint32 }
+// canEncode reports whether a key fits into the chunk as a 32-bit offset from base. The key need not be present.
+func (c *chunk[V]) canEncode(key uint64) bool { return key >= c.base && key-c.base <= math.MaxUint32 }
 
-// push appends a key above all others. REQUIRES: !full() and holds(key).
+// push appends a key above all others. REQUIRES: !full() and canEncode(key).
 func (c *chunk[V]) push(key uint64, v V) {
 	c.keys = append(c.keys, uint32(key-c.base))
 	c.vals = append(c.vals, v)
@@ -73,7 +73,7 @@ func (c *chunk[V]) search(key uint64) int {
 	return lo
 }
 
-// insert puts a new key in its slot. REQUIRES: holds(key), and the chunk has room or an adjacent
+// insert puts a new key in its slot. REQUIRES: canEncode(key), and the chunk has room or an adjacent
 // deleted slot.
 func (c *chunk[V]) insert(slot int, key uint64, v V) {
 	var zero V

@@ -65,8 +65,8 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 			return true
 		})
 	}
-	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
-	// sooner.
+	// The queue's first ready message may have changed. So dispatch again if the old one waited for the high-water
+	// mark, and check when the new one expires.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -80,8 +80,8 @@ func (d *Dispatcher) Unclaim(q entry.QueueID, ranges []entry.Range) {
 	if dq == nil {
 		return
 	}
-	// The log knows nothing of a claim, so the messages pass from "settling" through "requeuing" to "ready" without
-	// an op.
+	// The log knows nothing of a claim, so no op is needed. makeReady takes only messages in the state "requeuing",
+	// so they get that state first. Once they are ready, they count towards the length limit and can expire again.
 	dq.requeueSettling(ranges)
 	d.makeReady(dq, ranges)
 	d.remover.checkLength(dq)

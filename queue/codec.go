@@ -88,14 +88,15 @@ const (
 	// tells that group that it has all of them. See delay_transfer.go.
 	Carried        Kind = 35
 	DelayedArrived Kind = 36
-	// Sweep drops expired deduplication keys, or shortens the time of keys. See deduplication_sweep.go.
+	// Sweep drops expired deduplication keys, or makes keys expire sooner. See deduplication_sweep.go.
 	Sweep Kind = 37
 	// EndDelays cancels or releases delayed and paused messages for an operator. See delay_end.go.
 	EndDelays Kind = 38
 	// Dated is like Delayed. It also keeps messages with the same requested due time in order when their queue is
 	// relocated or restored. See Delay.Dated.
 	Dated Kind = 39
-	// Tracked precedes a producer's op, and makes each target queue record the publish. See tracked.go.
+	// Tracked precedes a producer's op (a ProducerSequence or a UserProducerSequence), and makes each target queue
+	// record the publish. See tracked.go.
 	Tracked Kind = 40
 	// Append adds entries of the stream protocol to a stream. StoreOffset stores a reader's offset in a
 	// stream. Trim removes the streams' segments that are too old. See stream.go.
@@ -106,7 +107,8 @@ const (
 	RestoreStream Kind = 44
 	// ClaimProducer reserves a producer's name in a stream for one client. AppendClaimed is an Append that is
 	// refused if another client has claimed the name since. BeginTurn starts a single active consumer, and
-	// StoreInTurn is a StoreOffset that names a turn. See stream_epochs.go.
+	// StoreInTurn is a StoreOffset that the stream may ignore if another consumer's turn has begun since. See
+	// stream_epochs.go.
 	ClaimProducer Kind = 45
 	AppendClaimed Kind = 46
 	BeginTurn     Kind = 47
@@ -131,7 +133,7 @@ const (
 	// DeleteOffset forgets a stored offset, and CutStream removes a stream's oldest messages. See stream_offsets.go.
 	DeleteOffset Kind = 59
 	CutStream    Kind = 60
-	// SettleRelocated is a Settle for messages that another group has delivered. See late.go.
+	// SettleRelocated is a Settle for messages that a relocated queue's former group has delivered. See late.go.
 	SettleRelocated Kind = 61
 	// NoteConsumer records that an auto-delete queue has had a consumer. See auto_delete.go.
 	NoteConsumer Kind = 62

@@ -30,8 +30,9 @@ type Consumer struct {
 	// NeedsDurable is set if the consumer must not get a message before its fsync. The dispatcher ignores
 	// the field, and brokers don't send it to each other, because a cluster delivers only durable messages.
 	NeedsDurable bool
-	// Pulls is set if the consumer gets nothing until its client asks for messages. It begins as if MaxUnwritten
-	// deliveries were unwritten. Only its own broker's gateway reads the field.
+	// Pulls is set if the consumer gets nothing until its client asks for messages. To that end it begins at its
+	// limit MaxUnwritten, and each request of the client makes room below that limit. Only its own broker's gateway
+	// reads the field.
 	Pulls bool
 }
 
@@ -170,7 +171,7 @@ type dispatchQueue struct {
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
 	exclusive    bool        // the queue has an exclusive consumer
-	bridges      int         // the number of consumers that belong to a migration: see BridgePriority
+	bridges      int         // the number of a migration's consumers, which don't keep an exclusive consumer out
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 

@@ -28,6 +28,7 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 		// receive records the death, and returns false if the queue had received it before.
 		case !m.receipts.receive(q, deadLetters, op.Death, op.settled):
 			taken = true
+		// Refuses is true if the queue has a length limit at which it refuses publishes.
 		case !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)):
 			taken = true
 			m.putDeadLetter(q, op, fx)
@@ -60,8 +61,8 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 		switch {
 		case q == nil:
 			failure = NoQueue
-		// The source repeats the op until all targets have the dead letter, so keep this queue's record from
-		// expiring.
+		// This queue already has the dead letter. The source repeats the op until all targets have it, so keep this
+		// queue's record of the death from expiring.
 		case q.received[deadLetters].has(op.Death):
 			q.received[deadLetters].prolong(op.Death.Stream, m.current.now) // Another target may stay full for days.
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):

@@ -129,7 +129,7 @@ func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
 
 func TestADeadLetterOfAForgottenStreamIsRedelivered(t *testing.T) {
 	for name, forget := range map[string]func(*side){
-		"stream too old": func(s *side) { s.apply(streamMemory+streamSweep, nil) },
+		"stream too old": func(s *side) { s.apply(streamMemory+receiptSweep, nil) },
 		"too many streams": func(s *side) {
 			var ops []byte
 			for n := range uint64(maxStreamRuns) {

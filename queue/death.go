@@ -13,12 +13,12 @@ import (
 
 // Death identifies the death of a message. All copies of the dead letter carry the same Death.
 type Death struct {
-	// Stream is a random number that each leader picks for each queue. It is not a counter, because a
-	// counter could repeat after a group has lost entries, and new dead letters would then be dropped
-	// as duplicates.
+	// Stream names a series of deaths, and is unrelated to the queue type. It is a random number that each leader
+	// picks for each queue. It is not a counter, because a counter could repeat after a group has lost entries, and
+	// new dead letters would then be dropped as duplicates.
 	Stream uint64
-	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if the
-	// death is not in the log.
+	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if no op Die has recorded
+	// the death.
 	Sequence uint64
 	At       int64 // the time of the batch that logged the death, in nanoseconds since the Unix epoch
 }

@@ -50,20 +50,20 @@ type Op struct {
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	epoch    uint64          // enqueues with a Sequence, once producers.isNew has run: see queueSet.epochOf
-	settled  uint64          // enqueues: see AppendDeadLetter and AppendTracked
-	kept     bool            // enqueues: see AppendKeptLetter
+	epoch    uint64          // enqueues with a Sequence, set by producers.isNew: the latest relocation that brought a target queue
+	settled  uint64          // dead letters, tracked publishes: the sender is finished with all numbers up to this one
+	kept     bool            // enqueues: an op KeptLetter precedes, so the source repeats a refused dead letter
 	settings []byte          // Create, Adopt, TakeOver, Configure
 	arrival  []byte          // Adopt, TakeOver
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
-	// producer is the producer key of an enqueue that has a Sequence: see splitProducer. withoutUser
-	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
+	// producer is the producer's key in an enqueue that has a Sequence: its encoded vhost, name and user.
+	// withoutUser is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
-	checksum     uint32 // enqueues with a Sequence: see AppendChecked; 0 for none
+	checksum     uint32 // enqueues with a Sequence: the checksum of a link's message; 0 for none
 	delayOffset  int    // enqueues with a delay: where Delay.For is in the payload
 	tracked      bool   // enqueues: an op Tracked precedes, and Death.Stream holds its stream
-	forEachQueue bool   // enqueues with a Sequence: see AppendForEachQueue
+	forEachQueue bool   // enqueues with a Sequence: the number is remembered separately for each target queue
 	HasPriority  bool   // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
@@ -72,10 +72,10 @@ type Op struct {
 
 	annotations entry.Annotations // Annotate; Number is the message's id
 
-	name      []byte       // the ops that readStreamOp reads
+	name      []byte       // ops of streams: the name of a producer or a reader
 	turn      KnownTurn    // StoreInTurn
 	skew      int64        // WallClock, in milliseconds
-	published []byte       // Append, AppendClaimed: see eachPublished
+	published []byte       // Append, AppendClaimed: the encoded messages, which eachPublished yields
 	part      *chunks.Part // RestoreStream
 }
 
@@ -315,7 +315,7 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.settings = r.Take(r.AtMost(maxSettings))
 	case Adopt, TakeOver:
 		op.settings, op.arrival = r.Take(r.AtMost(maxSettings)), r.Bytes()
-		// An encoded arrival begins with its number.
+		// The arrival is the state that a relocated queue brings along. Its first 8 bytes are the op's Number.
 		if len(op.arrival) >= 8 {
 			op.Number = binary.LittleEndian.Uint64(op.arrival)
 		}

@@ -181,9 +181,10 @@ type deduplicator struct {
 // inUse reports whether any queue has had deduplication keys.
 func (dd *deduplicator) inUse() bool { return dd.pools != nil }
 
-// eachKey calls fn for the keys of a publish to q: one for the queue's own deduplication, whose
-// exchange is "", and one for the exchange that the publish has passed. A moved message and a
-// former dead letter have no keys here, because they repeat a message on purpose.
+// eachKey calls fn for the keys of a publish to q: one for the queue's own deduplication, whose exchange is "", and
+// one for the exchange that the publish has passed. It calls nothing for a moved message, or for one that was once
+// dead-lettered (it has the header x-death). Those repeat an earlier message on purpose, and must not count as
+// duplicates.
 func (dd *deduplicator) eachKey(q *queueState, op *Op, fn func(exchange string, d *Deduplication, key KeyHash)) {
 	headers := dd.current.headersOf(op)
 	if _, died := headers.Lookup("x-death"); died {
@@ -250,7 +251,7 @@ func (q *queueState) freeKeys(r entry.Range) {
 func (dd *deduplicator) remember(q *queueState, op *Op, fx *Effects) {
 	dd.eachKey(q, op, func(exchange string, d *Deduplication, key KeyHash) {
 		if d.whileQueued() {
-			return // See deduplicator.hold.
+			return // There is no window: deduplicator.hold has recorded the key with the message.
 		}
 		if ttl, remembered := keyTTL(dd.current.headersOf(op), d.TTL); remembered {
 			dd.keysOf(q).remember(exchange, d.Size, key, ttl, dd.current.now)
@@ -269,8 +270,9 @@ func (dd *deduplicator) hold(q *queueState, id uint64, op *Op) {
 	}
 }
 
-// configureKeys forgets the keys that have no meaning under a queue's next settings.
-func (q *queueState) configureKeys(next Deduplication) {
+// forgetObsoleteKeys is called before a queue's deduplication changes to "next". It forgets the queue's own keys if the
+// header changes, or if the queue gains or loses its window. The windows of exchanges stay.
+func (q *queueState) forgetObsoleteKeys(next Deduplication) {
 	before := q.settings.Deduplication
 	if q.keys != nil && (next.Header != before.Header || next.whileQueued() != before.whileQueued()) {
 		q.keys.forgetOwn()

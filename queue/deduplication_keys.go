@@ -17,11 +17,11 @@ const maxWindows = 256
 // fields of type table, which they can share without copying. The maps are indexes that are derived from those
 // tables.
 type knownKeys struct {
-	// held maps the ids of messages to their keys, and holders maps the keys to their messages. Both
-	// are empty unless Deduplication.whileQueued is true.
+	// held maps the ids of messages to their keys, and holders maps the keys to their messages. Both are empty
+	// unless the queue's own deduplication has no size, and therefore no window.
 	held    table[KeyHash]
 	holders map[KeyHash]keyHolders
-	peak    int // the highest length that the map "holders" has had: see deleteAndShrink
+	peak    int // the highest length that the map "holders" has had; a map that is far below it is rebuilt to free memory
 
 	windows  []*keyWindow // the least recently used first. Invariant: none is empty
 	windowed int          // the number of keys in all windows. Invariant: <= MaxKeys
@@ -40,7 +40,7 @@ type keyWindow struct {
 	exchange string             // "" for the queue's own window
 	keys     table[windowKey]   // numbered in the order of their arrival
 	numbers  map[KeyHash]uint64 // each key's number in the table "keys"; no key has the number 0
-	peak     int                // the highest length that the map "numbers" has had: see deleteAndShrink
+	peak     int                // the highest length that the map "numbers" has had, as in knownKeys
 }
 
 // windowKey is a key in a window. An expired key stays until a later key or a sweep drops it.
@@ -92,7 +92,7 @@ func (k *knownKeys) release(first, last uint64) {
 	}
 }
 
-// renumber moves the key of a message that gets a new id.
+// renumber moves the key of a delayed message, which gets a new id when it is due.
 func (k *knownKeys) renumber(from, to uint64) {
 	if key, ok := k.held.get(from); ok {
 		k.hold(to, key)

@@ -24,8 +24,9 @@ const (
 	sweepDelay = int64(time.Second)
 )
 
-// appendSweep appends an op that drops up to limit expired keys from the old ends of a queue's windows.
-// If the TTL is not 0, the keys in the queue's own window expire at most that long after the op.
+// appendSweep appends an op that drops up to limit expired keys from a queue's windows, the lists of its latest
+// keys. In each window it begins with the oldest key, and stops at the first unexpired one. If the TTL is not 0,
+// the keys in the queue's own window expire at most that long after the op.
 func appendSweep(dst []byte, q entry.QueueID, limit int, ttl time.Duration) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(appendOp(dst, Sweep, q), uint64(limit)), milliseconds(ttl))
 }

@@ -20,10 +20,10 @@ const FirstDelayed entry.MessageID = maxMessage + 1
 // maxDelayedID is the highest id of a delayed message that an op or a checkpoint may contain.
 const maxDelayedID = 1 << 63
 
-// maxDue is the highest number of messages that the Due ops of one entry make ready. Without a
-// bound, a million messages that are due together would stall the other queues of the group. A
-// message takes a few microseconds, because it lies at a random place in memory. The format allows
-// up to maxDueLimit.
+// maxDue is the highest number of messages that the Due ops of one entry make ready. Without a bound, a million
+// messages that are due together would stall the other queues of the group. A message takes a few microseconds,
+// because it lies at a random place in memory. maxDueLimit is the highest limit that the decoder accepts in an op
+// Due.
 const maxDue, maxDueLimit = 256, 4096
 
 // Delay says when a message becomes ready. The zero value means at once.
@@ -91,7 +91,7 @@ type delayer struct {
 	retrier *retrier // the op Due also ends the pauses of retries
 
 	pools   *delayPools // nil until a message is delayed
-	crowded []uint64    // see Machine.TakeCrowdedEntries; not part of the replicated state
+	crowded []uint64    // indexes of large entries with delayed messages (see crowdedOffset); not part of the replicated state
 }
 
 // delay adds a message to a queue's delayed messages.

@@ -45,8 +45,9 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	d := dl.newDelayed(q)
 	q.delayed = d
 	last, anyKey := in.atMost(maxDelayedID), func(uint64) bool { return true }
-	// The details come before their messages, so they wait in a temporary table. restoreMessages copies them to
-	// d.details. If the two tables then differ in size, some details belong to no message.
+	// Details are a message's optional values: its expiration, its body's size and its key. They come before the
+	// messages, so they wait in a temporary table. restoreMessages copies them to d.details. If the two tables then
+	// differ in size, some details belong to no message.
 	details := table[delayDetails]{pool: d.details.pool}
 	readTable(in, &details, anyKey, func() delayDetails {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
@@ -92,7 +93,8 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 			run = 0
 		}
 		index, run = at, run+1
-		// List a large entry, so that it can be read ahead of time: see Machine.TakeCrowdedEntries.
+		// If the message lies far into its log entry, list that entry, so that the leader reads it before the
+		// message is due: see Machine.TakeCrowdedEntries.
 		dl.noteCrowded(index, one.offset)
 		var of delayDetails
 		if details.live > 0 {

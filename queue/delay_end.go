@@ -31,15 +31,16 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 }
 
 // DelayedInTransit reports whether a relocation is under way, so that some of a queue's delayed or paused messages
-// may be in another group. That is so in three cases. The queue is leaving this group, or it has come here and
-// still expects delayed messages; mayBecomeDue is false in these two. Or it still expects ready messages
-// (arriving).
+// may be in another group. That is so if the queue is leaving this group (1), or has come here and still expects
+// delayed messages (2) or ready messages (3). mayBecomeDue is false in cases 1 and 2, and arriving is true in case
+// 3.
 func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
 	q := m.queues.find(id)
 	return q != nil && (!q.mayBecomeDue() || q.arriving()) // Paused messages travel with the ready ones.
 }
 
-// LastDelayed returns a bound for the ids that BrowseDelayed reports now. Later publishes get higher ids.
+// LastDelayed returns the highest id that the queue has given to a delayed message, or FirstDelayed-1.
+// BrowseDelayed reports no higher id now, and later delayed messages get higher ids.
 func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {
 	if q := m.queues.find(id); q != nil && q.delayed != nil {
 		return entry.MessageID(q.delayed.last)
@@ -57,8 +58,8 @@ func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Ra
 // endDelays applies the op EndDelays.
 func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 	// Refuse while the queue is leaving this group or still expects delayed messages, because its other group may
-	// have a copy of a message. The third case of DelayedInTransit is not refused: the op then changes the paused
-	// messages that have arrived, and ignores the others like any unknown id.
+	// have a copy of a message. If the queue expects only ready messages, the op changes the paused messages that
+	// have arrived, and ignores the others like any unknown id.
 	if !q.mayBecomeDue() {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
 		return

@@ -26,8 +26,8 @@ func AppendDueTime(dst []byte, due int64) []byte {
 	return binary.AppendUvarint(append(dst, byte(Delayed), 0), uint64(min(max(due, 1), lastMillisecond)))
 }
 
-// AppendStampedDueTime is like AppendDueTime, for a message that was published with the given
-// Delay.Stamp. A stamp other than 0 needs format level 4.
+// AppendStampedDueTime is like AppendDueTime, for a message with a stamp: the due time that its sender asked for.
+// Messages with equal stamps keep their order. A stamp other than 0 needs format level 4.
 func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
 	if stamp == 0 {
 		return AppendDueTime(dst, due)
@@ -45,10 +45,10 @@ func (d *Delay) decodeDueTime() {
 	}
 }
 
-// AppendCarried appends the removal of the delayed messages up to an id, which the queue's next group
-// has stored. The number must match queueState.number, which changes if the queue is relocated back to this group.
-// A Settle op can't do this job, because a late one would remove other messages if the queue has come back to this
-// group.
+// AppendCarried appends the removal of the delayed messages up to an id, which the queue's next group has stored.
+// The number identifies the relocation that once brought the queue to this group, and is 0 if the queue was created
+// here (Info.Number). A queue that leaves and comes back has a new number, so it ignores a late op Carried. A late
+// Settle op has no such check, and would remove other messages that have the same ids.
 func AppendCarried(dst []byte, q entry.QueueID, number uint64, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(binary.LittleEndian.AppendUint64(appendOp(dst, Carried, q), number), uint64(upto))
 }

@@ -161,8 +161,8 @@ func (d *delayedMessages) listEarliest(block uint64) {
 	}
 }
 
-// forgetStamps forgets up to maxDue stamps whose time has passed. It stops at the first stamp that
-// is still needed, because stamps ascend roughly as their due times do.
+// forgetStamps forgets up to maxDue stamps whose time has passed. It stops at the first stamp whose time has not
+// passed. Higher stamps are mostly due later, so searching on would find little.
 func (d *delayedMessages) forgetStamps(now int64) {
 	upto, left := uint64(0), maxDue
 	d.stamps.each(0, func(stamp uint64, due int64) bool {

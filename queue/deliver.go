@@ -77,9 +77,9 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// A consumer is marked as woken while it has been offered its channel's free prefetch and has not used it.
-		// A no-ack consumer uses no prefetch. So it keeps the mark, and wakeNext offers the free prefetch to the
-		// next consumer.
+		// When a full channel gets room again, it wakes one waiting consumer. If that consumer still has the flag
+		// "woken" after this loop, it has left the room unused, and wakeNext wakes the channel's next consumer. A
+		// delivery uses the room and clears the flag, unless it is a no-ack delivery.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++
@@ -184,11 +184,12 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 
 // redelivered reports whether a client may already have seen a message of the given priority level. That is so if
 // the message was requeued, or lies within the replicated redelivery mark (RedeliverTo) or the mark from this
-// leader's recovery (redeliverUpTo), or if Inherit has marked it.
+// leader's recovery (redeliverUpTo), or if the log may have lost the record of its delivery (lostUpTo).
 func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
 	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || r.index() <= d.lostUpTo
 }
 
 // Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. Call it if the log
-// has lost the entries after that index. The lost entries may have recorded deliveries of any earlier message.
+// may have lost entries after that index, as after a standby site's takeover. The lost entries may have recorded
+// deliveries of any earlier message.
 func (d *Dispatcher) Inherit(index uint64) { d.lostUpTo = index }

@@ -76,8 +76,8 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	return d
 }
 
-// BridgePriority is the priority of a bridge: the consumer with which a migration takes the messages that no client
-// takes. Such a consumer does not keep a client from consuming exclusively.
+// BridgePriority is the second lowest consumer priority. It marks a bridge: the consumer with which a migration
+// takes the messages that no client takes. Such a consumer does not keep a client from consuming exclusively.
 const BridgePriority = RelocationPriority + 1
 
 // Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. ErrExclusiveUse
@@ -123,6 +123,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	delete(d.consumers, id)
 	c.detached = true
 	c.leaveList() // If c was offered its channel's free prefetch, scheduler.wakeNext passes the offer on.
+	// The queue's consumers now have less room. A queue that refuses publishes reports that room to the log.
 	d.reports.noteChange(c.queue)
 	c.queue.attached--
 	if c.Exclusive {
@@ -151,7 +152,8 @@ func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 	}
 }
 
-// Credit reports that n deliveries of a consumer were written to its socket.
+// Credit reports that n deliveries of a consumer were written to its socket. That makes room for n more under
+// Consumer.MaxUnwritten.
 func (d *Dispatcher) Credit(id ConsumerID, n uint32) {
 	if c := d.consumers[id]; c != nil {
 		c.unwritten -= min(n, c.unwritten)
@@ -321,8 +323,8 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	if !c.canReceive() {
 		c.leaveList()
 	}
-	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
-	// sooner.
+	// The queue's first ready message may have changed. So dispatch again if the old one waited for the high-water
+	// mark, and check when the new one expires.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)

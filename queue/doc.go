@@ -41,6 +41,25 @@
 //	  ownership         ownership.go       which consumer holds which message
 //	  remover           removal.go         messages that leave without an ack
 //
+// # Terms in the code
+//
+//   - A table is a sorted map with integer keys, stored in chunks of up to 256 keys. Its field "live" counts the
+//     keys. The zero value marks a deleted slot, so a value that may be 0 is stored plus 1.
+//   - An image is the unchanging copy of one part of the state in a Snapshot.
+//   - A level holds the messages of one priority. Its rank is its number, from 0: see "Priorities".
+//   - Each message that is not ready has an owner on the leader. An owner is a number that stands for a state
+//     ("requeuing", "pausing" or "settling") or, from firstSlot on, for the consumer that holds the message.
+//   - A message "returns" when it goes back to its queue. In this package, that never means basic.return.
+//   - A relocated queue has "departed" in its former group once its messages are being copied to the new group. It
+//     is "arriving" in the new group until its ready messages have come. Its "arrival" is its extra state there.
+//   - An op's ordinal is its position in its submission. A result names its op by that number.
+//   - To touch a queue is to list it in Effects.Touched, so that the dispatcher looks at it after the entry.
+//   - A queue "awaits a reserve" while its next message waits for an op Reserve to raise the high-water mark.
+//   - Settings.Expires means that the queue has a message TTL, not that the queue itself expires.
+//   - Settings.GroupHeader names the header by which a queue is ordered by key. It is unrelated to queue groups.
+//   - The code that writes a checkpoint appends to a buffer b. out.flush(b) writes b out only if b is nearly full,
+//     and returns the buffer to go on with.
+//
 // # Which consumer gets the next message
 //
 //  1. The ready message with the lowest id is next. A message's priority is part of its id.
@@ -59,7 +78,7 @@
 //
 //	a committed entry is applied                    apply.go: Machine.Apply
 //	a publish reaches its queues                    enqueue.go: Machine.enqueue
-//	a policy changes a queue's settings             policy.go: Machine.configure
+//	a policy changes a queue's settings             policy.go: Machine.applyConfigure
 //	a full queue refuses a publish                  overflow.go: Machine.refuses
 //	a producer's repeated publish is recognized     producer.go: producers.isNew
 //	a consumer is given the next message            deliver.go: Dispatcher.DispatchPending

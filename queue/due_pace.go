@@ -73,6 +73,8 @@ func (p *duePace) portion(now int64, t dueTimer, queues int) int {
 	}
 	// The queue is late, and other queues are in use. It gets the small portion, plus as much as its credit covers.
 	q, known := p.late[t.queue]
+	// For example, if the due time of the first message has advanced by 1 ms since the last portion, the queue
+	// earns 50 messages.
 	if known && t.at > q.first {
 		q.credit = min(q.credit+(t.at-q.first)/int64(burstGap), maxCredit)
 	}

@@ -85,7 +85,7 @@ type duePlanner struct {
 	due      dueTimers // for delayed and paused messages
 	pace     duePace
 	sweeps   dueTimers   // for expired deduplication keys: see deduplication_sweep.go
-	maySweep func() bool // see Dispatcher.SweepIf
+	maySweep func() bool // reports whether the format level allows the op Sweep; nil means no
 }
 
 // scheduleDue sets a queue's timer to the first end of a delay or a pause. A queue whose delayed messages are being
@@ -97,6 +97,7 @@ func (dp *duePlanner) scheduleDue(id entry.QueueID) {
 	}
 	dp.due.set(id, at)
 	if at == never {
+		// The queue has no overdue messages to pace, so forget its record: see due_pace.go.
 		delete(dp.pace.late, id)
 	}
 }
@@ -110,10 +111,10 @@ func (d *Dispatcher) NextDue() (at int64, any bool) {
 	return at, true
 }
 
-// AppendDue appends the ops that make delayed messages ready, if any are due at the time of
-// AdvanceClock. The caller must propose the ops, and should wait until they are applied before it
-// calls AppendDue again. The ops cover at most maxDue messages, which the queues share equally.
-// AppendDue also appends the ops that free expired deduplication keys.
+// AppendDue appends the ops that make delayed messages ready, if any are due at the time that AdvanceClock has last
+// set. The caller must propose the ops, and should wait until they are applied before it calls AppendDue again. The
+// ops cover at most maxDue messages, which the queues share equally. AppendDue also appends the ops that free
+// expired deduplication keys.
 func (d *Dispatcher) AppendDue(dst []byte) []byte { return d.timers.appendDue(dst, d.now) }
 
 func (dp *duePlanner) appendDue(dst []byte, now int64) []byte {

@@ -15,9 +15,9 @@ type Effects struct {
 	Touched []entry.QueueID
 	// Enqueued is set if a queue other than a stream got a message, delayed or not.
 	Enqueued bool
-	// Put lists the enqueued messages for a backup (see Latecomers), but only if the caller has set ListPut. It
-	// omits messages that a relocation has brought, and dead letters whose source queue is in this group. Reset
-	// keeps ListPut.
+	// Put lists the enqueued messages for a running backup, whose snapshot lacks them (see Latecomers), but only if
+	// the caller has set ListPut. It omits messages that a relocation has brought, and dead letters whose source
+	// queue is in this group. Reset keeps ListPut.
 	Put     []PutMessage
 	ListPut bool
 	// Expiring lists, once each, the queues that received expiring messages.
@@ -34,7 +34,8 @@ type Effects struct {
 	// Settled and Requeued hold the ranges exactly as the ops gave them, including the ids of messages
 	// that were already gone.
 	Settled, Requeued []Change
-	// DependentAcks lists those elements of Settled that come from an op SettleIfStored.
+	// DependentAcks lists those elements of Settled that come from an op SettleIfStored: a transaction's ack, which
+	// counts only if the transaction's publishes were stored.
 	DependentAcks []Change
 	// settledCounts holds, for each element of Settled, how many of its messages were still in the queue.
 	settledCounts []uint64
@@ -92,8 +93,8 @@ type OpResult struct {
 	Op   int  // index of the op in the submission
 	Kind Kind // the op's kind
 	Code Code
-	// N is the number of messages purged, deleted or released. If Code is NotEmpty, N is the number of messages
-	// in the queue. If Code is TooOld, N is the producer's highest sequence.
+	// N is the number of messages that were purged or deleted, or whose delays were ended. If Code is NotEmpty, N
+	// is the number of messages in the queue. If Code is TooOld, N is the producer's highest sequence.
 	N uint64
 }
 
@@ -128,7 +129,8 @@ type Change struct {
 	Ranges []entry.Range
 }
 
-// PausedMessages identifies messages of which some have begun a pause.
+// PausedMessages holds the ranges of an op that has made at least one message pause for a retry. The ranges may
+// also contain messages that don't pause.
 type PausedMessages struct {
 	Change
 	Returned uint64 // how many have begun a pause, not counting restored and relocated messages

@@ -5,14 +5,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// enqueue applies a publish. Each target queue stores the message, ignores it as a duplicate, or refuses it because the
-// queue is full. Restored messages and dead letters have rules of their own.
+// enqueue applies a publish. Each target queue stores the message, ignores it as a duplicate, or refuses it because
+// the queue is full. Dead letters have rules of their own, and so do restored messages, which come from a backup, a
+// migration or a relocation.
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Restored.present {
 		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
-	// op.kept marks the op KeptLetter, and a death's sequence number marks any dead letter.
+	// Every dead letter has a death's sequence number. If op.kept is set too, its source keeps the original and
+	// repeats the op until all targets have the dead letter.
 	if op.kept {
 		m.enqueueKeptLetter(ordinal, op, fx)
 		return
@@ -25,10 +27,12 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Sequence > 0 && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
-	// A queue that is sealed for a relocation refuses a publish with a sequence number or a deduplication key.
+	// A queue that is sealed for a relocation refuses a publish with a sequence number or a deduplication key,
+	// because its new group would not know that number or key, and would store a retry again.
 	if m.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
+	// m.puts counts the stored messages, so it will show whether any queue has stored this one.
 	before := m.puts
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
@@ -55,7 +59,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		// Another target queue is full, so this queue must not store the message either.
 		case storeNowhere:
 		// The queue got the publish in a former group, before it was relocated.
-		case op.Sequence > 0 && q.hadPublish(op):
+		case op.Sequence > 0 && q.hadInFormerGroup(op):
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		default:
@@ -105,6 +109,7 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 	if q.settings.LimitsBytes {
 		q.addBodySize(id, m.current.bodySizeOf(op))
 	}
+	// GroupHeader is set if the queue is ordered by key.
 	if q.settings.GroupHeader != "" {
 		q.setOrderKey(id, m.current.orderKeyOf(q, op))
 	}
@@ -117,6 +122,7 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 		// Publishes with the same deduplication key are ignored for as long as this message is in the queue.
 		m.keys.hold(q, id, op)
 	}
+	// The queue has a message TTL, or the message has an expiration of its own.
 	if q.settings.Expires || op.Kind == EnqueueExpiring {
 		m.entries.setExpiry(q, id, op, fx)
 	}

@@ -19,8 +19,8 @@ const maxTTL = maxTTLMillis * time.Millisecond
 const (
 	// never is the expiry time of messages that don't expire.
 	never = math.MaxInt64
-	// immediately is the expiry time of messages with a TTL of 0. Such messages are delivered only if
-	// a consumer can receive them on arrival.
+	// immediately is the expiry time of messages with a TTL of 0. The value is a time long past; it is not 0,
+	// because a table can't store 0. Such messages are delivered only if a consumer can receive them on arrival.
 	immediately = 1
 )
 
@@ -40,7 +40,8 @@ func deadline(now int64, lifetime time.Duration) int64 {
 	return max(now+int64(lifetime), immediately)
 }
 
-// expires reports whether some message of the queue may expire.
+// expires reports whether some message of the queue may expire: the queue has a message TTL (Settings.Expires), or
+// a message has an expiry time of its own.
 func (q *queueState) expires() bool {
 	return q.settings.Expires || (q.expirations != nil && q.expirations.live > 0)
 }
@@ -53,7 +54,7 @@ func (es *liveEntries) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) 
 	// The message's own expiration applies if the queue has no TTL, or a longer one.
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
-	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL: see keepExpiries.
+	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL, which is op.Lifetime.
 		// A restored message without a remaining TTL never expires, even if the queue has a TTL by now.
 		at := int64(never)
 		if op.Kind == EnqueueExpiring {

@@ -110,7 +110,8 @@ func (rm *remover) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok boo
 	return id, r, ok
 }
 
-// hasExpired reports whether a ready message must be removed instead of delivered.
+// hasExpired reports whether a ready message must be removed instead of delivered. A message with a TTL of 0 whose
+// id is above "checked" still has its one chance.
 func (rm *remover) hasExpired(dq *dispatchQueue, id uint64, r record) bool {
 	at := rm.expiry(dq, id, r)
 	return at <= *rm.now && (at != immediately || id <= dq.levelOf(id).checked)

@@ -55,8 +55,8 @@ func (f *fence) restore(in *blockReader) {
 // publish, and would store its retry a second time. Other late publishes are accepted, and are copied to the new
 // group.
 //
-// Client consumers get nothing from a sealed queue. A late publish gets another id in the new group, and
-// links rely on a delivered message keeping its id.
+// Client consumers get nothing from a sealed queue. A late publish gets another id in the new group, so it must not
+// be delivered here first: a link recognizes a repeated delivery by the message's id.
 func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Seal, q, epoch)
 }
@@ -122,8 +122,8 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 	return nil
 }
 
-// checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips
-// the rest of the submission. It also serves a repeated submission, whose first results were lost.
+// checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips the rest
+// of the submission. It changes no queue, so Machine.repeatResults also calls it to answer a repeated submission.
 func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
 	if q := m.queues.find(op.Queue); q != nil && q.fence.epoch == op.Number {
 		return
@@ -156,9 +156,10 @@ func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 	return has
 }
 
-// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't
-// record the reason. Full may make the caller assume that the message was dead-lettered. So the code is Relocating
-// if a target queue may have been sealed, that is, if it has seen a hold since it came to this group.
+// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't record
+// the reason. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused message, so
+// the caller may assume that this has happened. So the code is Relocating if a target queue may have been sealed,
+// that is, if it has seen a hold since it came to this group.
 func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
 		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {

@@ -28,8 +28,9 @@ type highWaterMarks struct {
 }
 
 // WidenMargins doubles the margins of the marks that must be raised again soon after the last time. Wider margins
-// make Reserve ops rarer. That matters on a standalone broker, which applies some entries before their fsync, but
-// not an entry with a Reserve op. Call it before AppendReserves while entries are applied that early.
+// make Reserve ops rarer. That matters on a standalone broker: it may apply entries before their fsync, but an
+// entry with a Reserve op must wait for the fsync. Call WidenMargins before AppendReserves if the last entry was
+// applied before its fsync.
 func (d *Dispatcher) WidenMargins() { d.marks.widenMargins(d.now) }
 
 func (hw *highWaterMarks) widenMargins(now int64) {
@@ -87,7 +88,8 @@ func (hw *highWaterMarks) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uin
 // awaitReserve records that a message waits for a higher mark.
 func (hw *highWaterMarks) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	dq.awaitsReserve = true
-	// l.reserved is the highest mark that was proposed. The margin doubles only once for each such mark.
+	// l.reserved is the highest mark that was proposed. l.grownAt is its value when the margin last grew, so the
+	// margin doubles only once for each such mark.
 	if l.grownAt != l.reserved {
 		l.grownAt, l.margin = l.reserved, min(2*l.margin, maxMargin)
 	}
@@ -106,8 +108,8 @@ func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id u
 	}
 }
 
-// assignedUpTo returns the id up to which all messages of a priority level were given to consumers or
-// removed.
+// assignedUpTo returns how far the dispatcher has come in a priority level: the id up to which it has delivered,
+// removed or passed over the messages. The margin counts from that id.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	// The dispatcher has not reached the messages from l.cursor on. With order by key, deliveries may be ahead of
 	// that cursor, so l.delivered counts too.

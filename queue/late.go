@@ -38,9 +38,9 @@ func (q *queueState) countAsArrived(ranges []entry.Range) {
 // RejectLate applies a late rejection: it puts the messages in the state "settling", even if they are ready or
 // another channel holds them now. It returns the messages that the caller must dead-letter.
 //
-// It can't decide on a message that is already settling for a reason such as an ack or a move, because that message
-// may still be requeued. Nor can it decide on a message that a relocation may have copied to the next group. In
-// both cases undecided is true, and the caller must repeat the call after later entries.
+// It can't decide on a message that is already settling for a reason such as an ack or a move, because that removal
+// may still be undone, as when a move fails. Nor can it decide on a message that a relocation may have copied to
+// the next group. In both cases undecided is true, and the caller must repeat the call after later entries.
 func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []entry.Range, undecided bool) {
 	dq := d.open(q)
 	if dq == nil {
@@ -56,7 +56,8 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			switch owner, _ := dq.owners.get(id); {
 			// The message is already dropped or dying, so the rejection has nothing to add.
 			case r.deliveries() == droppedCount, isDying(owner):
-			case isSettling(owner), dq.state.departed && owner < firstSlot: // The next group may have a copy: see AppendDepart.
+			// A departed queue is being copied to its next group, which may have any message that no consumer holds.
+			case isSettling(owner), dq.state.departed && owner < firstSlot:
 				undecided = true
 			default:
 				d.owners.seize(dq, id, owner)
@@ -65,8 +66,8 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			return true
 		})
 	}
-	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
-	// sooner.
+	// The queue's first ready message may have changed. So dispatch again if the old one waited for the high-water
+	// mark, and check when the new one expires.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -83,7 +84,9 @@ func isDying(owner uint32) bool {
 
 // seize takes a message from its owner, and marks it as settling because of a rejection.
 func (ow *ownership) seize(dq *dispatchQueue, id uint64, owner uint32) {
-	if owner >= firstSlot { // Bypass ow.set: with order by key, the consumer keeps the key until the message is gone.
+	if owner >= firstSlot {
+		// In a queue that is ordered by key, the consumer must keep the message's key until the message is gone.
+		// ow.set would free the key, so write the owner directly.
 		dq.owners.put(id, settlingAs(figures.Rejected))
 		ow.release(owner) // The message no longer counts towards the consumer's prefetch.
 		return

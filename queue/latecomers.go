@@ -50,6 +50,7 @@ func (l *Latecomers) End(m *Machine) {
 // REQUIRES: Latecomers.End has been called.
 func (b *Backlog) Include(l *Latecomers) {
 	b.latecomers = l.messages
+	// The streams' state at the call of End replaces their state in the snapshot.
 	b.streams = l.streams
 	for _, message := range l.messages {
 		b.messages++
@@ -76,6 +77,7 @@ func (m *Machine) describePut(q *queueState, id entry.MessageID) (described Back
 	}
 	message, there := m.Message(q.id, id)
 	described = Backlogged{Queue: q.id, Ref: message.Ref}
+	// This special delivery count marks a message that only waits to be dead-lettered.
 	if message.Deliveries == droppedCount {
 		described.Dropped = true
 	} else {

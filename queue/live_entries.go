@@ -9,7 +9,7 @@ type liveEntries struct {
 	current *currentEntry
 
 	counts table[uint32] // the number of messages in each entry, by the entry's index
-	times  table[int64]  // batch times, by the entry's index; noteTime decides which entries have one
+	times  table[int64]  // batch times, by the entry's index; entries within a second may share the first one's
 
 	// The entry that is being applied gets into the two tables only in endEntry. Until then, these fields describe
 	// it.
@@ -20,7 +20,7 @@ type liveEntries struct {
 	references   uint64           // the sum of the table "counts"
 	removedBytes uint64           // the total size of the messages that have left
 	unfreed      []*chunk[record] // removed messages that the table "counts" still includes: see bulk_removal.go
-	freed        []uint64         // the next result of Machine.Free
+	freed        []uint64         // entries that lost their last reference from "unfreed"; Machine.Free returns them
 }
 
 func newLiveEntries(current *currentEntry, pools *tablePools) liveEntries {

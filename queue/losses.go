@@ -13,14 +13,15 @@ type Losses struct {
 	// Leader is the leader's dispatcher. It knows why a message is settled, which the op Settle doesn't say: see
 	// removed.go.
 	Leader *Dispatcher
-	// Room is the maximum length of List. Unlisted counts, by queue, the messages that did not fit. After a purge,
-	// that count may be too high.
+	// Room is the maximum length of List. Unlisted counts, by queue, the messages that did not fit. For a purge,
+	// that count is an estimate and may be too high.
 	Room     int
 	List     []Loss
 	Unlisted map[entry.QueueID]uint64
 }
 
-// Loss is one discarded message. The log entry that Ref points to may already be listed in Effects.Released.
+// Loss is one discarded message. Ref is the place of its content in the log. If it was the last message of that log
+// entry, Effects.Released may already allow the log to drop the entry.
 type Loss struct {
 	Queue     entry.QueueID
 	Message   entry.MessageID // 0 if the queue has not stored it
@@ -64,8 +65,8 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 	}
 	for _, in := range ranges {
 		dq.owners.each(uint64(in.First), func(id uint64, owner uint32) bool {
-			// The owner of a settling message encodes the reason. The reasons up to TakenWithoutAck mean that it
-			// was consumed.
+			// The owner of a settling message encodes the reason. The two lowest reasons, Acked and
+			// TakenWithoutAck, mean that it was consumed.
 			if id <= uint64(in.Last) && isSettling(owner) && owner > settlingAs(figures.TakenWithoutAck) {
 				l.addUnlessDead(q, id, figures.Removal(owner-firstSettling))
 			}

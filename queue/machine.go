@@ -39,8 +39,8 @@ type Machine struct {
 
 // queueState is one queue.
 type queueState struct {
-	// mostDeliveries is at least the highest delivery count among the messages. While it is within the delivery limit,
-	// a new leader need not check each message. It is not replicated.
+	// mostDeliveries is the highest delivery count that any message has had since the queue was last empty. While
+	// it is within the delivery limit, a new leader need not check each message. It is not replicated.
 	mostDeliveries uint32
 
 	id           entry.QueueID
@@ -53,8 +53,8 @@ type queueState struct {
 	lastExpiring uint64        // index of the last entry with a message that expires
 	// expirations maps ids to expiry times that override the queue's TTL. It is nil until needed.
 	expirations *table[int64]
-	// bodySizes maps ids to body size + 1 if the queue has a byte limit. It is nil until needed.
-	// bodyBytes is the sum of the body sizes.
+	// bodySizes maps ids to body size + 1 (a table can't store 0) if the queue has a byte limit. It is nil until
+	// needed. bodyBytes is the sum of the body sizes.
 	bodySizes *table[uint32]
 	bodyBytes uint64
 	// orderKeys maps ids to the hashes of their keys, if the queue is ordered by key. It is nil until needed.
@@ -66,7 +66,7 @@ type queueState struct {
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // true if the queue might hold messages marked as dropped; stays true if the settings change
 	departed bool     // the queue was relocated, and its messages are copied to its next group
-	fence    fence    // the queue's state in its latest relocation: see handover.go
+	fence    fence    // the epoch of the queue's latest relocation, and whether it is sealed: see handover.go
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received [origins]received // the dead letters and tracked publishes that the queue has got
@@ -94,8 +94,8 @@ const maxIndex = 1<<48 - 1
 // this id.
 const maxMessage = 1 << 62
 
-// maxDeliveries is the highest delivery count that a record has room for. Real counts are at most
-// maxDeliveries-1, because the highest value is reserved: see droppedCount.
+// maxDeliveries is the highest delivery count that a record has room for. Real counts are at most maxDeliveries-1,
+// because the highest value (droppedCount) marks a message that no leader may deliver.
 const maxDeliveries = 1<<16 - 1
 
 func (r record) index() uint64      { return r.place >> 16 }
@@ -133,16 +133,16 @@ type Info struct {
 	Settings        Settings
 	Messages        uint64  // includes unacked messages
 	Bytes           uint64  // total size of the messages' contents
-	Number          uint64  // identifies the relocation that brought the queue to this group: see AppendAbandon
+	Number          uint64  // identifies the relocation that brought the queue to this group; 0 if it was created here
 	Epoch           uint64  // the epoch of the latest relocation that the group knows of: see handover.go
-	Sealed          bool    // see AppendSeal
+	Sealed          bool    // a relocation has stopped deliveries, and publishes with a sequence number or a deduplication key
 	GetsDeadLetters bool    // the queue has received a dead letter
 	Arriving        bool    // more messages will arrive from its former group
 	Level                   // the state of the highest priority
 	Lower           []Level // the state of the other priorities, highest first
-	// Delayed counts the messages that wait for their time, and DelayedBytes is the size of their
-	// contents. Messages and Bytes don't include the messages that were published with a delay and are not due. A
-	// message that pauses for a retry counts in Delayed and in Bytes, but not in Messages.
+	// Delayed counts two kinds of message, which Messages omits: those that were published with a delay and are not
+	// due, and those that pause for a retry. The contents of the first kind count in DelayedBytes, and those of the
+	// second kind in Bytes.
 	Delayed, DelayedBytes uint64
 	AwaitsDelayed         bool // more delayed messages will arrive from its former group
 	// NextDue covers all messages that Delayed counts.

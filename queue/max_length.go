@@ -70,8 +70,9 @@ func (rm *remover) checkLength(dq *dispatchQueue) {
 	}
 }
 
-// dropHeads removes excess messages from the head of queues that are too long. It skips a queue whose
-// messages have a ready consumer and are waiting only for a higher high-water mark.
+// dropHeads removes excess messages from the head of queues that are too long. It skips a queue whose deliveries
+// wait only for a higher high-water mark, because a consumer is about to take the messages at its head. One call
+// removes at most maxRemovals messages, so that it can't stall the group.
 func (rm *remover) dropHeads() {
 	kept := rm.overLength[:0]
 	left := maxRemovals
@@ -134,8 +135,9 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 		if queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
-		// A report holds the difference from the totals that the machine will have once all proposed reports are
-		// applied. A negative difference wraps around, and the conversion to int64 restores it.
+		// dq.owners.live counts the messages that are not ready. A report holds the difference from the totals that
+		// the machine will have once all proposed reports are applied. A negative difference wraps around, and the
+		// conversion to int64 restores it.
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
 		messages, bytes := uint64(dq.owners.live)-known.messages, dq.unackedBytes-known.bytes
 		capacity := dq.capacity()

@@ -2,7 +2,8 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// In a queue with Settings.GroupHeader, each message may have a key. The rules:
+// In a queue with Settings.GroupHeader, each message may have a key: the value of the header with that name. The
+// rules:
 //
 //  1. A consumer that gets a message becomes the holder of the message's key. It stays the holder
 //     until each of the key's messages that it got has been returned or has left the queue. An ack
@@ -11,9 +12,9 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 //  3. A message waits while an earlier message of its key is on its way back to the queue.
 //  4. A consumer gets the first message that these rules allow.
 //
-// The dispatcher scans the queue only as far as it must to find a message for a consumer. It puts
-// each scanned message into the line of its key (see order_lines.go), so no message is scanned twice.
-// The messages in the lines remain ready. So expiry, length limits, purges and counts need not know
+// The dispatcher scans the queue only as far as it must to find a message for a consumer. It puts each scanned
+// message into the line of its key, which lists that key's messages in order (see order_lines.go), so no message is
+// scanned twice. The messages in the lines remain ready. So expiry, length limits, purges and counts need not know
 // about keys. A new leader rebuilds the lines from the machine and from the gateways' reports.
 
 // startOrder creates the index of a queue that is ordered by key.
@@ -80,7 +81,7 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 		}
 		dq.order.turn++
 	}
-	d.reports.noteChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
+	d.reports.noteChange(dq) // The consumers can't use their room, so a length limit must no longer count on it.
 	return nil, 0, record{}, false
 }
 
@@ -129,7 +130,7 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 // stall the group.
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
-	l.delivered = max(l.delivered, id-1) // The mark must run ahead of the scan.
+	l.delivered = max(l.delivered, id-1) // The high-water mark runs ahead of l.delivered, and must follow the scan too.
 	if !d.marks.mayDeliver(dq, l, id) {
 		return false
 	}

@@ -12,7 +12,7 @@ import "container/heap"
 // A message that waits in a line costs 19 bytes, and a line about 300.
 type keyOrder struct {
 	lines    map[uint64]*line // key: the hash of the messages' key
-	peak     int              // the highest length that the map "lines" has had: see deleteAndShrink
+	peak     int              // the highest length that the map "lines" has had; a map that is far below it is rebuilt to free memory
 	tracked  table[*line]     // key: the message's id
 	free     lineHeap         // the lines whose first message may go to any consumer
 	heldKeys uint64           // the number of lines that have a holder
@@ -52,8 +52,9 @@ func newKeyOrder(permuted bool) *keyOrder {
 	return o
 }
 
-// placeOf returns a number by which messages sort in their order of delivery. idAt is its inverse.
-// With quorum priorities, rank 0 is served after the ranks 1 to lastHighRank.
+// placeOf returns a number by which messages sort in their order of delivery. idAt is its inverse. The number is
+// the id itself, except in a quorum queue with priorities. There rank 0 holds the default priority, so it is served
+// after the ranks 1 to lastHighRank, which hold the higher priorities.
 func (o *keyOrder) placeOf(id uint64) uint64 { return o.rotate(id, lastHighRank) }
 func (o *keyOrder) idAt(place uint64) uint64 { return o.rotate(place, 1) }
 
@@ -91,6 +92,7 @@ func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 	case l.holder == c:
 		l.held++
 	default: // A broker that seemed lost has reported its messages after another consumer got the key.
+		// A line has only one holder. So c's message blocks the later ones until it is settled or requeued.
 		l.waiting.put(o.placeOf(id), lineAway)
 	}
 	o.tracked.put(id, l)

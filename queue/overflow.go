@@ -101,8 +101,8 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 // full reports whether the queue refuses a message with the given body size. The rule is the same
 // as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
-// Consumers may have had spare capacity when the leader built the batch. The ready messages that fit
-// into that capacity are about to be delivered, so they don't count towards the limit. Those
+// q.capacity is how many more messages the consumers could receive, as the leader last reported it. The ready
+// messages that fit into that capacity are about to be delivered, so they don't count towards the limit. Those
 // messages are assumed to be of average size.
 //
 // Delayed messages count as ready, because the queue can't refuse them when they are due.
@@ -124,8 +124,9 @@ func (q *queueState) subtractUnacked(messages, bytes uint64) {
 	q.unacked = q.unacked.minus(messages, bytes)
 }
 
-// requeue applies a Requeue to the messages of a range: it raises their delivery counts. Only a queue that refuses
-// publishes also needs its unacked totals. A dropped message stays in those totals, because it never becomes ready.
+// requeue applies a Requeue to the messages of a range: it raises their delivery counts. If the queue refuses
+// publishes when it is full, requeue also subtracts the messages from its unacked totals. A dropped message stays
+// in those totals, because it never becomes ready.
 func (q *queueState) requeue(r entry.Range) {
 	if !q.settings.Refuses() {
 		q.updateRecords(r, countDelivery)

@@ -122,9 +122,9 @@ func (ow *ownership) forget(dq *dispatchQueue, r entry.Range, reasons *figures.R
 	}
 }
 
-// release updates the counts of a consumer whose message has left the queue. Usually the
-// message was in the state "settling" and has no consumer. The message still has a consumer if it
-// was removed by a purge, by a dependent ack, or by an op submitted to an earlier leader.
+// release updates the counts of a consumer whose message has left the queue. Usually the message was in the state
+// "settling" and has no consumer. The message still has a consumer if it was removed by a purge, by a transaction's
+// op SettleIfStored (which the dispatcher doesn't see in advance), or by an op submitted to an earlier leader.
 func (ow *ownership) release(owner uint32) {
 	if owner >= firstSlot {
 		ow.removeUnacked(ow.consumerAt(owner))

@@ -21,7 +21,7 @@ type pendingUse struct {
 
 	bytes, limit int64
 	waiting      []*dispatchQueue // the queues that have dispatchQueue.atLimit set
-	unreported   []entry.QueueID  // see TakeLimited
+	unreported   []entry.QueueID  // the queues that have hit the limit for the first time since the last TakeLimited
 }
 
 // PendingBytes returns the bytes that count against the limit of LimitPending.
@@ -65,8 +65,8 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 }
 
 // hasRoom reports whether a queue may deliver one more message, or add one to its lines. A queue that is leaving
-// the group (departed) always may. A queue without room is dispatched again when it changes, or when the group has
-// room.
+// the group (departed) always may, because its deliveries only copy the messages to its next group. A queue without
+// room is dispatched again when it changes, or when the group has room.
 func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	use.count(dq)
 	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes || dq.state.departed {
@@ -78,8 +78,9 @@ func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	if !dq.wasAtLimit {
 		dq.wasAtLimit, use.unreported = true, append(use.unreported, dq.state.id)
 	}
-	// A length limit discounts the messages that consumers are about to take, so the leader must report the change.
-	use.reports.noteChange(dq) // The consumers have room that they can't use: see dispatchQueue.capacity.
+	// A queue's length limit doesn't count the messages for which its consumers have room. They can't use that room
+	// now, so the leader must report a new capacity to the log.
+	use.reports.noteChange(dq)
 	return false
 }
 

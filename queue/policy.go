@@ -7,13 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file has the last steps of applying a policy to a queue; internal/model/topology/policy.go lists the
-// earlier steps. The group's leader (package queuegroup) proposes the new settings as a Configure op.
-// Machine.configure applies that op on every replica. Then Dispatcher.configured updates the leader's
-// dispatcher.
+// This file changes a queue's settings after a policy has changed. The group's leader (package queuegroup) proposes
+// the new settings as an op Configure. Machine.applyConfigure applies that op on every replica, and lists the queue
+// in Effects.Configured. On the leader, Dispatcher.settingsChanged then handles each listed queue.
+// internal/model/topology/policy.go describes the steps before the op.
 
-// AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority, SingleActive,
-// AutoDelete and HadConsumer keep their values, and QuorumPriorities stays set. The op requires format level 1 or higher.
+// AppendConfigure appends an op that replaces a queue's settings after a policy change. Some settings can't change:
+// Settings.Configured lists them. The op requires format level 1 or higher.
 //
 // As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. When a
 // byte limit is added, existing messages count with their whole content size, because their body
@@ -22,8 +22,11 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
-// Configured returns what s becomes when a Configure op that carries the given settings is applied. A queue never
-// becomes a stream, or stops being one. It can gain QuorumPriorities only if it has no priorities yet.
+// Configured returns the settings that a queue has after an op Configure, if it had s and the op carries "next".
+// The result is "next", with these exceptions. MaxPriority, SingleActive, AutoDelete, HadConsumer and Extra (the
+// fields that this release doesn't know) keep their values. A queue neither becomes a stream nor stops being one.
+// QuorumPriorities, the fixed priorities of a quorum queue, is never turned off, and is turned on only if the queue
+// has no priorities yet.
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || (next.QuorumPriorities && s.MaxPriority == 0)
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
@@ -34,17 +37,18 @@ func (s Settings) Configured(next Settings) Settings {
 	return next
 }
 
-// configure applies a Configure op. It takes O(messages) time if the TTL changes, or if a byte limit
-// is added or removed.
-func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
+// applyConfigure applies a Configure op. It takes O(messages) time if the TTL changes, or if a byte limit is added
+// or removed.
+func (m *Machine) applyConfigure(q *queueState, op *Op, fx *Effects) error {
 	next, err := op.Settings()
 	if err != nil {
 		return err
 	}
 	before := q.settings
 	next = before.Configured(next)
+	// Expires means that the queue has a message TTL. It is a separate flag because 0 is a valid TTL.
 	if next.Expires != before.Expires || next.MessageTTL != before.MessageTTL {
-		m.entries.keepExpiries(q)
+		m.entries.freezeExpiries(q)
 	}
 	switch {
 	case next.LimitsBytes && !before.LimitsBytes:
@@ -57,8 +61,9 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 		q.bodySizes = nil
 	}
 	// Forget the deduplication keys that have no meaning under the new settings.
-	q.configureKeys(next.Deduplication)
+	q.forgetObsoleteKeys(next.Deduplication)
 	q.settings = next
+	// The new limits on size and age may remove a stream's oldest segments.
 	if q.stream != nil {
 		m.streams.trim(q, fx)
 	}
@@ -67,8 +72,9 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	return nil
 }
 
-// keepExpiries stores each message's current expiry time, so that a new TTL does not change that time.
-func (es *liveEntries) keepExpiries(q *queueState) {
+// freezeExpiries stores each message's current expiry time, so that a new TTL does not change that time. A time in
+// q.expirations overrides the queue's TTL. REQUIRES: q still has its old settings.
+func (es *liveEntries) freezeExpiries(q *queueState) {
 	q.messages.each(0, func(id uint64, r record) bool {
 		if q.expirations == nil {
 			q.expirations = &table[int64]{pool: &q.pools.times}
@@ -85,16 +91,16 @@ func (es *liveEntries) keepExpiries(q *queueState) {
 	})
 }
 
-// configured updates the dispatcher after a queue's settings have changed.
-func (d *Dispatcher) configured(q entry.QueueID) {
+// settingsChanged updates the dispatcher after a queue's settings have changed.
+func (d *Dispatcher) settingsChanged(q entry.QueueID) {
 	dq := d.open(q)
 	if dq == nil {
 		return // The queue was deleted in the same entry.
 	}
 	// The queue may now be ordered by key, and then needs an index of its keys.
 	dq.startOrder()
-	// A byte limit may have been added or removed, so count the unacked bytes again. The table stores each size
-	// plus 1.
+	// A byte limit may have been added or removed, so count the unacked bytes again. dq.owners lists the messages
+	// that are not ready. Each size is stored plus 1, because a body may be empty and a table can't store 0.
 	dq.unackedSizes.deleteRange(0, math.MaxUint64, func(uint64, uint32) {})
 	dq.unackedBytes = 0
 	if dq.state.settings.LimitsBytes {
@@ -105,5 +111,6 @@ func (d *Dispatcher) configured(q entry.QueueID) {
 			return true
 		})
 	}
+	// If the queue refuses publishes when it is full, the leader must report the new totals to the log.
 	d.reports.noteChange(dq)
 }

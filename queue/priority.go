@@ -2,9 +2,9 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
-// rankShift is the bit position of the rank in a message id. A rank is the number of a priority,
-// counted from the top: rank 0 is the highest priority. So ids ascend in delivery order, and code
-// that iterates by id respects priorities. quorum_priority.go describes the one exception.
+// rankShift is the bit position of the rank in a message id. A rank is the number of a priority, counted from the
+// top: rank 0 is the highest priority. So ids ascend in delivery order, and code that iterates by id respects
+// priorities. The one exception is a quorum queue, whose rank 0 is the default priority: see quorum_priority.go.
 const rankShift = 54
 
 // HighestPriority is the highest priority that a queue can have.
@@ -85,8 +85,9 @@ func (q *queueState) assigned(id uint64) bool {
 	return id > 0 && id <= uint64(l.Last) && (l == &q.Level || id != baseOf(int(id>>rankShift)))
 }
 
-// inLogOrder reports whether id order is guaranteed to match log order in a checkpoint of the given
-// version. From version 10 on, any message may have been delayed.
+// inLogOrder reports whether id order is guaranteed to match log order in a checkpoint of the given version. Three
+// things break that order: priorities (q.lower), a relocation (q.arrival), and delays, which any checkpoint from
+// version 10 on may contain.
 func (q *queueState) inLogOrder(version byte) bool {
 	return version < 10 && q.lower == nil && q.arrival == nil
 }
@@ -124,7 +125,9 @@ func (i *Info) Published() uint64 {
 	for _, l := range i.Lower {
 		n += uint64(l.Last)
 	}
-	return n % (1 << generationShift) // Only the low bits of an id count messages: see recreate.go.
+	// Only the low bits of an id count messages. The higher bits hold the rank, and a number that keeps a recreated
+	// queue from repeating its old ids: see recreate.go.
+	return n % (1 << generationShift)
 }
 
 // purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused
@@ -229,7 +232,7 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 				l.cursor = end + 1
 				break
 			}
-			// This shortcut saves the lookup below.
+			// An id above all keys of dq.owners has no owner, which saves the lookup below.
 			if id > dq.owners.maxKey() {
 				return id, r, true
 			}

@@ -37,7 +37,7 @@ type producers struct {
 
 // producer is the deduplication state of one producer.
 type producer struct {
-	key     string // see splitProducer
+	key     string // its encoded vhost, name and user: see splitProducer
 	hasUser bool
 	seen    int64         // batch time of its last publish
 	window  dedupWindow   // the enqueued sequence numbers, except those in the field "later"
@@ -197,8 +197,9 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// findEnqueued returns nil if a publish is new. The epoch says when the publish's queues were relocated to this
-// group, and is 0 if they never were. Publishes from before that relocation don't count: see producer_epochs.go.
+// findEnqueued returns nil if a publish is new. The epoch identifies the latest relocation that brought one of the
+// publish's queues to this group, and is 0 if there was none. An enqueue from before that relocation doesn't count,
+// because it could not reach that queue: see producer_epochs.go.
 //
 // If the publish is not new, findEnqueued returns the producer that has already enqueued the sequence number, or
 // whose window has moved past that number. It first checks the publish's own producer. Then it checks the producer

@@ -26,7 +26,7 @@ import (
 // these windows, and producer.window is the window of epoch 0.
 type epochWindow struct {
 	epoch uint64
-	queue entry.QueueID // if it is set, the window covers only this queue, and has no epoch: see producer_queues.go
+	queue entry.QueueID // 0, unless an op ForEachQueue made the window for this one queue; the epoch is then 0
 	dedupWindow
 }
 
@@ -67,7 +67,7 @@ func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	}
 	// Then check the two kinds of window that the top of this file lists. With epoch 0, all target queues have the
 	// same arrival epoch, so the check of producers.isNew has already covered q.
-	return op.epoch > 0 && (ps.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadPublish(op))
+	return op.epoch > 0 && (ps.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadInFormerGroup(op))
 }
 
 // highest returns the producer's highest sequence number.
@@ -241,10 +241,10 @@ func (ps *producers) limitFormer() {
 	}
 }
 
-// sweepFormer frees the producers that an op TakeOver brought over a day ago, once an hour (streamSweep). The
-// argument is the time of the previous batch.
+// sweepFormer frees the producers that an op TakeOver brought over a day ago. It does so only at the first batch of
+// each hour (receiptSweep). The argument is the time of the previous batch.
 func (ps *producers) sweepFormer(before int64) {
-	if ps.current.now/int64(streamSweep) == before/int64(streamSweep) {
+	if ps.current.now/int64(receiptSweep) == before/int64(receiptSweep) {
 		return
 	}
 	for _, q := range ps.queues.byID {

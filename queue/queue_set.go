@@ -71,6 +71,8 @@ func (qs *queueSet) lacksAll(op *Op) bool {
 func (qs *queueSet) markRedelivered(id entry.QueueID) {
 	for _, q := range qs.byID {
 		if id == 0 || q.id == id {
+			// Messages up to RedeliverTo count as redelivered. The high-water mark may be ahead of the newest id
+			// (Last), and future messages must not be marked.
 			q.eachLevel(func(l *Level, _ uint64) { l.RedeliverTo = max(l.RedeliverTo, min(l.HighWater, l.Last)) })
 		}
 	}

@@ -15,7 +15,8 @@ const (
 	// DefaultPriority is the priority of a message that has none, in a queue with QuorumPriorities.
 	DefaultPriority       = 4
 	highestQuorumPriority = 31
-	lastHighRank          = highestQuorumPriority - DefaultPriority
+	// lastHighRank (27) is the last rank whose priority is above the default.
+	lastHighRank = highestQuorumPriority - DefaultPriority
 )
 
 // rankRun is a run of ranks that are served in ascending order.

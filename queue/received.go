@@ -15,9 +15,9 @@ import (
 
 const (
 	// streamMemory is how long a queue remembers a stream (see Death.Stream) after the time of the
-	// stream's last message. streamSweep is how often a Machine looks for streams that are older than that.
+	// stream's last message. receiptSweep is how often a Machine looks for streams that are older than that.
 	streamMemory = 24 * time.Hour
-	streamSweep  = time.Hour
+	receiptSweep = time.Hour
 	// maxStreamRuns bounds the number of runs (ranges of consecutive sequence numbers) in a group's streams of one
 	// origin. Most streams have one run, and take about 100 bytes. If the bound is exceeded, the older half
 	// of the runs is forgotten.
@@ -30,7 +30,7 @@ type origin uint8
 
 const (
 	deadLetters origin = iota
-	publishers         // see AppendTracked
+	publishers         // tracked publishes
 	origins            // the number of origins
 )
 
@@ -116,11 +116,11 @@ func (rs *receipts) count(q *queueState, sign int) {
 	}
 }
 
-// sweep forgets old streams once per streamSweep. The argument "before" is the time of the
+// sweep forgets old streams once per receiptSweep. The argument "before" is the time of the
 // previous batch.
 func (rs *receipts) sweep(before int64) {
 	for from := range origins {
-		if rs.runs[from] > 0 && rs.current.now/int64(streamSweep) != before/int64(streamSweep) {
+		if rs.runs[from] > 0 && rs.current.now/int64(receiptSweep) != before/int64(receiptSweep) {
 			rs.forget(from, rs.current.now-int64(streamMemory))
 		}
 	}

@@ -11,18 +11,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// An entry holds the messages of many queues, so one waiting message can keep many consumed ones on disk. This file finds
-// the messages that an entry still needs, so that the log can drop the others: see entry.Thin. Tracking that at each ack
-// would slow acks down. So another goroutine reads a snapshot, and examines only the entries whose numbers of
-// messages have changed since its previous pass.
+// An entry holds the messages of many queues, so one waiting message can keep many consumed ones on disk. This file
+// finds the messages of an entry that are still in a queue, so that the log can thin the entry, that is, rewrite it
+// without the others. A reference is one message in one queue. Tracking that at each ack would slow acks down. So
+// another goroutine reads a snapshot, and examines only the entries whose numbers of messages have changed since
+// its previous pass.
 
 // maxCollected bounds the references that are collected in one pass over the messages. Each takes 16 bytes.
 const maxCollected = 1 << 19
 
 // References is a snapshot of where a group's messages lie. Another goroutine than the machine's may read it.
 type References struct {
-	counts  tableImage[uint32]
-	ready   []*chunk[record]
+	counts  tableImage[uint32] // the number of references to each entry, by its index
+	ready   []*chunk[record]   // all messages that are not delayed, including the unacked ones
 	delayed []*chunk[delayedRecord]
 }
 
@@ -33,8 +34,8 @@ type Examined struct {
 	upto   uint64
 }
 
-// References takes a snapshot of where the messages lie. It costs O(queues + messages/256). It first releases all
-// log entries that a large purge has left for Machine.Free.
+// References takes a snapshot of where the messages lie. It costs O(queues + messages/256). A large purge lowers
+// the entries' counts of messages only gradually (see Machine.Free), so References first finishes that work.
 func (m *Machine) References() *References {
 	m.entries.freeAll()
 	r := &References{counts: imageOf(&m.entries.counts)}

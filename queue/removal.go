@@ -16,7 +16,7 @@ const (
 	DeliveryLimit                        // it was requeued more often than the queue allows
 	MaxLength                            // the queue exceeds its limit on ready messages or bytes
 	Rejected                             // a consumer rejected it
-	causeCount    = int(Rejected)        // the number of causes that Removable reports
+	causeCount    = int(Rejected)        // the number of causes that Removable reports: all but Rejected
 )
 
 // String returns the cause's name.
@@ -87,15 +87,16 @@ func (rm *remover) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 // A message must be removed if it was dropped for the length limit, or was requeued too often. A queue that is
 // being copied to another group (departed) leaves the delivery limit to that group.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
+	// This special delivery count marks a message as dropped.
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
 	}
 	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit && !q.departed
 }
 
-// removeByCount removes each ready message in the range whose delivery count requires it: see removalCause. The
+// removeByDeliveryCount removes each ready message in the range whose delivery count requires it: see removalCause. The
 // cost is linear in the number of messages in the range.
-func (rm *remover) removeByCount(dq *dispatchQueue, in entry.Range) {
+func (rm *remover) removeByDeliveryCount(dq *dispatchQueue, in entry.Range) {
 	// Skip the search if even a message with the queue's highest delivery count could stay. The record stands for
 	// such a message: the low bits of "place" are the delivery count.
 	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
@@ -131,6 +132,8 @@ func (d *Dispatcher) openInherited() {
 		if q.keys != nil {
 			d.timers.scheduleSweep(id)
 		}
+		// An empty queue has nothing to remove. With a length limit, it may still have to correct the earlier
+		// leader's report of its consumers' capacity.
 		if q.length() == 0 && !q.settings.limited() {
 			continue
 		}
@@ -164,7 +167,7 @@ func (d *Dispatcher) removeInherited() {
 		if d.queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
-		d.remover.removeByCount(dq, entry.Range{First: 0, Last: math.MaxUint64})
+		d.remover.removeByDeliveryCount(dq, entry.Range{First: 0, Last: math.MaxUint64})
 		if dq.state.expires() {
 			d.remover.scheduleExpiry(dq)
 		}

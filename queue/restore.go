@@ -116,7 +116,8 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 }
 
 func (q *queueState) restoreLevels(in *blockReader) {
-	// With several priority levels (q.lower), a level's ids have only the bits below the rank.
+	// With several priority levels (q.lower), the top bits of an id hold the level's rank, so fewer bits count its
+	// messages.
 	most := uint64(maxMessage)
 	if q.lower != nil {
 		most = 1<<rankShift - 1
@@ -146,7 +147,7 @@ func (q *queueState) restoreBodySizes(in *blockReader) {
 	t := table[uint32]{pool: &q.pools.counts}
 	readTable(in, &t, q.has, func() uint32 {
 		w := in.atMost(math.MaxUint32)
-		// Each size is stored plus 1.
+		// Each size is stored plus 1, because a table can't store 0. readTable rejects a stored 0.
 		q.bodyBytes += w - min(w, 1)
 		return uint32(w)
 	})
@@ -220,7 +221,7 @@ func (w *dedupWindow) restore(in *blockReader) {
 	}
 }
 
-// producerKey reads a producer's key: see splitProducer.
+// producerKey reads a producer's key: its encoded vhost, name and user. The key omits an empty user.
 func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 	r := in.next()
 	rest, start := r.Rest(), r.Offset()

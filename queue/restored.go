@@ -53,8 +53,9 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered && op.Delay.For == 0 {
-			// Messages arrive in id order, and delivered messages have the lowest ids. So if the queue was
-			// empty before the restore, RedeliverTo covers exactly the backup's redelivered messages.
+			// A message has no redelivered flag of its own: all messages of a level up to RedeliverTo count as
+			// redelivered. A backup lists a level's delivered messages first. So if the queue was empty before the
+			// restore, the mark covers exactly those. A delayed message is in no level yet.
 			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}

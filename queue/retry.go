@@ -88,7 +88,7 @@ const (
 	Released               // a link's channel has ended; the message never pauses
 )
 
-// isBlameless reports whether the reason raises the delivery count in no queue.
+// isBlameless reports whether the reason leaves the delivery count unchanged, with or without delayed retry.
 func (why Reason) isBlameless() bool { return why == TimedOut || why == Released }
 
 // AppendReturn is AppendRequeue with a reason. In the dispatcher and in Effects.Requeued, the op is

@@ -20,9 +20,9 @@ type retries struct {
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]
-	// order holds the pauses by their ends. It also holds outdated pauses, because a heap can't find
-	// the pause of a removed message. Invariants: the first pause is not outdated, and at most half of
-	// the pauses are.
+	// order holds the pauses by their ends. It also holds outdated pauses, which "ends" no longer has, because a
+	// heap can't look up a message's pause to delete it. Invariants: the first pause is not outdated, and at most
+	// half of the pauses are.
 	order dueHeap
 }
 
@@ -138,8 +138,8 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (p
 		acquired = min(max(acquired, r.deliveries())+1, math.MaxUint16)
 		rt.retriesOf(q).acquired.put(id, acquired)
 	}
-	// With delayed retry, only a failure raises the delivery count. Without it, every reason does that is not
-	// blameless.
+	// With delayed retry, only a failure raises the delivery count. Without delayed retry, all reasons except the
+	// blameless ones raise it.
 	if why == Failed || (!why.isBlameless() && !retry.Enabled()) {
 		countDelivery(id, r)
 	}

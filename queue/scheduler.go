@@ -27,8 +27,9 @@ func (sc *scheduler) joinServiceQueue(c *consumer) {
 	}
 }
 
-// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete
-// for messages again. It does nothing if the limit still allows no delivery.
+// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete for messages
+// again. It does nothing if the limit still allows no delivery. The consumer has the flag "woken" until it uses the
+// free prefetch, or until its queue's dispatch ends: see wakeNext.
 func (sc *scheduler) wake(ch *channel) {
 	c := ch.waiting.first
 	if c == nil || ch.full() {

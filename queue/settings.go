@@ -16,8 +16,8 @@ type Settings struct {
 	Vhost     string // for diagnostics, and to choose the producers that a relocated queue takes along
 	Name      string // for diagnostics
 	AckQuorum string // "leader", a number, "majority" or "all"; empty for the broker's default
-	// Expires is true if messages expire after MessageTTL, which is a whole number of milliseconds
-	// from 0 to maxTTL.
+	// Expires is true if messages expire after MessageTTL, which is a whole number of milliseconds from 0 to
+	// maxTTL. The expiry of the queue itself (x-expires) is UnusedFor.
 	Expires    bool
 	MessageTTL time.Duration
 	// LimitsDeliveries is true if a message leaves the queue once it has been requeued more than
@@ -49,7 +49,8 @@ type Settings struct {
 	// Deduplication makes the queue ignore a message whose key it has seen.
 	Deduplication Deduplication
 
-	// GroupHeader names the header whose value orders the messages by key.
+	// GroupHeader makes the queue ordered by key, and names the header that holds a message's key. Messages with
+	// the same key go to one consumer at a time, in order. The name is unrelated to queue groups.
 	GroupHeader string
 
 	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum.
@@ -57,8 +58,9 @@ type Settings struct {
 
 	// The remaining fields need format level 6.
 
-	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is false for a queue
-	// in memory. HadConsumer is set by the op NoteConsumer, and only with AutoDelete: see auto_delete.go.
+	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is false for an
+	// in-memory queue, which the broker deletes by other means. HadConsumer records that a queue with AutoDelete
+	// has had a consumer, so that a new leader knows it too: see auto_delete.go.
 	AutoDelete, HadConsumer bool
 }
 

@@ -97,8 +97,8 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 		}
 		return true
 	})
-	// The queue's first ready message may have changed. The new one may be below the high-water mark, or expire
-	// sooner.
+	// The queue's first ready message may have changed. So dispatch again if the old one waited for the high-water
+	// mark, and check when the new one expires.
 	d.scheduler.retryAwaiting(dq)
 	if dq.state.expires() {
 		d.remover.scheduleExpiry(dq)
@@ -115,6 +115,7 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 //     clients. The consumers are ordered by queue, as in fx.Deleted, and then by id. The next call
 //     reuses the returned slice.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
+	// The entry may have given a quorum queue more priority levels, which the steps below need.
 	d.addQuorumLevels(fx)
 	// The order of the next four loops doesn't matter: a removed message is deleted from both
 	// dq.owners and dq.requeued, and only a message with an owner can become requeued.
@@ -128,7 +129,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	}
 	for i, c := range fx.Settled {
 		var count uint64
-		if i < len(fx.settledCounts) { // Effects that no Machine has filled have no counts.
+		if i < len(fx.settledCounts) { // Only Machine.Apply fills this list, so an Effects built by hand lacks it.
 			count = fx.settledCounts[i]
 		}
 		d.settled(c, count, fx)
@@ -150,7 +151,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 		}
 	}
 	for _, q := range fx.Configured {
-		d.configured(q)
+		d.settingsChanged(q)
 	}
 	d.timers.dueApplied(fx, d.now)
 	d.timers.keysApplied(fx)
@@ -182,10 +183,9 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady handles an applied Requeue op: those of the op's messages that are in the state
-// "requeuing" become ready. The op may be stale: it may have been proposed to an earlier leader, or
-// on behalf of a broker that has since been declared lost. A message that has a new owner by now
-// stays with that owner.
+// makeReady makes the messages in the ranges ready, if they are in the state "requeuing". The ranges usually come
+// from an applied Requeue op. The op may be stale: it may have been proposed to an earlier leader, or on behalf of
+// a broker that has since been declared lost. A message that has a new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type given struct {
 		id    uint64
@@ -217,7 +217,7 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	// A message doesn't stay ready if it has exceeded its delivery limit, or must pause before its retry.
 	for _, r := range ranges {
 		if dq.state.settings.LimitsDeliveries {
-			d.remover.removeByCount(dq, r)
+			d.remover.removeByDeliveryCount(dq, r)
 		}
 		d.owners.holdPaused(dq, r)
 	}

@@ -23,7 +23,7 @@ import (
 //     the next leader. That is why the latest activation wins. The same rule applies while a queue
 //     is being relocated to this group: see arrival.go.
 //  4. If an active consumer reattaches only after Dispatcher.Recovered was called, it has lost its
-//     precedence and gets a new number.
+//     precedence and gets a new number. That call ends the time in which a new leader waits for the gateways.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -100,12 +100,12 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 	switch {
 	case dq.active == nil && decided:
 		ac.activate(c)
-	// In the other two cases, c becomes active without a new number. confirm or confirmArrived makes a choice
-	// final.
+	// In the other two cases, c becomes active provisionally, without a new number. The choice becomes final at the
+	// end of the leader's recovery (confirm) or of the queue's relocation (confirmArrived).
 	case dq.active == nil:
 		dq.active = c
 	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
-		dq.active.leaveList() // If the replaced consumer had been woken, wakeNext wakes the next consumer of the same channel.
+		dq.active.leaveList() // The replaced consumer no longer waits for messages.
 		dq.active = c
 	}
 }

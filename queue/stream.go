@@ -19,10 +19,10 @@ import (
 // calls one message, or a client's batch of messages, an entry. This file says "chunk entry" for that, and "log
 // entry" for an entry of the group's log.
 //
-// While the machine applies a log entry, it collects each stream's new messages in an open chunk. It finishes
-// (seals) that chunk when the chunk is full or the log entry ends, and decides in which segment the chunk lies. The
-// caller of Apply gets the chunk in Effects.Streams, and writes it. The machine keeps only the list of segments,
-// and no reference to the log entry.
+// While the machine applies a log entry, it collects each stream's new messages in an open chunk. It finishes that
+// chunk (it "seals" it, which is unrelated to a relocation's seal) when the chunk is full or the log entry ends,
+// and decides in which segment the chunk lies. The caller of Apply gets the chunk in Effects.Streams, and writes
+// it. The machine keeps only the list of segments, and no reference to the log entry.
 //
 // A message may have a filter value, by which readers select messages. A chunk's filter is a summary of the
 // values in that chunk, so a reader can skip the chunks that have nothing for it.
@@ -114,7 +114,7 @@ type streamWriter struct {
 
 	skew     int64         // the wall clock's lead over the group's clock, in ms: see stream_time.go
 	unsealed []*queueState // the streams that may have an open chunk
-	trimDue  int64         // see Machine.NextTrim; not part of the replicated state
+	trimDue  int64         // no segment expires before this time; not part of the replicated state
 }
 
 // builder returns the open chunk of a stream, with room for about this many bytes.
@@ -243,7 +243,8 @@ func (s *streamState) newest() int64 {
 }
 
 // place adds a chunk to the last segment. It begins a new segment if the last one is full or too old, or if the
-// wall clock has stepped, which changes the skew.
+// wall clock has stepped, because all chunks of a segment must have the same skew (the wall clock's lead over the
+// group's clock).
 func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
 	// "to" is the segment that gets the chunk. s.Put below adds it to the list, or updates the last segment.
@@ -313,8 +314,8 @@ func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
 	s.Segments = s.Segments[n:]
 }
 
-// NextTrim returns a time before which no segment is too old, in Unix nanoseconds on the group's clock.
-// The leader then proposes AppendTrim.
+// NextTrim returns when the leader must next propose an op Trim, in Unix nanoseconds on the group's clock. The time
+// may be too early, if the segment for which it was set has grown or is gone.
 func (m *Machine) NextTrim() (at int64, any bool) {
 	return m.streams.trimDue, m.streams.trimDue < math.MaxInt64
 }

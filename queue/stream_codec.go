@@ -53,7 +53,8 @@ func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
 
 // readStreamOp reads the fields of an op that begins with a name.
 func (o *Op) readStreamOp(r *varint.Reader) {
-	// o.Number gets the offset in StoreOffset and StoreInTurn, and the client's claim on the name in the other ops.
+	// o.Number gets the offset in StoreOffset and StoreInTurn, and in ClaimProducer and AppendClaimed the number
+	// with which a client reserves the producer's name. BeginTurn and DeleteOffset have only the name.
 	o.name = r.Take(r.AtMost(MaxStreamName))
 	switch o.Kind {
 	case StoreOffset, ClaimProducer:
@@ -144,6 +145,7 @@ func (s *streamState) append(out *blockWriter, b []byte) []byte {
 			b = binary.AppendUvarint(out.flush(b), n)
 		}
 	}
+	// FirstStored is the first offset in the segments, even if an op CutStream has hidden that message.
 	numbers(s.FirstStored(), s.lastChunk, uint64(len(s.Segments)))
 	for _, g := range s.Segments {
 		numbers(g.Next-g.First, g.Chunks, g.Bytes, uint64(g.Oldest), uint64(g.Newest))

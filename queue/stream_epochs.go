@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A broker that was cut off or paused submits its clients' old requests when it returns. By then, a successor may
-// have replaced such a client of a stream. The ops in this file protect the successor in two ways.
+// A broker that was cut off or paused submits its clients' old requests when it is back in contact. By then, a
+// successor may have replaced such a client of a stream. The ops in this file protect the successor in two ways.
 //
 // A named producer first claims its name with a unique number, its claim. The stream then refuses messages that
 // come with another claim.
@@ -25,8 +25,9 @@ func AppendClaimProducer(dst []byte, q entry.QueueID, producer string, claim uin
 }
 
 // AppendClaimedToStream appends an op that adds messages to a stream, as AppendToStream does. If the producer's
-// name has another claim by now, the op adds nothing, and its result is Full. Without that check, the old
-// producer's message ids would make the stream drop the successor's messages as duplicates.
+// name has another claim by now, the op adds nothing, and its result is Full, because this refusal has no code of
+// its own. Without that check, the old producer's message ids would make the stream drop the successor's messages
+// as duplicates.
 //
 // Unlike the op Append, this op also stores the value by which readers can filter each message. So a producer
 // without a name uses it too, and needs no claim.
@@ -35,8 +36,8 @@ func AppendClaimedToStream(dst []byte, q entry.QueueID, producer string, claim u
 	return appendPublished(binary.AppendUvarint(dst, claim), entries)
 }
 
-// AppendBeginTurn appends an op that begins a new turn of the single active consumers with a name. The turn's
-// epoch is the index of the op's entry: see StreamInfo.Turn.
+// AppendBeginTurn appends an op that begins a new turn among the consumers that share the given name, of which only
+// one reads at a time. The turn's epoch is the index of the op's entry: see StreamInfo.Turn.
 func AppendBeginTurn(dst []byte, q entry.QueueID, name string) []byte {
 	return varint.AppendBytes(appendOp(dst, BeginTurn, q), name)
 }

@@ -40,9 +40,11 @@ func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) [
 	return used
 }
 
-// room returns how many more bytes a stream can take before MaxBytes removes a certain segment. MaxBytes doesn't
-// count the newest segment, whose size is "last". "full" is the size of all other segments, from the one in
-// question on. That sum grows only when a new segment begins, so room counts how many segments must still fill up.
+// room returns how many more bytes a stream can take before MaxBytes removes a reader's segment. "last" is the size
+// of the newest segment, which MaxBytes doesn't count. "full" is the size of the segments from the reader's up to,
+// but excluding, the newest. The reader's segment is removed once "full" exceeds MaxBytes, and "full" grows only by
+// whole segments. For example, take MaxBytes 250, SegmentBytes 100, full 100 and last 30. Two more segments must be
+// completed, which takes 170 bytes.
 func (s StreamSettings) room(full, last uint64) float64 {
 	if s.MaxBytes == math.MaxUint64 {
 		return math.Inf(1)

@@ -57,13 +57,14 @@ func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.New
 // chunks.Query. If there is no such chunk, Search returns the stream's next offset and 0. "wall" and "now" are the
 // present on the wall clock and on the group's clock. All times are in Unix milliseconds.
 //
-// If the wall clock has stepped back, the earlier chunks count as older by that step. Otherwise a search for
-// the last minute would also find the minutes that the step has undone. It costs O(segments).
+// If the wall clock has stepped back, the earlier chunks count as older by that step. For example, the clock is set
+// back from 12:10 to 12:00. A chunk with the time 12:05 is then five minutes old, so it counts as 11:55, and a
+// search since 11:59 skips it. It costs O(segments).
 //
 // REQUIRES: the queue is a stream.
 func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
 	s := m.queues.find(id).stream
-	since = min(since, math.MaxInt64/2)
+	since = min(since, math.MaxInt64/2) // This keeps the sum below from overflowing.
 	offset = s.Next
 	// Walk from the newest segment to the oldest. "later" is the segment after g, and at first stands for the
 	// present. "undone" is how far the wall clock has stepped back in total since g was written.

@@ -17,6 +17,8 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 		}
 		ch.suspended = true
 		for _, c := range ch.consumers {
+			// The consumer stops waiting for messages. That lowers the room of the queue's consumers, which a queue
+			// that refuses publishes reports to the log.
 			c.leaveList()
 			d.reports.noteChange(c.queue)
 		}
@@ -42,8 +44,9 @@ func (d *Dispatcher) Unpause(id ConsumerID) {
 	}
 }
 
-// Reattach records that a consumer still exists, and that n of its deliveries are not yet written to its client
-// (see Credit). It reports whether the consumer is known.
+// Reattach sets a consumer's count of deliveries that are not yet written to its client, for example after its
+// gateway has reconnected. The consumer gets nothing while that count is at Consumer.MaxUnwritten. It reports
+// whether the consumer is known.
 func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	c := d.consumers[id]
 	if c == nil {
@@ -84,8 +87,8 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 		resumed[ch] = true
 		for _, c := range ch.consumers {
 			if has != nil {
-				// d.resume lists the lost answers to Get anew. Without the callback, "left" stays empty, and no
-				// queue is searched.
+				// Forget the old list of lost answers to Get, because d.resume rebuilds it for the queues in
+				// "left".
 				c.lostAnswers = nil
 				left[c.queue] += c.unacked
 			}

@@ -117,7 +117,8 @@ func (t *table[V]) floor(key uint64) (v V, ok bool) {
 // last returns the value of the last key.
 func (t *table[V]) last() (v V, ok bool) { return t.floor(math.MaxUint64) }
 
-// maxKey returns an upper bound on the keys, or 0 if the table is empty. The bound may be a deleted key.
+// maxKey returns the key of the last slot, or 0 if the table is empty. That key may be deleted, so it is only an
+// upper bound on the live keys.
 func (t *table[V]) maxKey() uint64 {
 	if t.live == 0 {
 		return 0
@@ -210,7 +211,7 @@ func (t *table[V]) ref(key uint64) *V {
 func (t *table[V]) put(key uint64, v V) {
 	if n := len(t.chunks); n > 0 {
 		c := t.chunks[n-1]
-		if key > c.end() && c.holds(key) && !c.full() && c.epoch == t.epoch {
+		if key > c.end() && c.canEncode(key) && !c.full() && c.epoch == t.epoch {
 			c.push(key, v)
 			t.live++
 			return
@@ -225,8 +226,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	i := t.locate(key)
 	if i < 0 {
 		// The key lies before all chunks. A chunk stores its keys as 32-bit offsets from its base, so the first
-		// chunk can take the key only if it is near enough. The method chunk.holds makes the same check for higher
-		// keys.
+		// chunk can take the key only if it is near enough. canEncode makes the same check for keys above the base.
 		if len(t.chunks) == 0 || t.chunks[0].end()-key > math.MaxUint32 {
 			t.insertChunk(0, 0, key, v)
 			return
@@ -235,7 +235,7 @@ func (t *table[V]) insert(key uint64, v V) {
 		t.writable(0).rebase(key)
 	}
 	c := t.writable(i)
-	if !c.holds(key) {
+	if !c.canEncode(key) {
 		t.insertChunk(i+1, 0, key, v)
 		return
 	}
@@ -247,7 +247,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	case !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero):
 		c.insert(slot, key, v)
 		t.live++
-	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.holds(t.chunks[i+1].base)):
+	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)):
 		// The key comes after a full and mostly live chunk of the largest size, and no other chunk follows nearby.
 		// So keys are being added in order, either in the whole table or within one message priority. The next
 		// chunk is likely to fill up too, and gets the largest size at once.
@@ -309,8 +309,8 @@ func (t *table[V]) delete(key uint64) {
 // must not change the table. The cost is O(chunks touched).
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
-	i, emptied := start, start // emptied is the index after the last emptied chunk
-	cut := -1                  // the index of the first chunk that became empty
+	i, afterEmptied := start, start // afterEmptied is the index after the last emptied chunk
+	firstEmptied := -1              // the index of the first chunk that became empty
 	for ; i < len(t.chunks) && t.chunks[i].base <= last; i++ {
 		if t.chunks[i].end() < first {
 			continue
@@ -320,18 +320,18 @@ func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 		if c.live > 0 {
 			continue
 		}
-		if cut < 0 {
-			cut = i
+		if firstEmptied < 0 {
+			firstEmptied = i
 		}
-		emptied = i + 1
+		afterEmptied = i + 1
 		t.recycle(c)
 	}
 	// The emptied chunks are consecutive, and leave the spine together. "touched" is the index after the last chunk
 	// that the range has touched.
 	touched := i
-	if cut >= 0 {
-		t.removeChunks(cut, emptied)
-		touched -= emptied - cut
+	if firstEmptied >= 0 {
+		t.removeChunks(firstEmptied, afterEmptied)
+		touched -= afterEmptied - firstEmptied
 	}
 	// Of the touched chunks, only the first and the last can remain.
 	if touched-1 > start {

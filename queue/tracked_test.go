@@ -65,7 +65,7 @@ func TestSettledPublishesCloseTheGapsOfAStreamUntilItIsForgotten(t *testing.T) {
 	if s.m.receipts.runs[publishers] != 1 {
 		t.Errorf("the stream has %d runs, want 1", s.m.receipts.runs[publishers])
 	}
-	s.apply(streamMemory+streamSweep, nil)
+	s.apply(streamMemory+receiptSweep, nil)
 	if s.m.receipts.runs[publishers] != 0 {
 		t.Errorf("%d runs are remembered after a day, want 0", s.m.receipts.runs[publishers])
 	}
