@@ -48,8 +48,8 @@ type Group interface {
 	Call(m *gateway.Message, answer func(*gateway.Message))
 	// Leave is like Detach, for a consumer that follows its queue to another group.
 	Leave(id queue.ConsumerID, done func())
-	// Precedence returns a consumer's rank, so that the consumer can keep that rank in another group:
-	// see queue.Consumer.
+	// Precedence returns a consumer's rank in the line to become its queue's single active consumer, so that the
+	// consumer can keep that rank in another group: see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the argument
 	// "written" lists those messages, and Credit settles them.
@@ -59,13 +59,16 @@ type Group interface {
 	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
 	CountStreamAcks(id queue.ConsumerID, n uint64)
-	// TakeTurns, EndTurn and InSession serve the single active consumers of streams: see gateway.Client.TakeTurns.
+	// TakeTurns, EndTurn and InSession serve the single active consumers of streams. TakeTurns puts a consumer in
+	// line, and the callback tells it to start or to stop; there, "epoch" is the number of the turn. EndTurn says
+	// that the consumer has stopped. InSession reports whether a leader has accepted this broker's gateway, and has
+	// confirmed that since the last pause of this process. If not, the turns may have gone to other consumers.
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
 	EndTurn(id queue.ConsumerID)
 	InSession() bool
 	// Known returns the leader that has accepted this broker's gateway, or "" if none has, and the last known term.
 	Known() (leader string, term uint64)
-	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
+	// Limit sets a channel's shared prefetch: the limit on the unacked deliveries of all its consumers together.
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller
 	// must call it when the message has been written to the socket.
@@ -75,8 +78,8 @@ type Group interface {
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
 	// EndChannel detaches a channel's consumers and requeues its unsettled messages. Only the messages in the
 	// argument "failed" count against their delivery limit. The callback runs when the requeue is applied. The flag
-	// sentAway says that the broker has disconnected the client; a stored auto-delete queue then waits for a new
-	// consumer.
+	// sentAway says that the broker has disconnected the client; an auto-delete queue on disk is then not deleted at
+	// once, but waits for a new consumer.
 	EndChannel(channel queue.ChannelID, failed gateway.Failed, sentAway bool, done func())
 	// Unlike the others, the methods for streams wait for the leader.
 	streams.Leader
@@ -92,7 +95,8 @@ type Bodies interface {
 	// Content returns a message's content, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
 	// Session returns the id of a gateway that submitted ops to the message's log entry. That id is a part of the
-	// message's entry.Identity. The call invalidates the content that Content last returned.
+	// message's entry.Identity, by which a link recognizes a repeated delivery. The call invalidates the content
+	// that Content last returned.
 	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
 	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)

@@ -33,13 +33,15 @@ func (s *Service) Block(reason string) {
 // one alarm.
 type Passage uint8
 
-// These are the passages.
+// These are the kinds. The last constant, passages, is their number.
 const (
-	// LatePublishes come from a connection that closes: see Channel.TakesLatePublishes.
+	// LatePublishes are read while their connection closes, and would be lost if they waited: see
+	// Channel.TakesLatePublishes.
 	LatePublishes Passage = iota
 	// Wills are the messages that the broker publishes for MQTT clients that have vanished.
 	Wills
-	// WithinWindows are the messages that a window of AMQP 1.0 had allowed before the alarm.
+	// WithinWindows are the messages that a client of AMQP 1.0 may still send, because the broker's flow control had
+	// allowed them before the alarm.
 	WithinWindows
 	passages
 )

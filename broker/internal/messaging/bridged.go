@@ -41,14 +41,14 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 	// message is enqueued as a restored one, like a message from a backup. That op skips both checks, and also
 	// carries the delivery count.
 	if deliveries > 0 || settings.Refuses() || deduplicates {
-		in.Options.Sequence = 0 // An op is either restored or idempotent.
+		in.Options.Sequence = 0 // The op of a restored message can't have a producer's sequence number.
 		in.Options.Restored = &queueargs.Restored{
 			Deliveries: uint32(min(max(deliveries, 0), maxBridgedDeliveries)), Expires: settings.Expires, MessageTTL: settings.MessageTTL,
 		}
 	}
 	// The old broker deletes the message after the confirm, so the confirm has to wait for the commit.
 	in.Options.MinQuorum = c.service.quorums.Load().Stronger(in.Options.MinQuorum, replicate.QuorumMajority)
-	if len(in.Route.Targets) > 0 { // A returned message keeps the address of its publish.
+	if len(in.Route.Targets) > 0 { // An unroutable message goes back to the bridge with the exchange and key that it sent.
 		r := *in.Route
 		r.Exchange, r.Key = shortText(origin, "exchange"), shortText(origin, "key")
 		in.Route = &r

@@ -48,7 +48,7 @@ type Channel struct {
 	tracer       tracer
 	counts       channelCounts
 
-	replies *consumer   // the last consumer of direct replies
+	replies *consumer   // the channel's latest consumer of the pseudo-queue for replies: see reply_to.go
 	pull    *pullCredit // nil unless the channel's consumer pulls; set before that consumer starts
 	// withoutAcks is set once the channel has used no-ack in Get or Consume.
 	withoutAcks bool
@@ -148,8 +148,8 @@ func (ch *Channel) Busy() bool { return ch.busy != nil && !base.IsClosed(ch.busy
 // Send queues output for the client, if the channel is still open. Safe from any goroutine.
 func (ch *Channel) Send(encode Encode) { ch.conn.outbox.SendIf(ch.IsOpen, encode) }
 
-// Fail closes the channel because of an error, and tells the client with Sink.AppendClose. Call Flush
-// first if the caller is the reader: otherwise the channel's latest acks would come too late.
+// Fail closes the channel because of an error, and tells the client with Sink.AppendClose. The reader must call
+// Connection.Flush first. Otherwise the close would requeue messages whose acks are still buffered.
 func (ch *Channel) Fail(e *amqp.Error) {
 	// The state changes in one step with the output, so that Send queues nothing behind the close.
 	markFailed := func() bool { return ch.state.CompareAndSwap(channelOpen, channelFailed) }
@@ -163,7 +163,7 @@ func (ch *Channel) Fail(e *amqp.Error) {
 
 // release detaches the channel's consumers and requeues its unacked messages. When all groups have
 // finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
-// A partly received publish is kept.
+// A partly received publish is kept, because it may be completed as a late publish.
 func (ch *Channel) release(done func()) {
 	open := ch.conn.channels.release(ch)
 	if open {
@@ -176,7 +176,7 @@ func (ch *Channel) release(done func()) {
 		ch.conn.service.held.Consumers.Add(-weightBytes)
 		ch.conn.quota.removeChannel()
 	}
-	// Only these deliveries count against their messages' delivery limit.
+	// The requeue counts against a message's delivery limit only if the client may have seen the message.
 	failed := ch.failedDeliveries()
 	ch.unacked.drop()
 	ch.tracer.traceClose()

@@ -35,15 +35,17 @@ type channelQueue struct {
 	deduplicates bool
 	early        bool // settlements may take effect before their fsync
 	policies     *policies.Applied
-	// The field "moved" caches the result of hasRelocated. It is valid while Metadata.Relocations equals the field
-	// "relocations".
+	// The field "moved" caches whether the queue has begun to leave the buffer's group (hasRelocated). It is valid
+	// while Metadata.Relocations, which changes at each step of any relocation, equals the field "relocations".
 	moved       bool
 	relocations uint64
 
 	window *window // enforces the consumer's prefetch; set before the first delivery
 	pace   ackPace // detects a stuck consumer; guarded by the mutex of channel.unacked
 
-	// Messages that are settled but not yet submitted, by outcome.
+	// Messages that are settled but not yet submitted, by outcome. The last three lists all go back to the queue,
+	// and differ in whether that raises the delivery count: always for "requeued", never for "released", and for
+	// "nacked" unless the queue has delayed retry.
 	acked, requeued, nacked, released []entry.Range
 	rejected                          bool // channel.rejections may hold messages of this queue
 	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
@@ -89,14 +91,15 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 			b.group.Limit(ch.id, n)
 		}
 	}
+	// Log a warning if x-consumer-timeout is a string, because only a number has an effect.
 	ch.Declarer.WarnOfTextTimeout(q.Name, arguments)
 	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
 	s.readPolicies()
 	return s
 }
 
-// readPolicies sets s.deduplicates and s.early. It reads the policies first, so that a concurrent
-// change of them causes another call.
+// readPolicies sets s.deduplicates and s.early. It sets s.policies first. If the policies change in between,
+// s.policies is outdated, and so settle calls readPolicies again.
 func (s *channelQueue) readPolicies() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
@@ -110,8 +113,8 @@ func (s *channelQueue) deadLetters() bool {
 	return has
 }
 
-// reasonOfNacks returns the reason that the log records for a nack. The reason matters only with
-// delayed retry.
+// reasonOfNacks returns the reason that the log records for a nack. Only a queue with delayed retry, which makes a
+// requeued message wait before its next delivery, tells a nack from a failure.
 func (s *channelQueue) reasonOfNacks() queue.Reason {
 	if retry := queueargs.Retry(s.queue); retry.Enabled() {
 		return queue.Nacked
@@ -136,7 +139,7 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 	}
 }
 
-// noteOutcome traces the end of a delivery, and counts it for prefetch.free.
+// noteOutcome traces the end of a delivery, and counts the room that it leaves in the channel's shared prefetch.
 func (s *channelQueue) noteOutcome(message entry.MessageID, to Outcome) {
 	if s.channel.tracer.hasTracedDeliveries() {
 		s.traceOutcome(message, to)
@@ -212,6 +215,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, s
 		ops = queue.AppendRequeue(ops, q, s.requeued)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
 	}
+	// AppendReturn is a requeue with a reason. It has nothing to do with basic.return.
 	if len(s.nacked) > 0 {
 		ops = queue.AppendReturn(ops, q, s.reasonOfNacks(), s.nacked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})

@@ -26,14 +26,15 @@ type Client struct {
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
-	// ClientID is the id of an MQTT client. Topic permissions may name it. The broker itself names such a client as
-	// an idempotent producer. That name is removed from the stored messages, and each queue records the sequence
-	// numbers itself: see queue.AppendTracked.
+	// ClientID is the id of an MQTT client. Topic permissions may name it. If it is set, the headers of an
+	// idempotent producer come from the MQTT server, not from the client. So they are removed before a message is
+	// stored. And each queue, not only its group, records their sequence numbers: see queue.AppendTracked.
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool
 	// PromisesAll says that some answers of the protocol promise all earlier publishes, as a receipt of STOMP does.
-	// The routes of publishes without confirms must then be checked too: see Connection.TakeUnrefreshed.
+	// The routes of publishes without confirms must then be checked for missed queues too: see
+	// Connection.TakeUnrefreshed.
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool
@@ -67,7 +68,7 @@ type clientInfo struct {
 	hidesClosing bool
 	inProcess    bool
 	essential    bool
-	isLink       bool // the client is a link: see entry.LinkProperty
+	isLink       bool // the client says that it is a link, of this cluster or another
 	isLocalLink  bool // the client is a link that runs on this broker
 	bridge       bool // the client is a migration of this broker: see bridged.go
 }

@@ -44,7 +44,7 @@ func (a *clientAlarm) setPublishing() {
 	a.update()
 }
 
-// blockAtEachAlarm implements Connection.BlockAtEachAlarm.
+// blockAtEachAlarm makes each alarm block the client at once, even if the client publishes nothing.
 func (a *clientAlarm) blockAtEachAlarm() {
 	a.outbox.Lock()
 	defer a.outbox.Unlock()
@@ -52,7 +52,7 @@ func (a *clientAlarm) blockAtEachAlarm() {
 	a.update()
 }
 
-// readDuringAlarms implements Connection.ReadDuringAlarms.
+// readDuringAlarms sets whether the reader goes on while the client is blocked.
 func (a *clientAlarm) readDuringAlarms(goesOn bool) {
 	a.outbox.Lock()
 	defer a.outbox.Unlock()

@@ -55,12 +55,14 @@ func (c *Connection) HasLeft() bool { return c.outbox.HasLeft() }
 func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.CountEndIn(ends) }
 
 // leave handles a client that disconnected before all its input was read. It stops counting the client
-// toward connection limits, and calls release. Publishes that are still in the socket are processed once
-// publishers are unblocked. If no channel can have such publishes, the connection ends now.
+// toward connection limits, and calls the protocol's callback "release", which must call Connection.Release.
+// Publishes that are still in the socket are processed once publishers are unblocked. If no channel can have such
+// publishes, the connection ends now.
 func (c *Connection) leave(release func()) {
 	c.life.abandon()
 	c.quota.removeConnection()
 	release()
+	// Release has kept only the channels that take late publishes. If there are any, the reader may wait again.
 	c.outbox.Released(len(c.channels.all()) > 0)
 }
 

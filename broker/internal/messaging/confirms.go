@@ -15,7 +15,7 @@ func (ch *Channel) EnableConfirms() error {
 	if ch.Publisher.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.counters.count(&ch.conn.tally) // Flush first, so that the statistics count earlier publishes as sent without confirms.
+	ch.conn.counters.count(&ch.conn.tally) // Count the earlier publishes now, or they would count as sent with confirms.
 	ch.Publisher.mode.Store(modeConfirm)
 	return nil
 }
@@ -44,7 +44,7 @@ type confirmRange struct {
 	to          *confirms
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
-	mandatory   bool // the publishes must reach a queue: see refuseOrphans
+	mandatory   bool // the publishes are nacked if all their queues turn out to be deleted
 	refused     bool // the group accepted the submission but refused these publishes
 	// shared is set only if the range is a single publish that goes to several groups.
 	shared *sharedConfirm
@@ -54,12 +54,12 @@ type confirmRange struct {
 // outbox's lock.
 type sharedConfirm struct {
 	left     int // groups that have not answered
-	possible int // groups that may have stored the publish: see refuseOrphans
+	possible int // groups that have not reported their queues as deleted; at 0, a mandatory publish is nacked
 	refused  bool
 }
 
 // errRefused says that a publish was refused. Either a queue is full or is being relocated, or the publish's
-// sequence number is too far below the producer's highest sequence number.
+// sequence number is so far below the producer's highest that the group can't tell whether it is a retry.
 var errRefused = errors.New("broker: a publish was refused")
 
 func isRefusal(r *queue.OpResult) bool {

@@ -264,7 +264,8 @@ func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 func (c *Connection) TakeUnrefreshed() bool { return c.producers.takeUnrefreshed() }
 
 // SetSettled declares that each publish of an MQTT client up to the given sequence number is stored already, or will
-// never be repeated. The queues remember sequence numbers to recognize retries, and may now forget these.
+// never be repeated. The queues remember sequence numbers to recognize retries, and may now forget these. Despite
+// the name, this has nothing to do with settling deliveries.
 func (c *Connection) SetSettled(sequence uint64) { c.producers.setSettled(sequence) }
 
 // Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum must

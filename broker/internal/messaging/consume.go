@@ -58,12 +58,12 @@ type consumer struct {
 	// messages of other queues.
 	lostBodies atomic.Bool
 
-	maxUnwritten int // limit on deliveries that wait for the socket; set by consumer.attach
+	maxUnwritten int // limit on deliveries that wait for the socket, and so the most credit; set by consumer.attach
 
 	// Owned by the connection's writer goroutine.
 	uncredited int           // deliveries written since the writer last gave credit to the group
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
-	stale      int           // deliveries that the writer holds back (see stale.go)
+	heldBack   int           // deliveries that must wait: they may be stale (stale.go), or the client has no room
 	listed     bool          // whether this consumer is in writer.credited
 	pulled
 }
@@ -157,6 +157,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	c.consumers.addConsumer(s)
 	s.economize()
 	s.widenCredit()
+	// Start the checks of the consumer timeout.
 	c.supervisor.watch(s.timeout())
 	var err error
 	// The queue may be relocated meanwhile. If the attempt fails for that reason, retarget switches to the new group

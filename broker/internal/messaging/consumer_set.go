@@ -191,7 +191,8 @@ func (cs *consumerSet) consumesFrom(queues map[entry.QueueID]bool) bool {
 // redeclares a queue.
 const maxSearchedConsumers = 64
 
-// mayConsumeFrom reports whether a channel has a consumer on the queue, or too many to search.
+// mayConsumeFrom reports whether a channel has a consumer on the queue, or too many to search. In the latter case
+// the caller must assume that there is one.
 func (cs *consumerSet) mayConsumeFrom(ch *Channel, q entry.QueueID) bool {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

@@ -122,6 +122,7 @@ func (cs *consumerSet) deliverFromStream(ctx context.Context, to *consumer, at *
 	}
 	r := to.stream
 	// Hand the batch's bytes to the writer, which counts r.unwritten down.
+	// at.Stored has the messages, at.Whole has any large ones that it lacks, and at.Values has their filter values.
 	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
 	r.credit.Add(-int64(len(at.Items)))
 	for i, item := range at.Items {

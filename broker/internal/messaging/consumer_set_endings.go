@@ -40,7 +40,7 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
 	cs.unregister(s.id)
-	s.channel.prefetch.shared.sendAllTo(s, cs.outbox) // A new leader may have delivered more. Those deliveries time out later.
+	s.channel.prefetch.shared.sendAllTo(s, cs.outbox) // A new leader may have delivered more since the timeout. Those time out later.
 	if out.tags[s.tag] == s {
 		cs.dropTag(s.channel, s.tag)
 		cs.tellCancelled(s.channel, s.tag)

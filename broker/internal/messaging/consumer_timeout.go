@@ -18,7 +18,7 @@ import (
 // restart the time, and a late ack could settle a message that another consumer has received since.
 //
 //  1. While a timeout applies to a connection, a timer looks at its unacked deliveries (overdue.Timer).
-//  2. If a delivery is overdue, the leader pauses the delivery's consumer (gateway.NewTimeOut).
+//  2. If a delivery is overdue, the leader stops delivering to its consumer (gateway.NewTimeOut).
 //  3. The writer writes the deliveries that were on their way. So the channel knows all of them.
 //  4. The channel requeues the consumer's deliveries, and forgets their tags (takeBack).
 //  5. The consumer is detached. Only now can another consumer become the single active consumer, and
@@ -119,8 +119,8 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 
 // whyLost returns an error if the consumer's queue was lost, and nil if its leader has reported an ordinary
 // deletion. A queue counts as lost if it has ended with the broker that had it in memory, or while this broker was
-// out of touch. The flag "unseen" says that the queue ended while the consumer had no leader. A queue in this
-// broker's own memory is left to Service.QueuesLost. Safe from any goroutine.
+// out of touch. The flag "unseen" says that the queue ended while the consumer had no leader. For a queue in this
+// broker's own memory the result is nil too, because Service.QueuesLost handles that loss. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.consumers.placeOf(s)

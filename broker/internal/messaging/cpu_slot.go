@@ -36,7 +36,8 @@ type readerSlot struct {
 	settled base.Signal // wakes a relocation that waits for this connection
 }
 
-// wait calls f, which blocks on something inside this broker: see stalls.wait.
+// wait calls f, which blocks on something inside this broker. Meanwhile it gives the slot up, and a timer checks
+// whether the client has hung up.
 func (t *readerSlot) wait(f func()) { t.stalls.wait(&t.slot, f) }
 
 // waitIdle is like wait, but a relocation need not wait for the reader meanwhile. REQUIRES: all publishes are submitted.

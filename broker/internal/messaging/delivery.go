@@ -17,10 +17,10 @@ type delivery struct {
 	message     entry.MessageID
 	ref         entry.Ref
 	annotations entry.Annotations
-	deliveries  uint32 // how often the message was requeued before
+	deliveries  uint32 // the message's earlier requeues that count as failed deliveries
 	remaining   uint32 // for Get, the messages left in the queue; for a stream's chunk, its messages
 	epoch       uint32 // how often this process had been paused when the delivery arrived: see stale.go
-	acquired    uint16 // also counts the requeues that "deliveries" omits, but may be 0: see queue.Delivery
+	acquired    uint16 // all its requeues, even after a consumer timeout; 0 if the queue has not kept this count
 	redelivered bool
 	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.

@@ -39,9 +39,10 @@ type groupBuffer struct {
 	settled   []*channelQueue        // queues whose settlements are not in ops yet
 	dirty     bool                   // whether this buffer is in submitter.dirty
 
-	// The queues that remember this connection's sequence numbers themselves: see producers.go.
+	// A group usually records a producer's sequence number once for all its queues. The field "recorded" lists the
+	// queues that this connection has asked to keep a record of their own, because their number is limited.
 	recorded    recordedQueues
-	annotations []byte // ops that must precede the settlements, or nil
+	annotations []byte // ops that annotate messages (AMQP 1.0), or nil; they must precede the settlements
 }
 
 // GroupID implements routing.Buffer.
@@ -69,7 +70,8 @@ func (b *groupBuffer) markDirty() {
 }
 
 // prepare must precede each publish. It submits the buffered publishes if the next one can't share their
-// submission, because it is confirmed at another ack quorum.
+// submission, because it is confirmed at another ack quorum. The arguments describe the next publish: whether it
+// gets a confirm, its ack quorum, and whether its message has a delay.
 func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool) {
 	if confirmed && quorum != b.quorum && len(b.confirms) > 0 {
 		b.flush()
@@ -150,7 +152,8 @@ func (b *groupBuffer) flush() {
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	// MayWait lets the publishes linger, if their publishers send on without waiting for confirms.
+	// Two flags let the submission linger. MayLinger is for acks alone. MayWait is for publishes whose publishers
+	// send on without waiting for confirms.
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,

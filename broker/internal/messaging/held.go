@@ -20,8 +20,9 @@ const (
 	// is a message's header and body.
 	largeContent = 64 << 10
 	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
-	// reason is that each connection may have one submission in flight even if the group's window is
-	// full. Without the reservation, many huge submissions could fill the memory before an alarm fires.
+	// reason is that each connection may have one submission in flight even if the group's window, its limit on the
+	// bytes in flight, is full. Without the reservation, many huge submissions could fill the memory before an alarm
+	// fires.
 	hugeContent = 512 << 10
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
@@ -47,12 +48,13 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
 // free the memory, because an alarm stops the clients from sending the rest.
 //
-// A large content is read only after its announced size is reserved in Incoming. Reservations
-// are guaranteed: if Unfinished is exceeded, closeHolders closes connections that hold unreserved memory.
+// A large content is read only after its announced size is reserved in Incoming. Its bytes count in Unfinished too
+// as they arrive. But if Unfinished is exceeded, closeHolders closes only connections that hold more than they have
+// reserved.
 type heldMemory struct {
 	budget.Table
 	bodies          bodyMemory
-	isOutputWatched atomic.Bool // a call of closeStalledReaders is scheduled or runs
+	isOutputWatched atomic.Bool // a call of closeNonReaders is scheduled or runs
 	closing         struct {
 		sync.Mutex
 		checked time.Time // when closeQuietHolders last ran

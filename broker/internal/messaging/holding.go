@@ -26,7 +26,7 @@ type holding struct {
 	output      atomic.Int64  // bytes of messages that the protocol keeps for its client
 	writerWaits atomic.Bool   // the writer waits for memory
 	writeSteps  atomic.Uint64 // the beginnings and the ends of writes to the socket; odd during a write
-	writes      progress      // records when holding.writeSteps last grew; owned by closeStalledReaders
+	writes      progress      // records when holding.writeSteps last grew; owned by closeNonReaders
 }
 
 // add adds n bytes, which may be negative, to the held memory. If all clients together then hold too much, it closes

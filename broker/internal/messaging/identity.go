@@ -15,7 +15,8 @@ import (
 // by the connection's writer goroutine.
 type identities struct {
 	// If the flag "known" is set, the fields "available" and lostBrokers were computed for this version of the
-	// topology. The first says whether deliveries get an identity. The second is a part of each identity.
+	// topology. The first says whether deliveries get an identity. The second counts the brokers that the topology
+	// marks as lost, and is a part of each identity.
 	version     uint64
 	known       bool
 	available   bool
@@ -37,11 +38,12 @@ func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
 // follow brings the fields up to date with the topology.
 //
-// A relocation at an old format level has no epoch (q.Epoch is 0). Once such a relocation has begun, the old group's
-// deliveries get no identity. The reason is that a publish which still reaches the old group takes an id that the
-// new group also gives to another message. If the queue later returned to the old group with that other message, the
-// two messages could have the same identity. A relocation with an epoch needs no such rule, because it seals the
-// queue, and the old group then delivers nothing.
+// A relocation's epoch (q.Epoch) is the index of the topology's entry that began it. At an old format level a
+// relocation has none, and q.Epoch is 0. Once such a relocation has begun, the old group's deliveries get no
+// identity. The reason is that a publish which still reaches the old group takes an id that the new group also gives
+// to another message. If the queue later returned to the old group with that other message, the two messages could
+// have the same identity. A relocation with an epoch needs no such rule, because it seals the queue, and the old
+// group then delivers nothing.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()

@@ -9,16 +9,17 @@ import (
 )
 
 // inFlight owns what a connection has handed to its groups, until they answer. It turns their answers into confirms.
-// Safe from any goroutine.
+// A window limits the submissions in flight: the connection has its own, and all connections share one for each
+// group. Safe from any goroutine.
 type inFlight struct {
 	outbox   *output
 	counters *counters
 
 	// The outbox's lock guards these fields.
 	windows outbox.Windows
-	marks   []*Mark // the results of Connection.Mark that still wait for submissions
-	failed  bool    // a submission has failed: see Connection.AwaitStored
-	refused bool    // a publish without a confirm was refused: see Connection.TakeRefused
+	marks   []*Mark // each waits for the submissions that were in flight at a call of Connection.Mark
+	failed  bool    // a submission has failed since the last awaitStored
+	refused bool    // a publish without a confirm was refused since the last takeRefused
 }
 
 // tryReserve reserves the given number of bytes for a submission to a group, if they fit or if the connection is
@@ -81,7 +82,8 @@ func (f *inFlight) confirmUnroutable(c *confirms, tag uint64, nack bool) {
 	f.putConfirms(c, tag, tag, nack)
 }
 
-// failPublish records that a publish was not submitted. It nacks the publish, unless the tag is 0.
+// failPublish records that a publish was not submitted. It nacks the publish, unless the tag is 0, which stands for
+// a channel without confirms.
 func (f *inFlight) failPublish(c *confirms, tag uint64) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

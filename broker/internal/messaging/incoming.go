@@ -14,20 +14,22 @@ type incoming struct {
 
 	expects   Part
 	mandatory bool
-	retained  bool // see SetRetained
-	// properties is a copy, and includes the BCC keys (see withBCC). Its
+	retained  bool // the protocol keeps the message for later subscribers, as MQTT does
+	// properties is a copy, and includes the routing keys of the header BCC in a hidden part (see withBCC). Its
 	// memory is reused.
 	properties []byte
 	size, got  uint64 // announced and received size of the body, in bytes
 
 	// The slice incoming.assembled holds the pieces of the body that have been received so far.
-	// If incoming.target is set, the slice holds the ops for that target, with the body at their end.
+	// If incoming.target is set, the publish goes to that one group, and the slice begins with the publish's encoded
+	// ops. The body follows them, and so needs no second copy.
 	assembled []byte
 	target    *routing.Target
 
 	held  int // bytes counted in heldMemory
 	large int // equals incoming.size if the size is at least largeContent; otherwise 0
-	// The flag reserved is true if memory was reserved for a large content: see awaitContents.
+	// The flag reserved is true if memory was reserved for a large message. A second large message that a connection
+	// receives at the same time may have no reservation.
 	reserved bool
 }
 

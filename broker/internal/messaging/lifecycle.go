@@ -51,9 +51,10 @@ func (l *lifecycle) isRunning() bool { return l.state.Load() == Running }
 // takesLatePublishes reports whether the client may have published without knowing that the connection ends.
 func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now() == Abandoned }
 
-// Fail implements Connection.Fail.
+// Fail changes the state from Running to Closing, tells the client why, and wakes the reader.
 func (l *lifecycle) Fail(e *amqp.Error) {
-	// An internal error is the broker's fault, so the client's consumers don't leave by choice.
+	// An internal error is the broker's fault, so the client's auto-delete queues on disk must wait for a new
+	// consumer.
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}
@@ -89,7 +90,7 @@ func (l *lifecycle) noticeHangup() bool {
 	return true
 }
 
-// giveUp implements Connection.GiveUp.
+// giveUp treats the client as if it had closed its socket. The input that has arrived is still handled.
 func (l *lifecycle) giveUp(err error) {
 	l.setCause(err)
 	l.outbox.ClientHasLeft()
@@ -98,7 +99,7 @@ func (l *lifecycle) giveUp(err error) {
 	l.peer.HangUp()
 }
 
-// abort implements Connection.Abort.
+// abort ends the connection at once: nothing more is read or sent.
 func (l *lifecycle) abort(err error) {
 	l.setCause(err)
 	l.end()

@@ -44,6 +44,7 @@ func (c *Connection) protocolName() string {
 // which records who has changed the topology.
 type requester struct{ conn *Connection }
 
+// Journaled says that the journal has an entry for the request. A connection has no use for that.
 func (requester) Journaled() {}
 
 func (r requester) Author() journal.Author {

@@ -70,21 +70,21 @@ func (c *Connection) HasRoomForHeaders(size int) bool {
 // AfterRoomForHeaders runs f in a goroutine of its own, once large headers have room. Safe from any goroutine.
 func (c *Connection) AfterRoomForHeaders(f func()) { c.service.held.Output.AfterRoom(f) }
 
-// holdOutput adds n bytes to the budget Output. If that is exceeded, it schedules closeStalledReaders.
+// holdOutput adds n bytes to the budget Output. If that is exceeded, it schedules closeNonReaders.
 func (s *Service) holdOutput(n int) {
 	memory := &s.held.Output
 	memory.Add(int64(n))
 	memory.WakeNext()
 	if !memory.HasRoom() && s.held.isOutputWatched.CompareAndSwap(false, true) {
-		time.AfterFunc(watchInterval, s.closeStalledReaders)
+		time.AfterFunc(watchInterval, s.closeNonReaders)
 	}
 }
 
 var errStalled = errors.New("client has stopped reading, and the memory of its output is needed")
 
-// closeStalledReaders takes step 3: it ends the connections whose clients have stopped reading. It runs every
+// closeNonReaders takes step 3: it ends the connections whose clients have stopped reading. It runs every
 // watchInterval while the budget Output is exceeded.
-func (s *Service) closeStalledReaders() {
+func (s *Service) closeNonReaders() {
 	now := time.Now()
 	for _, c := range s.connections.list() {
 		if c.holding.writeBlockedFor(now) >= quietTime && !s.held.Output.HasRoom() {
@@ -104,7 +104,8 @@ func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
 	return areLarge && !w.service.held.Output.HasRoom() && w.holding.output.Load() == 0 && !w.client.inProcess
 }
 
-// awaitOutputRoom frees all of the writer's memory, and waits until the output is within its limit.
+// awaitOutputRoom frees all of the writer's memory, and waits until the output is within its limit. It sends
+// heartbeats meanwhile. goesOn is false if the connection ends first.
 func (w *writer) awaitOutputRoom() (goesOn bool, err error) {
 	if err := w.flush(); err != nil {
 		return false, err
@@ -127,7 +128,8 @@ func (w *writer) countBuffer() {
 // writeBuffer writes the buffer to the socket. That may take any time, so it counts all memory that the writer keeps
 // meanwhile. The body that the writer has loaded last may be freed:
 //
-//   - A large body with a reservation is freed if the write blocks for long while other writers need memory.
+//   - A large body, for which the writer has reserved memory, is freed if the write blocks for long while other
+//     writers need memory.
 //   - Other loaded bodies count toward the budget ReadAhead. If that budget is exceeded, they are freed at once.
 func (w *writer) writeBuffer() error {
 	w.countBuffer()

@@ -22,7 +22,7 @@ type producers struct {
 	client  *clientInfo
 
 	unrefreshed bool   // a publish without a confirm was unrefreshed: see Connection.TakeUnrefreshed
-	settled     uint64 // an MQTT client needs no retry up to this sequence number
+	settled     uint64 // an MQTT client repeats no publish up to this sequence number, so queues may forget those
 
 	// One publish may pass through all three buffers, so they can't share their memory.
 	linkProperties    []byte // see withoutLinkProducer
@@ -57,7 +57,8 @@ func (p *producers) takeUnrefreshed() bool {
 // Before the first arrival, a client keeps its plain producer name, so that its retry is recognized
 // after an upgrade or a new binding. A link never uses its plain name for a publish to several queues.
 // A link's retry may come days later, when the other queues have been unbound. That retry goes to a
-// single queue, so it has the plain name, and it must not count as a duplicate.
+// single queue, so it has the plain name, and that queue may have missed the first attempt. If the first attempt had
+// used the plain name too, the group would drop the retry.
 //
 // An MQTT client never uses its plain name for several queues either. But each queue records that client's sequence
 // numbers itself (isTracked), and so recognizes a retry under any name.
@@ -65,7 +66,8 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	if o.Sequence == 0 {
 		return ops
 	}
-	// A producer's name is valid within its user. All moves of messages between queues use one fixed user.
+	// Each user has its own producer names. A link that moves messages publishes as the fixed user MoveUser, so that
+	// no queue drops those messages because of their deduplication keys.
 	user := p.client.user
 	if queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix)) && p.client.isLocalLink {
 		user = queue.MoveUser
@@ -85,14 +87,15 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	return o.AppendProducerSequence(ops, p.client.vhost, user)
 }
 
-// isTracked reports whether the queues record a publish themselves: see queue.AppendTracked.
+// isTracked reports whether a publish is an MQTT client's with a sequence number. Each queue records such a number
+// itself: see queue.AppendTracked.
 func (p *producers) isTracked(o *queueargs.PublishOptions) bool {
 	return o.Sequence > 0 && p.client.clientID != ""
 }
 
-// appendArrivalName appends a producer's name with an arrival (see topology.Queue.Arrival) as its
-// suffix. A zero byte before the suffix keeps the result distinct from the names that clients choose.
-// A name that is too long to take the suffix is replaced by its hash.
+// appendArrivalName appends a producer's name with a suffix: the number that identifies the latest arrival
+// (topology.Queue.Arrival). A zero byte before the suffix keeps the result distinct from the names that clients
+// choose. A name that is too long to take the suffix is replaced by its hash.
 func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
 	const maxSuffix = 1 + 16
 	if len(producer) > queueargs.MaxProducer-maxSuffix {
@@ -131,7 +134,8 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 	return properties
 }
 
-// MayRecordForEachQueue implements routing.Producers.
+// MayRecordForEachQueue reports whether each of the route's queues can remember the publish's sequence number
+// itself. It also adds those queues to their buffers' recordedQueues.
 //
 // A group usually remembers a sequence number once for all its queues. If a publish has missed a new queue, the group would
 // drop the retry as a duplicate. The op queue.ForEachQueue makes each queue remember the number instead. That works for

@@ -15,16 +15,17 @@ import (
 // Encode appends output for the client to dst, in the protocol's encoding. It may append nothing.
 //
 // An Encode, and each method of Peer and Sink whose name begins with Append, may run on any goroutine
-// and under the connection's lock. It must not block, must not call this package, and must not keep its
-// arguments. Only AppendDelivery and AppendPiece never run under the lock, and so may call Connection.Send.
+// and under the outbox's lock. It must not block, must not call this package, and must not keep its arguments. Only
+// AppendDelivery and AppendPiece never run under the lock, and so may call Connection.Send.
 type Encode = func(dst []byte) []byte
 
 // Peer is the protocol's side of a connection. The methods may be called before Connect returns. All
 // but Write must be safe from any goroutine, and must not block.
 type Peer interface {
-	// Write writes output to the client. Only the connection's writer calls it, always with the same slot. Write
-	// must release that slot while it blocks. It must begin to write without waiting for the slot, because the
-	// writer has just checked that the deliveries are not stale, and a wait would outdate that check: see stale.go.
+	// Write writes output to the client. Only the connection's writer calls it, and passes its own CPU slot, which
+	// it holds at the call. If the write blocks, Write must give the slot up meanwhile. It must never wait for a
+	// slot before it begins to write. The writer has just checked that no pause of this process has cost the channel
+	// its messages (stale.go), and such a pause could happen during the wait.
 	Write(b []byte, slot *slots.Slot) error
 	// Interrupt wakes the reader, now or in its next read. The reader then calls Connection.Attend if the
 	// state is Running, and Connection.Release otherwise.
@@ -40,15 +41,17 @@ type Peer interface {
 	Addresses() (local, remote net.Addr)
 	// Traffic returns the bytes that were received and sent so far.
 	Traffic() (received, sent uint64)
-	// Arrivals returns how many bytes have reached this host, and an upper bound of those that the broker has read.
-	// Both count below TLS, and are 0 if the system doesn't tell.
+	// Arrivals returns how many bytes have reached this host, and how many of them the broker has read. The second
+	// number may be too high: it takes two system calls, and bytes that arrive between them count as read. Both
+	// numbers count TCP's bytes, before any decryption. They are 0 if the operating system doesn't report them.
 	Arrivals() (arrived, read uint64)
 	// Describe adds what only the protocol knows, such as its name and the details of TLS.
 	Describe(*apitypes.Connection)
 
 	// AppendHeartbeat appends output that the client ignores.
 	AppendHeartbeat(dst []byte) []byte
-	// AppendBlocked says that an alarm blocks the client's publishes, or with the reason "" that it has ended.
+	// AppendBlocked says that an alarm blocks the client's publishes, or with the reason "" that the alarm has
+	// ended.
 	AppendBlocked(dst []byte, reason string) []byte
 	// AppendClose says that the broker closes the connection.
 	AppendClose(dst []byte, e *amqp.Error) []byte
@@ -57,21 +60,25 @@ type Peer interface {
 // Sink is the protocol's side of a channel.
 type Sink interface {
 	confirmed.Encoder
-	// AppendReturn returns a mandatory message that reached no queue. It precedes the message's confirm.
+	// AppendReturn gives the publisher back a mandatory message that reached no queue. That output precedes the
+	// message's confirm.
 	AppendReturn(dst []byte, m entry.Content) []byte
 
-	// AppendDelivery appends a message. The client has it only once Peer.Write has got these bytes: after a
-	// pause of the process, the writer may discard them.
+	// AppendDelivery appends a message. The protocol must not count it as sent until Peer.Write has got these bytes.
+	// If this process is paused before that, the message may go to another consumer, and so the writer may discard
+	// the bytes.
 	AppendDelivery(dst []byte, d Delivery) []byte
 	// AppendPiece appends the next piece of a large body. The argument "rest" is the part of the body that is not
 	// appended yet. AppendPiece returns how many bytes it took: from 1 to the limit. The calls directly follow
-	// AppendDelivery, until no rest remains, or Puller.HasRoomForPiece interrupts them.
+	// AppendDelivery, until no rest remains, or until a client that pulls has no room for more
+	// (Puller.HasRoomForPiece).
 	AppendPiece(dst, rest []byte, limit int) (extended []byte, taken int)
 	// AppendEmpty answers a Get that found no message.
 	AppendEmpty(dst []byte) []byte
-	// AppendEnded answers Cancel.
+	// AppendEnded confirms a cancel that the client has asked for (Channel.Cancel), like AMQP's basic.cancel-ok.
 	AppendEnded(dst []byte, consumer string) []byte
-	// AppendCancelled says that the broker has ended a consumer: its queue is deleted, or it has timed out.
+	// AppendCancelled reports a cancel that the client has not asked for, like a basic.cancel from the server. The
+	// consumer's queue is deleted, or the consumer has timed out.
 	AppendCancelled(dst []byte, consumer string) []byte
 
 	// AppendClose says that the broker closes the channel.
@@ -83,14 +90,15 @@ type Sink interface {
 
 // CancelWatcher is a Sink whose clients may overlook Sink.AppendCancelled, and would then wait for ever.
 type CancelWatcher interface {
-	// WatchCancel says that the broker has ended a consumer although no client has deleted its queue. The protocol
-	// may close the channel with the given error, so that the client notices. The rules for an Encode apply.
+	// WatchCancel says that the broker has cancelled a consumer, because the consumer has timed out (timedOut is
+	// set) or its queue was lost. It is not called for an ordinary deletion of the queue. The protocol may close the
+	// channel with the given error, so that the client notices. The rules for an Encode apply.
 	WatchCancel(why *amqp.Error, timedOut bool)
 }
 
 // Delivery is a message for a consumer, or the answer to Get.
 type Delivery struct {
-	Tag         uint64 // counts the channel's deliveries from 1; see Channel.Settle
+	Tag         uint64 // counts the channel's deliveries from 1; Channel.Settle takes this number
 	Consumer    string // the consumer's tag, unless Get is set
 	Get         bool
 	Redelivered bool
@@ -98,17 +106,18 @@ type Delivery struct {
 	// Queue and Message name the message. They stay the same when it is delivered again, by any broker.
 	Queue   entry.QueueID
 	Message entry.MessageID
-	Handout Handout // see Channel.MayComeAgain
+	Handout Handout // which group made the delivery, and when; Channel.MayComeAgain needs that
 
 	Exchange, RoutingKey []byte
 	BCC                  entry.Keys // further keys that have routed the message; no client may see them
-	Sections             []byte     // see entry.Content
+	Sections             []byte     // what a publisher of AMQP 1.0 has sent besides the body
 	Properties           amqp.RawProperties
 	Size                 int // of the body, in bytes
 	// Either Body or LargeBody is nil. The Sink may look at a large body, but appends it only in AppendPiece.
 	Body, LargeBody []byte
-	// IsEncoded says that the body is the result of Puller.Encode, because the message has large Sections.
+	// IsEncoded says that the body is the whole message, as Puller.Encode has encoded it. The writer does that if
+	// the Sections are large, so that they are sent in pieces too.
 	IsEncoded bool
 
-	of *delivery // see KeepBody
+	of *delivery // the outbox's record of this delivery, for the methods KeepBody and History
 }

@@ -94,7 +94,7 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if err != nil {
 		return err
 	}
-	if c.isLink { // A link acks its source after the confirm.
+	if c.isLink { // After the confirm, a link acks the message at its source, so no failover may undo the publish.
 		options.MinQuorum = c.service.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
 	in.keepOptions(options)
@@ -193,8 +193,9 @@ func (p *Publisher) assemble() {
 }
 
 // appendOrigin appends the ops that precede the enqueue of the arriving publish. They name its idempotent producer
-// and the deduplicating exchanges that it has passed. A numbered publish that is submitted before its route's proof
-// may miss a new queue. Each queue then records the number itself, so that the retry still reaches the new queue.
+// and the deduplicating exchanges that it has passed. A publish with a sequence number may be submitted while its
+// route is unproved, and so may miss a new queue. Each queue then records the number itself, so that the retry still
+// reaches the new queue.
 func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target) []byte {
 	if p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0 {
 		ops = queue.AppendForEachQueue(ops)
@@ -206,6 +207,7 @@ func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target
 // channel's transaction has grown too large.
 func (p *Publisher) enqueue(properties, body []byte) error {
 	in, c := &p.incoming, p.parts
+	// Follow updates the route if a queue was relocated while the message arrived.
 	r, mandatory, options := c.router.Follow(in.Route), in.mandatory, &in.Options
 	p.releaseHeld()
 	defer p.endContent()
@@ -215,7 +217,7 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 		p.tracer.tracePublish(in, p.transactions.open, r, tag, properties, body)
 	}
 	if in.Unrefreshed && p.mode.Load() == modePlain {
-		c.producers.noteUnrefreshed() // It is delivered all the same.
+		c.producers.noteUnrefreshed() // The publish may still be stored, but no later answer may promise it.
 	}
 	switch {
 	case p.mode.Load() == modeTx:
@@ -232,7 +234,7 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 		c.inFlight.failPublish(&p.confirms, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):
-		p.refuseLate(tag)
+		p.refuseRelocating(tag)
 		return nil
 	}
 	var shared *sharedConfirm
@@ -257,11 +259,13 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	return nil
 }
 
-// refuseLate refuses a publish to a queue that is moving. Other publishes wait for the move, but a closing connection can't.
+// refuseRelocating refuses a publish to a queue that is being relocated. Only a closing connection gets here: others have
+// waited for the relocation in Router.Follow.
 //
 // Submitting the publish would not be safe. The queue's next group may have copied the producers' records already, and would
-// then not recognize a retry. The former group refuses such a publish too, but a weak ack quorum would have confirmed it by then.
-func (p *Publisher) refuseLate(tag uint64) { p.parts.inFlight.failPublish(&p.confirms, tag) }
+// then not recognize a retry. The former group refuses such a publish too, but an ack quorum below the majority
+// would have confirmed it by then.
+func (p *Publisher) refuseRelocating(tag uint64) { p.parts.inFlight.failPublish(&p.confirms, tag) }
 
 // enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
 // submitted at once, but is appended to the group's other ops.

@@ -27,7 +27,7 @@ type Publisher struct {
 	counts       *channelCounts
 
 	mode     atomic.Uint32 // a channelMode
-	late     bool          // see Channel.TakesLatePublishes
+	late     bool          // the connection closes, but this channel still accepts publishes
 	incoming incoming
 	confirms confirms
 }
@@ -42,14 +42,15 @@ type publishParts struct {
 	producers *producers        // names the producer
 	holding   *holding          // counts a body that arrives in pieces
 	cpu       *readerSlot       // is released while such a body waits for memory
-	router    *routing.Router   // follows the queues that have moved meanwhile
+	router    *routing.Router   // follows the queues that were relocated meanwhile
 	tally     *tally            // counts the publish
 	submitter *submitter        // takes its ops
 	inFlight  *inFlight         // answers it if it is not submitted
 	outbox    *output           // returns it if it reaches no queue
 }
 
-// publishingChannel is what a Publisher needs of its Channel, for rare kinds of publishes.
+// publishingChannel is what a Publisher needs of its Channel, for two rare kinds of publishes: a request that uses
+// direct reply-to, and a message that reaches no queue.
 type publishingChannel interface {
 	ReplyQueue() string
 	details() apitypes.ChannelDetails

@@ -9,8 +9,9 @@ import "math"
 //
 // A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit.
 
-// Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). The credit may use all 32 bits, so it has
-// a field of its own: the difference of two counts that wrap around could express only 31 bits.
+// Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). It stores the remaining credit, not the
+// count at which the credit ends: a credit may use all 32 bits, but the difference of two counts that wrap around
+// can express only 31.
 type Credit struct {
 	Count uint32 // the deliveries so far, with the credit that drains have used up; it wraps around
 	Left  uint32 // the messages that the receiver still wants
@@ -48,9 +49,11 @@ type Puller interface {
 // pullCredit is the account of a channel's one consumer that pulls. The writer owns it.
 type pullCredit struct {
 	Puller
-	consumer  *consumer // nil until it is attached; a relocation replaces it
-	former    *consumer // a replaced consumer, whose held-back deliveries come first
-	credit    Credit
+	consumer *consumer // nil until it is attached; a relocation replaces it
+	former   *consumer // a replaced consumer, whose held-back deliveries come first
+	credit   Credit
+	// The first flag says that the latest SetCredit has asked to drain. The second says that the client still waits
+	// for Puller.AppendCredit.
 	drain     bool
 	answerDue bool
 }
@@ -65,9 +68,10 @@ type pulled struct {
 // left returns how many more messages the client wants.
 func (l *pullCredit) left() int { return int(min(l.credit.Left, math.MaxInt32)) }
 
-// SetCredit lets the channel's consumer get more messages: see Credit.Set. With drain, the consumer
-// gets what the queue has now, and loses the rest of its credit. If drain or echo is set, Puller.AppendCredit
-// follows the deliveries. REQUIRES: the channel's consumer pulls.
+// SetCredit says that the client wants "credit" more messages after its first "count" deliveries. With echo, the
+// client asks for the broker's own count and credit. With drain, the consumer gets what the queue has now, and loses
+// the rest of its credit. If drain or echo is set, Puller.AppendCredit follows the deliveries. REQUIRES: the
+// channel's consumer pulls.
 func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.pull
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
@@ -109,10 +113,10 @@ func (s *consumer) mayAnswer() bool {
 }
 
 // isCurrent reports whether the consumer may get its channel's credit. After a relocation, the new consumer gets
-// none while the writer holds back deliveries of the former one (the field "stale" counts them).
+// none while the writer holds back deliveries of the former one (the field heldBack counts them).
 func (s *consumer) isCurrent() bool {
 	l := s.channel.pull
-	return l.consumer == s && (l.former == nil || l.former.stale == 0)
+	return l.consumer == s && (l.former == nil || l.former.heldBack == 0)
 }
 
 // beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
@@ -120,7 +124,7 @@ func (s *consumer) isCurrent() bool {
 func (s *consumer) beginPulling() {
 	if ch := s.channel; ch.pull != nil {
 		ch.conn.SendInOrder(0, func(dst []byte) []byte {
-			if old := ch.pull.consumer; old != nil && old.stale > 0 {
+			if old := ch.pull.consumer; old != nil && old.heldBack > 0 {
 				ch.pull.former = old
 			}
 			ch.pull.consumer = s
@@ -151,7 +155,7 @@ func (s *consumer) regulate() {
 	s.unsettled = nil
 	// "coming" is the credit for which the group may still deliver. If the group has more credit than the client has
 	// left, it must not drain, because it would deliver too many messages.
-	if coming := s.granted - s.stale; mayChange && coming > 0 && (l.drain || s.granted > l.left()) {
+	if coming := s.granted - s.heldBack; mayChange && coming > 0 && (l.drain || s.granted > l.left()) {
 		s.reclaim(l.drain && s.granted <= l.left())
 	}
 }
@@ -162,11 +166,11 @@ func (s *consumer) reclaim(drain bool) {
 	ch := s.channel
 	done := func() {
 		ch.conn.SendInOrder(0, func(dst []byte) []byte {
-			// By now, each delivery is appended or held back, and s.stale counts the held-back ones. Any granted
+			// By now, each delivery is appended or held back, and s.heldBack counts the held-back ones. Any granted
 			// credit beyond those is unused. After a drain, that shows that the queue had no more messages.
 			s.asking = false
-			s.exhausted = drain && ch.pull.drain && s.granted > s.stale
-			s.granted = s.stale
+			s.exhausted = drain && ch.pull.drain && s.granted > s.heldBack
+			s.granted = s.heldBack
 			return ch.ResumeCredit(dst)
 		})
 	}
@@ -181,7 +185,7 @@ func (s *consumer) reclaim(drain bool) {
 // or if the consumer's replacement may begin.
 func (s *consumer) afterPull() {
 	s.regulate()
-	if s.mayAnswer() || (s == s.channel.pull.former && s.stale == 0) {
+	if s.mayAnswer() || (s == s.channel.pull.former && s.heldBack == 0) {
 		s.channel.conn.SendInOrder(0, s.channel.ResumeCredit)
 	}
 }

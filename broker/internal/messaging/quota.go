@@ -86,7 +86,9 @@ func (s *Service) crowd() int64       { return s.held.Consumers.Used() / weightB
 func (s *Service) crowdBudget() int64 { return s.held.Consumers.Limit / weightBytes }
 
 // checkCrowded returns an error if the connection may add neither a channel nor a consumer. At a crowded broker, each
-// connection may still have crowdedShare of them. Without a memory alarm, it may also use its equal part of a quarter of the budget.
+// connection may still have crowdedShare of them. Without a memory alarm, it may have more, up to a quarter of the
+// budget divided by the number of connections. For example, a budget of 40,000 and 100 connections allow each
+// connection 100.
 func (q *quota) checkCrowded() *amqp.Error {
 	s := q.service
 	budget, hasAlarm := s.crowdBudget(), s.memoryAlarm.Load()

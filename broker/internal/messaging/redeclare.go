@@ -4,18 +4,19 @@ import "sync/atomic"
 
 // redeclarePace recognizes a client that declares its queue before each publish, and waits for nothing else. Its publishes
 // arrive one by one, and a log entry for each would cost the brokers more than all its other work. So they may linger,
-// which means that the group waits briefly to put several into one entry: see raftgroup.Submission.MayWait. The answer to the
-// next declaration still counts the lingering messages.
+// which means that the group waits briefly to put several into one entry. The submission's flag MayWait allows that.
+// (The similar flag MayLinger is only for acks.) The answer to the next declaration still counts the lingering
+// messages.
 //
-// A publish lingers only if the one before it is still in flight. A client that waits for its consumer, or that
-// publishes rarely, is never delayed. Safe from any goroutine.
+// A publish lingers only if the one before it is still in flight. So a client is never delayed if it publishes
+// rarely, or waits until each message is consumed. Safe from any goroutine.
 type redeclarePace struct {
 	redeclared atomic.Bool  // a redeclaration has followed the last submission of publishes
 	inFlight   atomic.Int32 // the submissions in flight that have followed a redeclaration
 	early      atomic.Bool  // the last such submission waited for no fsync, so lingering would save nothing
 }
 
-// note records a redeclaration that does not wait for earlier publishes.
+// note records a redeclaration that the broker answers without waiting for the commit of earlier publishes.
 func (p *redeclarePace) note() { p.redeclared.Store(true) }
 
 // begin decides whether a submission of the reader may linger. A submission with confirms or settlements is left
@@ -28,7 +29,7 @@ func (p *redeclarePace) begin(s *submission) {
 	s.MayWait = p.inFlight.Add(1) > 1 && !p.early.Load()
 }
 
-// end records that a submission has its outcome.
+// end records that a submission has its outcome. The flag "early" says that it was applied before its fsync.
 func (p *redeclarePace) end(s *submission, early bool) {
 	if s.followsRedeclare {
 		p.inFlight.Add(-1)

@@ -12,14 +12,14 @@ import (
 )
 
 // An ack or a rejection goes to the group that delivered its message. But the message may no longer be there. A group that
-// counts this broker as lost requeues the message, and a move of the queue then takes it to another group.
-// So once a queue has begun to move, a settlement takes these steps:
+// counts this broker as lost requeues the message, and a relocation of the queue then takes it to another group. So
+// once a queue's relocation has begun, a settlement takes these steps:
 //
 //  1. The delivering group stores it.
-//  2. The broker sends it to the queue's next group, and repeats that while the queue moves on.
+//  2. The broker sends it to the queue's next group, and repeats that for each further relocation.
 //  3. The settlement counts as stored when the last group has answered.
 //
-// The local topology is recent enough for step 2, even after a network partition. A move begins with a hold
+// The local topology is recent enough for step 2, even after a network partition. A relocation begins with a hold
 // (topology.Queue.Next). The queue switches groups only after every broker has seen that hold, and the earlier
 // submissions of all brokers are applied.
 
@@ -28,8 +28,8 @@ var errUnknownGroup = errors.New("this broker doesn't know the queue's new group
 // trail is how far a settlement has followed its queue.
 type trail struct {
 	service *Service
-	queue   *topology.Queue // the record in which the queue's group is the last one that was reached
-	hold    uint64          // identifies the last hold whose destination was reached: see topology.Queue.Epoch
+	queue   *topology.Queue // the queue's record at the delivery, or after the last switch that was followed
+	hold    uint64          // the id (Queue.Epoch) of the last hold whose destination has got the settlement
 }
 
 // advance returns the next group that may have the messages, or 0 if the settlement need go no further. It compares

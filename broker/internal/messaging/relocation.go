@@ -13,7 +13,7 @@ import (
 
 // A queue may be relocated while clients use it: see package relocation. Connections then:
 //   - hold back publishes to the queue while the queue is being relocated, that is, while the
-//     queue's Home.Next is set (submitter.AwaitRelocation);
+//     queue's field Next is set (submitter.AwaitRelocation);
 //   - report when they have submitted all publishes that they routed before the relocation
 //     (Service.SettleRelocations);
 //   - reattach the queue's consumers to the new group (supervisor.attend).
@@ -26,8 +26,9 @@ import (
 const relocationRecheck = 50 * time.Millisecond
 
 // SettleRelocations waits until all connections have submitted the publishes that they routed while
-// Metadata.Relocations was below the given value, or until ctx ends. It also reattaches the
-// consumers of the relocated queues to the new groups.
+// Metadata.Relocations was below the given value, or until ctx ends. That counter rises at each step of a
+// relocation. ("Settle" has nothing to do with acks here.) It also reattaches the consumers of the relocated queues
+// to the new groups.
 func (s *Service) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
@@ -100,7 +101,7 @@ func (s *consumer) followQueue() {
 	}
 	spec := next.spec()
 	former := s.channelQueue.buffer.group
-	spec.Precedence = max(former.Precedence(s.id), 1) // Rank the replacement ahead of new consumers.
+	spec.Precedence = max(former.Precedence(s.id), 1) // Keep the rank among single active consumers; 0 would mean a new one.
 	leave := func(then func()) {
 		former.Leave(s.id, func() {
 			c.consumers.forgetReplaced(s)

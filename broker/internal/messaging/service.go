@@ -34,9 +34,9 @@ type Config struct {
 	ReplayRate       int64           // bytes per second and processor for streams' old messages; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
-	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
+	Pause            *pause.Detector // notices that this process was suspended (stale.go); nil for a single broker
 	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
-	PausesMinority   bool            // whether the broker calls SendAway when it is partitioned
+	PausesMinority   bool            // whether the broker disconnects its clients (SendAway) when it is partitioned
 	Cluster          Cluster
 	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.
@@ -59,14 +59,16 @@ type Config struct {
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
 	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) streams.Reader
-	// Clock is the wall clock, from which a stream's reader counts an age back. Default: time.Now.
+	// Clock is the wall clock, for a stream's consumer that starts at an age, such as one hour ago. Default:
+	// time.Now.
 	Clock func() time.Time
 	// CatchUp waits until this broker knows all changes of the topology so far. Only the stream protocol needs it.
 	CatchUp func(context.Context) error
-	// Enqueues returns a number that grows while the broker's replicas of queues get messages.
+	// Enqueues returns a number that grows while the broker's replicas of queues get messages. ReplayRate applies
+	// only during that time.
 	Enqueues func() uint64
-	// Tap holds the traces, and may be nil. Firehose publishes a copy of a published or delivered message; it
-	// neither blocks nor keeps the bytes.
+	// Tap holds the running traces of messages, and may be nil. Firehose publishes a copy of a published or
+	// delivered message, for operators who watch a vhost's traffic; it neither blocks nor keeps the bytes.
 	Tap      *traces.Tap
 	Firehose func(traces.Copy)
 	// Unique maps n to a number that no other broker of the cluster uses.
@@ -80,7 +82,7 @@ type Config struct {
 type churn struct {
 	opened, closed                 atomic.Uint64 // connections
 	channelsOpened, channelsClosed atomic.Uint64
-	slowSubscribers, slowMessages  atomic.Uint64 // see subscriber.go
+	slowSubscribers, slowMessages  atomic.Uint64 // subscribers that exceeded Config.Bound, and their dropped messages
 }
 
 // Service serves a broker's clients, whatever their protocol. Its methods are safe from any goroutine.

@@ -24,7 +24,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // holds the delivery back or skips it.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
-	if to.stale > 0 { // Earlier deliveries to this consumer are held back, and this one must not overtake them.
+	if to.heldBack > 0 { // Earlier deliveries to this consumer are held back, and this one must not overtake them.
 		w.holdBack(d)
 		return false
 	}
@@ -44,8 +44,8 @@ func (w *writer) stillOwned(d *delivery) bool {
 }
 
 func (w *writer) holdBack(d *delivery) {
-	w.stale = append(w.stale, *d)
-	d.to.stale++
+	w.heldBack = append(w.heldBack, *d)
+	d.to.heldBack++
 	d.to.noteHeldBack()
 }
 
@@ -72,7 +72,7 @@ func (w *writer) skipReassigned(d *delivery) {
 // encodeEnd appends the answer to Cancel. If deliveries to that consumer are held back, it
 // holds the answer back behind them.
 func (w *writer) encodeEnd(d *delivery) {
-	if d.to.stale > 0 {
+	if d.to.heldBack > 0 {
 		w.holdBack(d)
 		return
 	}
@@ -87,15 +87,15 @@ func (w *writer) encodeEnd(d *delivery) {
 // room for more deliveries.
 func (w *writer) writeStale() error {
 	// Start with nothing held back. encode holds a delivery back again if it must still wait.
-	stale := w.stale
-	w.stale = nil
-	w.bodies.Expect(new(upcoming(stale)))
-	for i := range stale {
-		stale[i].to.stale = 0
-		stale[i].to.channelQueue.window.reopen()
+	waiting := w.heldBack
+	w.heldBack = nil
+	w.bodies.Expect(new(upcoming(waiting)))
+	for i := range waiting {
+		waiting[i].to.heldBack = 0
+		waiting[i].to.channelQueue.window.reopen()
 	}
-	for i := range stale {
-		if err := w.encode(&stale[i]); err != nil {
+	for i := range waiting {
+		if err := w.encode(&waiting[i]); err != nil {
 			return err
 		}
 		if err := w.flushFull(); err != nil {
@@ -106,8 +106,8 @@ func (w *writer) writeStale() error {
 }
 
 // removeStale takes the deliveries out of the buffer and holds them back, because they were encoded before a pause.
-// Other output stays in the buffer, and so do three kinds of deliveries: a large one that is partly written (its
-// range is empty), a stream's, and one to a consumer that pulls.
+// Other output stays in the buffer, and so do three kinds of deliveries: a large one that is partly written (e.from
+// equals e.to), a stream's, and one to a consumer that pulls.
 func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
@@ -120,7 +120,7 @@ func (w *writer) removeStale() {
 		}
 		d, to := e.delivery, e.delivery.to
 		// The answer to Cancel stays too, unless it must follow a held-back delivery.
-		if d.isEnd && to.stale == 0 {
+		if d.isEnd && to.heldBack == 0 {
 			continue
 		}
 		kept = append(kept, w.buffer[at:e.from]...)
@@ -137,7 +137,7 @@ func (w *writer) removeStale() {
 	w.buffer = append(kept, w.buffer[at:]...)
 	clear(w.encoded)
 	w.encoded = w.encoded[:0]
-	if len(w.stale) > 0 {
+	if len(w.heldBack) > 0 {
 		w.outbox.RecheckStale() // The leader may have answered already.
 	}
 }

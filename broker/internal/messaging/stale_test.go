@@ -144,8 +144,8 @@ func TestDeliveriesAckedBeforeTheyAreWrittenAreCredited(t *testing.T) {
 	testsupport.Must(t, u.flush())
 	u.writer.credit()
 	u.expectWritten("empty")
-	if u.credits != 1 || len(u.stale) != 1 {
-		t.Errorf("%d deliveries were credited and %d held back, want 1 and 1", u.credits, len(u.stale))
+	if u.credits != 1 || len(u.heldBack) != 1 {
+		t.Errorf("%d deliveries were credited and %d held back, want 1 and 1", u.credits, len(u.heldBack))
 	}
 	u.expect("3")
 }
@@ -170,8 +170,8 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 	u.owner = gateway.Reassigned
 	u.conn.outbox.RecheckStale()
 	u.expect("")
-	if u.credits != n || len(u.stale) > 0 {
-		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.stale))
+	if u.credits != n || len(u.heldBack) > 0 {
+		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.heldBack))
 	}
 }
 

@@ -103,8 +103,9 @@ func (s *stalls) checkHangup(n int) {
 	s.service.closeQuietHolders()
 }
 
-// mustLook reports whether the reader must call the function of Connection.WhileBlocked. That function may answer pings. Its
-// answers must not pile up, so it is not called while the client has much unread output.
+// mustLook reports whether the reader must call the function s.look. A WebSocket sets it with
+// Connection.WhileBlocked, to notice its client's close during an alarm. That function may also answer the client's
+// pings. Its answers must not pile up, so it is not called while the client has much unread output.
 func (s *stalls) mustLook() bool {
 	if s.look.Load() == nil || !s.life.isRunning() {
 		return false

@@ -30,7 +30,7 @@ type StreamSpec struct {
 	Start  *queueargs.StreamStart // nil until Channel.ReadFrom
 	Filter chunks.Filter
 	Credit int // how many chunks the consumer may get: see Channel.Credit
-	// End gets an offset that the stream has reached, before each batch of deliveries.
+	// Before each batch of deliveries, the pump stores the stream's end here, as far as it knows that offset.
 	End *atomic.Uint64
 }
 
@@ -59,7 +59,7 @@ type streamConsumer struct {
 	// The pump sets these fields before it queues a batch. The writer then owns them until it signals on the channel
 	// "written".
 	batch     [][]byte                     // a delivery's ref.Index is its index here
-	whole     weak.Pointer[streams.Cursor] // has the large messages that the batch lacks: see stream_large.go
+	whole     weak.Pointer[streams.Cursor] // has the large messages that were not copied; if it is freed, they are read again
 	values    streams.FilterValues
 	unwritten int
 	decoder   convert.Decoder
@@ -95,6 +95,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
 	if !r.WholeChunks {
+		// The arguments may ask for marks, which are deliveries that only tell the consumer its position.
 		r.Marks = streams.MarksFor(m.Arguments)
 		var err error
 		if r.Bookmark, err = streams.BookmarkFor(q, m.Arguments); err != nil {
@@ -232,7 +233,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if m.RoutingKey == nil { // The message came by the stream protocol.
 		m.RoutingKey = []byte(d.to.queue.Name)
 	}
-	if d.to.identities != nil { // A stream gives no identities (identity.go), so a stored header would mislead.
+	if d.to.identities != nil { // The consumer wants unique ids. A stream has none, and a stored one would mislead.
 		m.Properties = m.Properties.AppendWithout(nil, entry.IdentityKey)
 	}
 	if value, has := r.values[d.ref.Index]; has { // A link gets the filter value as a header.

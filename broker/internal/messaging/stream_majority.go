@@ -52,7 +52,7 @@ func (s *Service) endPartitionedReaders() {
 	keepsOwners := !s.config.PausesMinority || !s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
-			continue // A shovel would begin at its first offset again, and so skip or repeat messages.
+			continue // After a restart, a shovel would begin at its configured offset, and so skip or repeat messages.
 		}
 		for _, reader := range c.consumers.allConsumers() {
 			switch {

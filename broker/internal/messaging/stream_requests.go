@@ -33,7 +33,7 @@ func (ch *Channel) FindStream(name string, action users.Action) (*topology.Queue
 	return q, nil
 }
 
-// CatchUp waits until this broker knows all changes of the topology so far.
+// CatchUp keeps the channel busy until this broker knows all changes of the topology so far. Await waits for that.
 func (ch *Channel) CatchUp(ctx context.Context) {
 	s := ch.conn.service
 	ch.run(ctx, func(ctx context.Context) error {
@@ -68,8 +68,9 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 	})
 }
 
-// AppendToStream publishes entries to a stream that FindStream has returned. They count as one publish, which
-// is nacked if the stream is deleted or the producer is replaced.
+// AppendToStream publishes entries to a stream that FindStream has returned. An entry is one message or a batch of
+// them, not an entry of the log. The entries count as one publish, which is nacked if the stream is deleted or the
+// producer is replaced.
 //
 // If the producer has a name, the stream ignores, and confirms, each entry
 // whose id is not above that producer's highest. Such a publish never times out: if a later one were stored without
@@ -90,8 +91,8 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 		quorum = quorums.OfNamedProducer(q) // The confirm must wait for the commit, which may refuse a replaced producer.
 	}
 	b.prepare(true, quorum, false)
-	// Only the op with a claim stores the entries' filter values. So a producer without a name uses that op too, if
-	// it has such values.
+	// A filter value is a label by which consumers can select an entry. Of the two ops, only AppendClaimedToStream
+	// stores such values. So a producer without a name uses that op too, with the claim 0, if it has any.
 	keepsValues := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
 	if !keepsValues {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer.Name, entries) })

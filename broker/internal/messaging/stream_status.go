@@ -8,7 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// This file describes the readers and the publishers of streams, for the HTTP API.
+// This file describes the readers and the publishers of streams, for the HTTP API. Here, a reader is a stream's
+// consumer, not the connection's goroutine.
 
 // NoPosition is the position of a reader that has not been told where to begin.
 const NoPosition = math.MaxUint64
@@ -61,7 +62,8 @@ type LiveReader struct {
 	apitypes.StreamReader
 	Queue    *topology.Queue
 	Position uint64 // the offset that it wants next, or NoPosition
-	// HasRead is false before the first read. A Position before the oldest message then stands for that message.
+	// HasRead is false before the first read. Position is then only the requested start. If that lies before the
+	// stream's oldest message, the consumer will begin at the oldest.
 	HasRead bool
 }
 

@@ -17,7 +17,7 @@ type submission struct {
 	gateway.Submission
 	buffer    *groupBuffer
 	size      int
-	number    uint64 // counts the reader's submissions from 1: see Mark
+	number    uint64 // counts the reader's submissions from 1, so that a Mark can wait for those up to a number
 	confirms  []confirmRange
 	unproved  routing.UnprovedRoutes
 	relocated []relocatedAcks
@@ -26,7 +26,8 @@ type submission struct {
 	// needsQueue is set for a transaction with a mandatory publish. The submission then fails if a publish finds its
 	// queues deleted.
 	needsQueue bool
-	// followsRedeclare is set if the buffer's redeclarePace counts the submission.
+	// followsRedeclare is set if the client redeclared a queue just before these publishes, and the buffer's
+	// redeclarePace therefore counts the submission as in flight.
 	followsRedeclare bool
 }
 
@@ -55,11 +56,11 @@ type verdict struct {
 	nacksAll    bool // the submission as a whole has an error
 	failed      bool // a publish is not stored, and no queue's limit is the reason: see Channel.HasFailedPublish
 	untold      bool // a queue has refused a publish that gets no nack
-	provisional bool // see isProvisional
+	provisional bool // the submission has succeeded before the disks of a majority have it
 }
 
-// cameLate reports whether a sealed queue has refused a publish: see queue.AppendSeal.
-func cameLate(r queue.OpResult) bool { return r.Code == queue.Relocating }
+// foundSealed reports whether a sealed queue has refused a publish: see queue.AppendSeal.
+func foundSealed(r queue.OpResult) bool { return r.Code == queue.Relocating }
 
 func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
 
@@ -77,8 +78,9 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 // their queue, and routes may need a check. Those steps wait for other brokers, so they get a goroutine of their own.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
-	// o.Gone says that the group was lost with all its queues. If a publish has named a queue that is gone, a new
-	// queue may have that name by now, and CheckNames must rule that out before the confirm.
+	// o.Gone says that the group was lost with all its queues. If a publish through the default exchange has named a
+	// queue that is gone, a new queue may have that name by now, and the message would be meant for that queue.
+	// CheckNames must rule that out before the confirm.
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	checksNames := lacksQueue && s.unproved.HasNames()
 	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.IsProved()) {
@@ -118,7 +120,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	// A refusal in a transaction is never "untold", because s.result reports it.
 	from.inFlight.complete(s, verdict{
 		nacksAll:    o.Err != nil,
-		failed:      o.Err != nil || slices.ContainsFunc(o.Ops, cameLate),
+		failed:      o.Err != nil || slices.ContainsFunc(o.Ops, foundSealed),
 		untold:      err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops),
 		provisional: isProvisional(&o),
 	})

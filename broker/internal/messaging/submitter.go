@@ -41,8 +41,8 @@ type submitter struct {
 	freesKeys bool           // the dirty buffers settle messages of a queue that deduplicates
 	promises  bool           // awaitStored is flushing, so no submission may linger or be early
 
-	// adopted is a value of the counter Metadata.Relocations. The connection has submitted all
-	// publishes that it routed while the counter was below this value.
+	// adopted is a value of the counter Metadata.Relocations, which rises at each step of any relocation. The
+	// connection has submitted all publishes that it routed while the counter was below this value.
 	adopted    atomic.Uint64
 	committing atomic.Int64 // the transactions that are being submitted
 }
@@ -100,7 +100,7 @@ func (s *submitter) flush() {
 	s.freesKeys = false
 }
 
-// flushAndCount implements Connection.Flush.
+// flushAndCount flushes, and adds the reader's tally to the shared counters.
 func (s *submitter) flushAndCount() {
 	s.flush()
 	s.counters.count(s.tally)
@@ -129,14 +129,17 @@ func (s *submitter) WaitFor(f func()) {
 // Await implements routing.Reader.
 func (s *submitter) Await(w routing.Wait) { s.WaitFor(w.Run) }
 
-// awaitConfirms implements Connection.AwaitConfirms.
+// awaitConfirms flushes, and waits until all submissions have completed and the writer has taken their confirms. It
+// returns false if the connection closes first.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()
 	s.WaitFor(func() { done = s.inFlight.awaitCompleted() })
 	return done
 }
 
-// awaitStored implements Connection.AwaitStored: see stored.go.
+// awaitStored waits until all submissions so far are on the disks of a majority, and returns false if some may be
+// lost. Each group that had a provisional submission gets a barrier, which is an empty submission. A log has no
+// gaps, so the barrier's commit proves that the earlier submissions are stored too.
 func (s *submitter) awaitStored() (all bool) {
 	s.promises = true
 	s.flushAndCount()
@@ -172,7 +175,7 @@ func (s *submitter) AdoptRelocations() {
 
 // AwaitRelocation holds back a publish to a queue that is being relocated. It waits until
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
-// false if the caller must stop waiting: see outbox.MustNotWait.
+// false if the caller must stop waiting, because the connection closes.
 func (s *submitter) AwaitRelocation(since uint64) bool {
 	s.WaitFor(func() {
 		stepped, closing := s.service.metadata.NextRelocation(), s.outbox.NextClosing()

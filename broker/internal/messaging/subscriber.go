@@ -6,10 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// The broker makes a queue in memory for some subscriptions. If such a subscriber stalls, its queue would grow until
-// an alarm blocks every publisher. So all such queues of one connection share a limit on their size, the bound.
-// Beyond the bound, the broker closes the connection and deletes the queues. Dropping only some messages would be
-// gentler, but the subscriber could not notice that.
+// In some protocols a client subscribes to a topic, and the broker makes a queue in memory for it. If such a
+// subscriber stops reading, its queue would grow until an alarm blocks every publisher. So all such queues of one
+// connection share a limit on their size, the bound. Beyond the bound, the broker closes the connection and deletes
+// the queues. Dropping only some messages would be gentler, but the subscriber could not notice that.
 
 // Subscriber describes a connection to the group that enforces the bound. ID is the connection's id. IsHeldUp
 // reports whether the broker itself delays the deliveries. The group calls Exceeded once if the queues exceed the
@@ -38,8 +38,8 @@ func (c *Connection) boundSubscription(q *topology.Queue) {
 // OutputAwaitsMemory reports whether the writer waits for memory, which is not the client's fault. Safe from any goroutine.
 func (c *Connection) OutputAwaitsMemory() bool { return c.holding.writerWaits.Load() }
 
-// endSlowSubscriber closes the connection. It deletes the queues without waiting for that close, because a stalled
-// connection takes seconds to end.
+// endSlowSubscriber closes the connection. It deletes the queues without waiting for that close, because a
+// connection whose client doesn't read takes seconds to end.
 func (c *Connection) endSlowSubscriber(queues []entry.QueueID, messages uint64, bytes int64) {
 	c.log.Warn("a subscriber is too slow, so its connection is closed and its messages are dropped",
 		"user", c.user, "vhost", c.vhost, "queues", len(queues), "messages", messages, "bytes", bytes)

@@ -12,7 +12,8 @@ import (
 
 // This file reports a delivery to the traces that match its message, and later how the delivery has ended: by an
 // ack, a rejection or a requeue. The message's bytes are gone by then, so the channel remembers each traced delivery
-// in between. Traced.Remember may refuse that, and each call that succeeds needs a call of Traced.Forget.
+// in between. It first asks Traced.Remember for permission. After a refusal, the trace counts the delivery's end as
+// missed. Otherwise the channel must call Traced.Forget when it drops the delivery.
 
 // tracedDelivery is a traced message that its consumer has not settled.
 type tracedDelivery struct {
@@ -20,10 +21,12 @@ type tracedDelivery struct {
 	consumer string
 }
 
-// traceDelivery examines a delivery before the client can have it. Only the writer calls it.
+// traceDelivery examines a delivery before the client can have it. It also gives a copy to the firehose, which
+// republishes a vhost's traffic for operators. Only the writer calls it.
 func (tr *tracer) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	to := d.to
 	scope := tr.service.config.Tap.OfQueue(tr.client.vhost, to.queue.Name)
+	// The scope is nil if nobody watches the queue. A mark only tells a stream's consumer its position.
 	if scope == nil || d.isMark {
 		return
 	}

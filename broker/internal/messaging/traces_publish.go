@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// This file reports a publish to the traces that match its message, and copies it to the firehose (see traces.go).
-// The publish may still be nacked or rolled back, so the channel remembers a traced publish until its outcome is
-// known.
+// This file reports a publish to the traces that match its message, and copies it to the firehose, which republishes
+// a vhost's traffic for operators. The publish may still be nacked or rolled back, so the channel remembers a traced
+// publish until its outcome is known.
 
 // tracePublish examines a complete publish, before it is submitted. tx is its transaction or nil, and tag is its
 // confirm tag or 0. The argument "field" has its properties as the log stores them, with hidden parts such as the
@@ -25,8 +25,8 @@ func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, 
 	}
 	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}
 	m.Client = tr.client.clientID
-	// A link may pass on one of the firehose's copies, which must not be copied again. IsArriving exempts all other
-	// publishers from this check, whatever headers they send.
+	// A link may pass on one of the firehose's copies, which must not be copied again. Any other publisher could
+	// only imitate such a copy, so IsOfFirehose is false if IsArriving is set.
 	if m.IsOfFirehose() {
 		return
 	}

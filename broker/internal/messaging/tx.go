@@ -18,7 +18,7 @@ const (
 	// maxTxBytes bounds what one transaction may hold until its commit.
 	maxTxBytes = 128 << 20
 	// A transaction larger than txEntryBytes is committed in several entries. One huge entry would
-	// block its group and the links to the mirrors for too long.
+	// block its group and the network to the mirrors for too long.
 	txEntryBytes = 4 << 20
 	// referenceBytes is a queue's memory overhead per message.
 	referenceBytes = 40
@@ -26,8 +26,9 @@ const (
 
 // transaction buffers a channel's publishes and settlements until Commit. Each group then gets
 // its part of the transaction as one submission, which is applied atomically. A very large part is
-// split into several submissions. The settlements often wait for the publishes, and then form parts of
-// their own: see tx_order.go. Only the goroutine that owns the channel uses a transaction.
+// split into several submissions. An ack must never be stored without the transaction's publishes, so the
+// settlements are often submitted in a second step: see tx_order.go. Only the goroutine that owns the channel uses a
+// transaction.
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
@@ -35,7 +36,7 @@ type transaction struct {
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
-	carriesAcks bool   // the only part also has acks that count only if its publishes are stored
+	carriesAcks bool   // there is one part, with acks that its group applies only if it stores the publishes
 	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
 	unproved    routing.UnprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
@@ -74,7 +75,7 @@ type txPart struct {
 	relocated   []relocatedAcks
 	delays      bool // some publish is delayed
 	// needsQueue is set if some mandatory publish goes only to this group. The commit then fails if a
-	// publish of this part finds its queues deleted: see refuseOrphans.
+	// publish of this part finds its queues deleted, because it is too late to return the message.
 	needsQueue bool
 }
 
@@ -177,8 +178,8 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	later := tx.takeDependent(ch.conn.service)
 	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
 	ch.conn.submitter.beginCommit() // Relocations now wait until all parts are submitted.
-	// Each submission gets the time of one call. A commit with later settlements gets the time of one more, and goes
-	// on briefly if its client leaves.
+	// The commit may take one gateway.CallTimeout for each submission, and one more for the second transaction. With
+	// a second transaction it also goes on briefly after its client has left, so that the acks still count.
 	withTimeout := func(ctx context.Context) (context.Context, context.CancelFunc) {
 		limit := time.Duration(max(tx.entries(), 1)) * gateway.CallTimeout
 		if later != nil {

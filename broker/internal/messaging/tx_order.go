@@ -22,9 +22,9 @@ import (
 //
 // If the first step fails, the second never begins. The error closes the channel or its connection, and that
 // requeues the messages, because their groups have not heard of the settlements. That requeue doesn't count as a
-// failed delivery: a full target would otherwise use up the messages' delivery limit.
+// failed delivery: a full destination queue would otherwise use up the messages' delivery limit.
 //
-// One step is enough if the transaction only publishes, or removes no message.
+// One step is enough if the transaction only publishes, or only settles, or if all its settlements are requeues.
 //
 // If one entry can hold the whole transaction, the first step also carries the acks, as dependent acks: the group
 // applies them only if it has stored all publishes, and the second step then has nothing to submit. If the group

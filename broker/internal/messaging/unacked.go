@@ -201,8 +201,8 @@ func (u *unacked) drop() {
 	u.mu.chunks, u.mu.spare, u.mu.count = nil, nil, 0
 }
 
-// of(q) returns the number of unacked deliveries from q, and the approximate time of the oldest one:
-// the time of the first delivery in its chunk. The method scans all unacked deliveries.
+// of returns the number of unacked deliveries from q, and the approximate time of the oldest one: the time of the
+// first delivery in its chunk. The method scans all unacked deliveries.
 func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -27,7 +27,7 @@ import (
 // fields, except that inFlight may rise without it.
 type unstoredAcks struct {
 	inFlight atomic.Int32   // the submissions with such acks, and the barriers behind them
-	doubtful []*groupBuffer // these groups need a barrier: see stored.go
+	doubtful []*groupBuffer // the groups that need a barrier, because a submission failed or was provisional
 	lost     bool           // some acks may be lost, and no barrier can prove otherwise
 }
 
@@ -43,7 +43,8 @@ func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 }
 
 // complete takes the outcome of a submission with acks. After a timeout the acks still go to their group, so a barrier can
-// prove them later. But they no longer follow a queue that has moved, so such acks count as lost.
+// prove them later. But if their queue was relocated, nothing forwards them to its new group any more, so they count
+// as lost. v.nacksAll says that the submission has failed.
 func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
 	switch {

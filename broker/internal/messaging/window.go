@@ -18,8 +18,8 @@ type window struct {
 	holds bool
 }
 
-// newWindow returns nil for a consumer without a prefetch, and for one whose deliveries no prefetch at a group
-// limits: it needs no acks, reads a stream, or pulls.
+// newWindow returns nil if the group enforces no prefetch for the consumer: the consumer has none, needs no acks,
+// reads a stream, or pulls.
 func (s *consumer) newWindow() *window {
 	if s.prefetch == 0 || s.noAck || s.stream != nil || s.channel.pull != nil {
 		return nil

@@ -37,16 +37,18 @@ type writer struct {
 	counted int       // the buffer's bytes that are counted in the budget Output
 	encoded []encoded // the deliveries that are in the buffer
 	large   loadedBody
-	// unfinished lists the large deliveries whose rest waits for its client's window (see writer_large.go).
+	// unfinished lists the large deliveries whose rest waits until a client that pulls has room again (see
+	// writer_large.go).
 	unfinished []unfinished
 
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
-	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch may be stale:
-	// the leader may have reassigned its message while this process was paused. The slice "stale" lists the
-	// deliveries that are held back for that reason (see stale.go), or because their client has no room for them.
-	epoch uint32
-	stale []delivery
+	// epoch counts the pauses of this process, as by SIGSTOP, up to the writer's last check. A delivery of an
+	// earlier epoch may be stale: the leader may have reassigned its message while this process was paused. The
+	// slice heldBack lists the deliveries that are held back for that reason (see stale.go), or because their client
+	// has no room for them.
+	epoch    uint32
+	heldBack []delivery
 
 	tally tally // counts for the current batch
 	now   int64 // when the current batch was taken, in Unix nanoseconds
@@ -111,7 +113,7 @@ func (w *writer) write(out *outgoing) error {
 	w.buffer = (*pooled)[:0]
 	*pooled = nil // If the buffer grows, a blocked write must not keep the smaller one too.
 	w.countBuffer()
-	if len(out.Deliveries) > 0 || len(w.stale) > 0 {
+	if len(out.Deliveries) > 0 || len(w.heldBack) > 0 {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
@@ -143,8 +145,8 @@ func (w *writer) write(out *outgoing) error {
 	return err
 }
 
-// writeSegments appends control bytes and deliveries in their order, and writes the
-// buffer whenever it is full.
+// writeSegments appends the control bytes (output that is encoded already) and the deliveries in their order, and
+// writes the buffer whenever it is full.
 func (w *writer) writeSegments(out *outgoing) error {
 	control, deliveries := out.Control, out.Deliveries
 	for _, s := range out.Segments {
@@ -186,7 +188,7 @@ func (w *writer) encode(d *delivery) error {
 	}
 	// After a pause of this process, the message may belong to another consumer. And no delivery may overtake one
 	// that is held back for its consumer. If stillOwned returns false, it has held the delivery back or skipped it.
-	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
+	if (d.epoch != w.epoch || to.heldBack > 0) && !w.stillOwned(d) {
 		return nil
 	}
 	// The delivery also waits while a client that pulls has no room, or the consumer's prefetch is used up.
@@ -283,7 +285,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
 		return entry.Content{}, log.ErrNotFound
 	}
-	// An inherited message comes from a lost site, which may have delivered it.
+	// A message is inherited if this site has taken it over from a lost site. That site may have delivered it.
 	d.redelivered = d.redelivered || content.IsInherited
 	if err == nil && d.annotations != "" {
 		content = queue.Annotated(content, d.annotations)

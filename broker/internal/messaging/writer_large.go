@@ -18,8 +18,8 @@ import (
 //
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
 //
-// A client that pulls may also close its window within a body. The writer then frees the body, goes on with
-// other output, and loads the body again when the window opens.
+// A client that pulls may also run out of room in the middle of a body. The writer then frees the body, goes on with
+// other output, and loads the body again when the client has room.
 //
 // While the broker has much unread output, writers send smaller bodies in pieces too (output_memory.go). Those
 // bodies need no reservation.
@@ -59,7 +59,7 @@ type unfinished struct {
 	delivery   *delivery
 	tag        uint64
 	from, size int  // how much of the body is appended, and its size
-	isBare     bool // the body needs no framing, and its delivery is counted already: see body.go
+	isBare     bool // it comes from Connection.SendBody: it needs no framing, and is counted as delivered
 }
 
 var (

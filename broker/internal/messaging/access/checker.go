@@ -62,7 +62,7 @@ type Checker struct {
 	changes  uint64      // see Version
 }
 
-// SetIdentity must be called before the other methods. The identity may be nil.
+// SetIdentity must be called before the other methods. The identity may be nil for one of the topology's users.
 func (a *Checker) SetIdentity(id *login.Identity) {
 	if id == nil || id.IsInternal() {
 		return
@@ -207,7 +207,7 @@ func (a *Checker) askBackend() (refusal *amqp.Error) {
 	a.Reader.WaitFor(func() { refusal = a.grants.ask(a.identity) })
 	if refusal != nil {
 		a.grants.deny()
-		return refusal.AsAccessRefused() // As for an internal user, the loss of the vhost closes only the channel.
+		return refusal.AsAccessRefused() // Even a revoked vhost closes only the channel, as for the topology's users.
 	}
 	a.grants.allow(a.identity)
 	return nil

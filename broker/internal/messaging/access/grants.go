@@ -15,8 +15,9 @@ type grants struct {
 	// The map "given" has a key for each granted right. The value is true while the answer is fresh, and false once
 	// the backend must be asked again. All answers age together, when grants.until has passed. An old answer still
 	// holds while the backend is unavailable.
-	given  map[login.Question]bool
-	until  time.Time // zero while nothing is fresh
+	given map[login.Question]bool
+	until time.Time // zero while nothing is fresh
+	// wanted is the question for which check has last returned errMustAsk.
 	wanted login.Question
 	// These fields are shared with the goroutines of recheck. The first counts those goroutines. The second is set
 	// if one of them got a refusal after the client had stopped waiting.
@@ -79,7 +80,7 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 		return nil
 	}
 	patience := recheckTime
-	if g.asking.Add(1) > 1 { // The backend has been too slow already.
+	if g.asking.Add(1) > 1 { // An earlier question is still unanswered, so the backend is slow.
 		patience = 0
 	}
 	waiting, cancel := context.WithTimeout(context.Background(), patience)

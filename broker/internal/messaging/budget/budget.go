@@ -12,7 +12,8 @@ import (
 )
 
 // Budget counts reserved bytes. It has room until its limit is reached, so the last reservation may exceed that.
-// Its methods are safe from any goroutine. Those that may wake a waiter must not run under a mutex that a Waiter takes.
+// Its methods are safe from any goroutine. Those that may wake a waiter must not run under a mutex that a
+// Waiter.Wake takes.
 type Budget struct {
 	// Limit is in bytes. MaxItems is a second limit, for AddItems; 0 means none. Set both before the first use.
 	Limit, MaxItems int64
@@ -27,7 +28,8 @@ type Budget struct {
 
 // Waiter is a place in the line for room.
 type Waiter struct {
-	// Wake is called when the waiter's turn has come. The waiter must then call Enlist or Leave.
+	// Wake is called when the waiter's turn has come. The waiter is then off the list. It must call Enlist to wait
+	// again, or else Leave, which wakes the next waiter.
 	Wake   func()
 	listed bool // guarded by the budget's mutex
 }

@@ -139,7 +139,8 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 				}
 			}
 			if b.ToExchange {
-				// A federation link binds anew at each reconnect, and would pass the history each time.
+				// A federation link binds anew at each reconnect, and would forward the history again each time. So
+				// the link's own exchange gets no replay.
 				if to := s.Exchange(b.Vhost, b.Destination); to != nil && to.Kind == topology.UpstreamExchangeKind {
 					replays = false
 				}

@@ -23,17 +23,17 @@ type Metadata interface {
 	// Add is like Change, for ops that create an object. It returns an *amqp.Error with code 406 if
 	// there is no room for the object.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	// DeclareQueue creates the queue in a group and registers it. The backend fills in the fields ID,
-	// Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
-	// false. The caller then compares the existing queue with the requested one.
+	// DeclareQueue creates the queue in a group and registers it. It fills in the fields ID, Group, Broker and Boot
+	// (the id of the broker's process). If a queue of that name exists, DeclareQueue returns that queue and false.
+	// The caller then compares the existing queue with the requested one.
 	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
 	// DeleteQueue deletes q and returns how many messages it held. It returns an *amqp.Error with code
 	// 406 if ifUnused or ifEmpty forbids the deletion.
 	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
 	// PurgeQueue deletes the ready messages of q and returns their number.
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
-	// QueueCounts returns the numbers of ready messages and of consumers of q. The
-	// error is queue.ErrNoQueue when q is registered but its group does not have it.
+	// QueueCounts returns the numbers of ready messages and of consumers of q. The argument r says how exact they
+	// must be. The error is queue.ErrNoQueue when q is registered but its group does not have it.
 	QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error)
 	// UnregisterMissing removes q from the registry if q does not exist in its group.
 	UnregisterMissing(ctx context.Context, q *topology.Queue) error

@@ -25,8 +25,8 @@ type Client struct {
 	Log      *slog.Logger
 	Vhost    string
 	ID       string // names the connection as the owner of exclusive queues
-	IsLink   bool   // see entry.LinkProperty
-	IsStrict bool   // see entry.StrictDeclareProperty
+	IsLink   bool   // the client is a link, which needs exact counts of messages
+	IsStrict bool   // a redeclaration is refused if the broker would ignore one of its arguments
 }
 
 // Channel is the channel whose requests a Declarer serves.
@@ -35,21 +35,25 @@ type Channel interface {
 	Run(ctx context.Context, f func(context.Context) error)
 	// MayConsumeFrom returns false only if the channel has no consumer on the queue.
 	MayConsumeFrom(entry.QueueID) bool
-	// HoldCancels delays the notices that the queue's consumers have ended, until ReleaseCancels.
+	// HoldCancels delays the notices that the queue's consumers have ended, until ReleaseCancels. A client that
+	// deletes the queue must get its answer first.
 	HoldCancels(entry.QueueID)
 	ReleaseCancels()
 	// WillDeclareExclusive precedes the declaration of a queue that must end with the connection.
 	WillDeclareExclusive()
-	// BoundSubscription limits the size of a new queue: see QueueSpec.ForSubscriber.
+	// BoundSubscription limits the size of a new queue that a protocol has made for a subscriber. Beyond the limit,
+	// the subscriber is disconnected.
 	BoundSubscription(*topology.Queue)
-	// NoteRedeclaration says that the client has redeclared a queue of the group, and doesn't wait for its earlier publishes.
+	// NoteRedeclaration says that the client has redeclared a queue of the group, and that the answer doesn't wait
+	// for the commit of its earlier publishes. Its next publish may then linger.
 	NoteRedeclaration(entry.GroupID)
 }
 
 // proposer is the type of Metadata.Change and Metadata.Add.
 type proposer func(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 
-// change proposes ops to the topology. It calls the callback with the first result, if no op is refused.
+// change proposes ops to the topology. It calls the callback with the first result, if no op is refused. It always
+// returns nil: the work runs in Channel.Run, which gives any error to the client.
 func (d *Declarer) change(ctx context.Context, propose proposer, ops []byte, done func(context.Context, topology.OpResult) error) error {
 	c := d.Client
 	d.Channel.Run(ctx, func(ctx context.Context) error {

@@ -122,7 +122,7 @@ func (d *Declarer) declareHistory(ctx context.Context, exchange string, done fun
 func (d *Declarer) checkNewExchange(wanted *topology.Exchange) error {
 	c := d.Client
 	invalid := topology.CheckNewExchange(wanted)
-	if invalid != nil && invalid.Kind == "" { // An error about the type has a Kind already, so this one is about an argument.
+	if invalid != nil && invalid.Kind == "" { // Kind is the error's class. Only errors about arguments lack one.
 		invalid = invalid.OfKind(amqp.KindInvalidArgument)
 	}
 	checks := []func(*topology.State) *amqp.Error{

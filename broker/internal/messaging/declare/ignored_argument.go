@@ -11,7 +11,8 @@ import (
 // maxIgnoredArguments bounds the warnings about ignored arguments, and the memory for them.
 const maxIgnoredArguments = 1000
 
-// ignoredArgument is an argument that a client tried to add to an existing object, or to change.
+// ignoredArgument is an argument that a client tried to add to an existing object, or to change. The kind is "queue"
+// or "exchange". WarnOfTextTimeout uses the kind "text" for its own warnings.
 type ignoredArgument struct{ kind, vhost, name, argument string }
 
 // ignoredArguments holds the arguments that the broker has warned about. It warns only once about

@@ -24,8 +24,8 @@ type QueueSpec struct {
 	Passive bool
 	// SkipCounts says that the client needs no counts, which cost a request to the queue's leader.
 	SkipCounts bool
-	// ForSubscriber says that the protocol makes the queue for a subscription. No policy mirrors it. If it is
-	// exclusive, its size is limited, and a subscriber that exceeds the limit is disconnected.
+	// ForSubscriber says that the protocol makes the queue for a subscription. No policy can make it a replicated
+	// queue. If it is exclusive, its size is limited, and a subscriber that exceeds the limit is disconnected.
 	ForSubscriber bool
 	// OtherPrefix begins a generated name in place of "amq.gen-", if the user lacks the rights for a name with
 	// "amq.gen-".
@@ -306,8 +306,9 @@ func (d *Declarer) PurgeQueue(ctx context.Context, name string, answer func(mess
 	return nil
 }
 
-// declareReplyTo handles a declaration, passive or not, of ReplyTo or of a reply queue. A
-// responder uses such a declare to ask whether the requester still waits for its answer.
+// declareReplyTo handles a declaration, passive or not, of a name that direct reply-to uses: the pseudo-queue
+// ReplyTo, or the hidden reply queue that receives one requester's answers. A responder uses such a declare to ask
+// whether the requester still waits for its answer.
 func (d *Declarer) declareReplyTo(name string, answer func(QueueInfo)) error {
 	exists := name == ReplyTo
 	if IsReplyQueue(name) {

@@ -6,9 +6,9 @@ const (
 	// MaxControlBytes bounds the pending output for a client that publishes but does not read its
 	// confirms and returned messages. Beyond this limit the broker stops reading from the client.
 	MaxControlBytes = 4 << 20
-	// endBytes is how much the end of a consumer (see Outbox.PutEnd) counts toward MaxControlBytes. Ends are
-	// queued among the deliveries, but a consumer's credit does not limit their number. They therefore
-	// have to be limited by MaxControlBytes.
+	// endBytes is how much the end of a consumer, which is the answer to its cancel, counts toward MaxControlBytes.
+	// Ends are queued among the deliveries, but a consumer's credit does not limit their number. They therefore have
+	// to be limited by MaxControlBytes.
 	endBytes = 256
 	// idleControl bounds the capacity for control bytes that an idle connection keeps.
 	idleControl = 512
@@ -21,21 +21,21 @@ type Batch[D, B any] struct {
 	Control      []byte       // output that the protocol has encoded already
 	Deliveries   []D          // the writer encodes these
 	Segments     []Segment[B] // the order in which the two are written
-	RecheckStale bool         // see Outbox.RecheckStale
+	RecheckStale bool         // the writer must first retry the deliveries that it has held back
 
-	ends int // the size of the consumers' ends, and of the calls of SendInOrder and SendBody, in units of endBytes
+	ends int // in units of endBytes: 1 for each consumer's end, plus the memory of the InOrder and Body segments
 }
 
 // Segment is one step of a batch. Invariant: exactly one field is set.
 type Segment[B any] struct {
 	Control    int                 // so many of the batch's control bytes come next
 	Deliveries int                 // so many of its deliveries come next
-	InOrder    func([]byte) []byte // see Outbox.SendInOrder
-	Body       *B                  // see Outbox.SendBody
+	InOrder    func([]byte) []byte // the writer calls this function, which appends its own output
+	Body       *B                  // the writer sends this large body
 }
 
-// uncredited returns the size of the control bytes and consumers' ends. Unlike deliveries,
-// they are not bounded by a consumer's credit.
+// uncredited returns the bytes of the output that no consumer's credit bounds: everything but the delivered
+// messages.
 func (out *Batch[D, B]) uncredited() int { return len(out.Control) + out.ends*endBytes }
 
 // reset empties the batch and keeps its memory.

@@ -8,18 +8,18 @@ import (
 )
 
 // maxSharedBytes and maxSharedCount bound the submissions that all connections together have in
-// flight to one group. The bound is high enough to keep disks and links busy, and low enough to
-// drain quickly. Without this bound, a thousand clients could each fill their own window (their limit
-// of submissions in flight), which would use memory in the group and delay other requests. The bound
-// is per group, so a group without a majority blocks only the connections that submit to that group.
+// flight to one group. The bound is high enough to keep disks and the network busy, and low enough to drain quickly.
+// Without this bound, a thousand clients could each fill their own window (their limit of submissions in flight),
+// which would use memory in the group and delay other requests. The bound is per group, so a group without a
+// majority blocks only the connections that submit to that group.
 const (
 	maxSharedBytes = 16 << 20
 	maxSharedCount = 1024
 )
 
 // newSharedWindow returns the budget for the submissions that all connections have in flight to one group. A
-// connection with nothing in flight may exceed the bound: always with a small submission, and otherwise
-// up to twice the bytes.
+// connection with nothing in flight may exceed the bound: always with a small submission, and with a larger one
+// while less than twice maxSharedBytes are in flight.
 func newSharedWindow() *budget.Budget {
 	return &budget.Budget{Limit: maxSharedBytes, MaxItems: maxSharedCount}
 }

@@ -14,14 +14,14 @@ import (
 // MustNotWait.
 type Monitor struct {
 	sync.Mutex
-	room sync.Cond // see Wait
+	room sync.Cond // wakes the goroutines that wait for room, or for the writer's progress
 
 	// The lock guards these fields.
-	ending  bool // the writer ends when all is written
+	ending  bool // no more output is accepted, and the writer exits when all is written
 	dead    bool // nothing can be written any more
 	closing bool // the connection has failed, or the client has left and none of its publishes remain
 	client  clientState
-	isOver  bool          // the client has left, or the connection has begun to end
+	isOver  bool          // the client has left, or the reader has stopped; only the next field needs this
 	ends    *atomic.Int64 // a server's count of ending connections, or nil: see CountEndIn
 
 	closingSignal base.Signal // see NextClosing
@@ -31,7 +31,7 @@ type Monitor struct {
 // Wait releases the lock until the next Broadcast. REQUIRES: the lock is held.
 func (m *Monitor) Wait() { m.room.Wait() }
 
-// Broadcast is like Wake. REQUIRES: the lock is held.
+// Broadcast wakes all goroutines in Wait. REQUIRES: the lock is held.
 func (m *Monitor) Broadcast() { m.room.Broadcast() }
 
 // Wake makes the goroutines that wait for room check their conditions again.
@@ -48,7 +48,7 @@ func (m *Monitor) MustNotWait() bool {
 	return m.dead || m.closing || m.client == clientLeft
 }
 
-// IsClosing reports whether the connection must not wait for anything.
+// IsClosing is like MustNotWait, but takes the lock. So it covers more cases than the field "closing".
 func (m *Monitor) IsClosing() bool {
 	m.Lock()
 	defer m.Unlock()
@@ -58,10 +58,9 @@ func (m *Monitor) IsClosing() bool {
 // NextClosing returns a channel that is closed when IsClosing may have become true.
 func (m *Monitor) NextClosing() <-chan struct{} { return m.closingSignal.Next() }
 
-// AwaitRoom blocks until a shared window has room, MustNotWait is true, or the connection is ending. In each of
-// these cases it calls the function "take", which learns whether there is room, and claims the room before the next
-// waiter is woken. A timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in
-// line.
+// AwaitRoom blocks until the given budget has room, MustNotWait is true, or m.ending is set. In each of these cases
+// it calls the function "take", which learns whether there is room, and claims the room before the next waiter is
+// woken. A timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in line.
 func (m *Monitor) AwaitRoom(w *budget.Waiter, shared *budget.Budget, timeout time.Duration, take func(hasRoom bool)) bool {
 	m.Lock()
 	until := time.Now().Add(timeout)

@@ -106,13 +106,15 @@ func (o *Outbox[D, B]) putSegment(s Segment[B], size int) {
 		return
 	}
 	o.next.Segments = append(o.next.Segments, s)
-	// The segment counts as unread output, in units of endBytes.
+	// The segment counts as unread output, for which the reader may have to pause. Despite its name, the field
+	// "ends" counts such segments as well as consumers' ends, in units of endBytes.
 	o.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()
 }
 
-// Put queues control bytes, unless Kill or End was called. REQUIRES: the lock is held.
+// Put queues control bytes, unless the outbox accepts no more output (after Kill or End). REQUIRES: the lock is
+// held.
 func (o *Outbox[D, B]) Put(encode func([]byte) []byte) {
 	if o.dead || o.ending {
 		return

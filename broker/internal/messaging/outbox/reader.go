@@ -14,8 +14,8 @@ type readerState struct {
 
 // AwaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
 // while the client doesn't read its confirms and returned messages. AwaitReadable returns true if
-// the client has disconnected meanwhile. The caller must then call Released, and call
-// AwaitReadable again.
+// the client has disconnected meanwhile. The caller must then release the client's resources, report that with
+// Released, and call AwaitReadable again.
 func (o *Outbox[D, B]) AwaitReadable() (left bool) {
 	o.Lock()
 	defer o.Unlock()
@@ -23,7 +23,7 @@ func (o *Outbox[D, B]) AwaitReadable() (left bool) {
 		o.room.Wait()
 	}
 	left = o.client == clientLeft
-	o.checkRead.Store(left) // MustPause returns this flag.
+	o.checkRead.Store(left) // While this flag is set, the reader calls AwaitReadable before each request.
 	return left
 }
 

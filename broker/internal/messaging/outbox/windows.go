@@ -7,7 +7,8 @@ import (
 
 // Windows counts what one connection has in flight, and makes its goroutines wait while that is too much. The
 // monitor's lock guards the fields. A window limits the number and the bytes of what is in flight. A submission must
-// fit into two windows: the connection's own, and the one that all connections share for its group.
+// fit into two windows: the connection's own, and the one that all connections share for its group. A connection
+// that closes (Monitor.MustNotWait) never waits, and may exceed both.
 type Windows struct {
 	Monitor     *Monitor
 	Submissions gateway.Window // to all groups

@@ -83,7 +83,8 @@ func (o *Outbox[D, B]) isIdle() bool {
 	return len(o.next.Segments) == 0 && len(o.confirms) == 0 && !o.dead && !o.writer.recheckStale
 }
 
-// RecheckStale asks the writer to recheck the deliveries that it holds back.
+// RecheckStale asks the writer to retry the deliveries that it has taken but could not write yet, for example
+// because their client had no room.
 func (o *Outbox[D, B]) RecheckStale() {
 	o.Lock()
 	defer o.Unlock()
@@ -100,7 +101,8 @@ func (o *Outbox[D, B]) PutRecheck() {
 // then stop reading.
 const WrittenTime = time.Second
 
-// AwaitWritten waits until the writer has written its current batch and reported it to the groups.
+// AwaitWritten waits until the writer has written its current batch and reported it to the groups. Unlike
+// AwaitQueued, it doesn't wait for output that the writer has not taken.
 func (o *Outbox[D, B]) AwaitWritten() {
 	until := time.Now().Add(WrittenTime)
 	defer time.AfterFunc(WrittenTime, o.Wake).Stop()
@@ -130,8 +132,8 @@ func (o *Outbox[D, B]) AwaitQueued() bool {
 // drainTime is the timeout of AwaitDrained. After that, the client counts as not reading.
 const drainTime = 2 * time.Second
 
-// AwaitDrained waits until the writer has written everything that is in the outbox now. It returns
-// false if that takes longer than drainTime.
+// AwaitDrained is like AwaitQueued, but also waits for a retry that RecheckStale has asked for. It returns false if
+// that takes longer than drainTime.
 func (o *Outbox[D, B]) AwaitDrained() bool {
 	until := time.Now().Add(drainTime)
 	defer time.AfterFunc(drainTime, o.Wake).Stop()

@@ -31,9 +31,9 @@ type Broker struct {
 type Metadata interface {
 	// View runs f under the topology's read lock.
 	View(f func(*topology.State))
-	// Version returns a number that changes with every change of the topology. A computed route stays valid as long
-	// as that number is the same, and after that until a change touches the parts of the topology from which it was
-	// computed (topology.Basis).
+	// Version returns a number that changes with every change of the topology. While the number is the same, a
+	// cached route needs no check. After a change, the route is still valid unless the change has touched a part of
+	// the topology from which the route was computed (topology.Basis).
 	Version() uint64
 	// Relocations returns a number that changes with every step of a queue's relocation. That number
 	// changes before Version does.

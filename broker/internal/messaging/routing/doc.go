@@ -1,5 +1,6 @@
 // Package routing finds the queues of a connection's publishes, and checks that those routes are current. A Router
-// computes and caches the routes. A Verifier makes the check.
+// computes and caches the routes. A Verifier makes the check. An answer promises a publish if it tells the client
+// that the queues have the message, as a confirm or a commit does.
 //
 // # The danger
 //

@@ -9,10 +9,12 @@ import (
 
 // Input counts the bytes that a client has sent.
 type Input interface {
-	// Traffic returns the bytes that were received and sent so far.
+	// Traffic returns the bytes that the broker has read and written so far. It is cheap, but omits the input that
+	// waits in the socket.
 	Traffic() (received, sent uint64)
-	// Arrivals returns how many bytes have reached this host, and an upper bound of those that the broker has read.
-	// Both are 0 if the system doesn't tell. It costs a system call.
+	// Arrivals returns how many bytes have reached this host, and how many of them the broker has read. It costs two
+	// system calls. Bytes that arrive between them count as read, which at worst causes a needless refresh. Both
+	// numbers are 0 if the operating system doesn't report them.
 	Arrivals() (arrived, read uint64)
 }
 
@@ -44,7 +46,7 @@ func (r *refresh) missesInput(peer Input) bool {
 	}
 	r.input = input
 	if r.wentAhead {
-		return true // The reader doesn't wait for these proofs, so a new proof is cheaper than calling Arrivals.
+		return true // Publishes that go ahead don't wait for a proof, so a new one is cheaper than calling Arrivals.
 	}
 	arrived, read := peer.Arrivals()
 	if read > 0 && read <= r.arrived { // The new input was already waiting in the socket.

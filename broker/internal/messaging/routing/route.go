@@ -20,7 +20,7 @@ type Route struct {
 	Deduplicated []byte
 
 	Relocations uint64 // the value of Metadata.Relocations before the route was computed or last checked
-	Relocating  bool   // one of the queues is about to move to another group
+	Relocating  bool   // one of the queues is about to be relocated
 
 	ExchangeType CountedType
 	Counts       *ExchangeCounts // nil if the exchange isn't counted
@@ -39,8 +39,9 @@ type Target struct {
 	Queues []entry.QueueID
 	Quorum replicate.Quorum // the strongest ack quorum among the queues
 	Early  bool             // all the queues let a publish take effect before its fsync
-	// Arrival identifies a queue's last relocation at an old format level, or is 0. It becomes a part of some
-	// producers' names: see topology.Queue.PlaceBeforeEpochs.
+	// Arrival identifies a queue's last relocation below the format level topology.HoldEpochLevel, or is 0. After
+	// such a relocation, the new group could drop a producer's retry because another of its queues has the message.
+	// So a publish to several queues adds this number to its producer's name.
 	Arrival uint64 // the highest value among the queues
 }
 

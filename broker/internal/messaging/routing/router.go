@@ -167,8 +167,8 @@ func chanceOf(o *queueargs.PublishOptions) uint64 {
 	return rand.Uint64()
 }
 
-// make computes the route of a message. If m.Headers is nil, only the message's key has arrived yet. If
-// the key does not decide the route, the result has Route.Varies set.
+// make computes the route of a message. If m.Headers is nil, only the message's key has arrived yet. If that key
+// alone does not decide the route, the result has no queues, and has Route.Varies set.
 func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 	name := topology.StripName(string(exchange))
 	r := &Route{Exchange: []byte(name), Key: append([]byte(nil), m.Key...), Relocations: rt.Broker.Metadata.Relocations()}

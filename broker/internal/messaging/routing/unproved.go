@@ -46,8 +46,8 @@ func (u *UnprovedRoutes) Add(r UnprovedRoute) {
 		u.named.add(r.route)
 		return
 	}
-	// A new proof begins, and the earlier routes are proved. Forget them, so that a long transaction need not keep
-	// all its routes.
+	// If this publish has a new proof and the earlier routes are proved, forget those routes, so that a long
+	// transaction need not keep all its routes.
 	if u.proof != r.proof && u.IsProved() {
 		*u = UnprovedRoutes{named: u.named}
 	}
@@ -95,7 +95,7 @@ func (u *UnprovedRoutes) CheckNames(v *Verifier) error {
 
 // isReplaced reports whether a route's name belongs to another queue now.
 func isReplaced(state *topology.State, vhost string, r *Route) bool {
-	now, _, _ := state.RouteMessage(vhost, nil, topology.Message{Key: r.Key}, nil) // A lost vhost has no queue.
+	now, _, _ := state.RouteMessage(vhost, nil, topology.Message{Key: r.Key}, nil) // A deleted vhost has no queue.
 	return len(now) > 0 && !r.reaches(now[0])
 }
 

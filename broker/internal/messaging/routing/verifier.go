@@ -77,8 +77,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 		cover = v.coverByRefresh()
 	default:
 		cover = v.coverByProof()
-		// A publish may go ahead only if this broker has an admission, and needs to only while the proof is
-		// unfinished. Its route must then be computed after the proof began.
+		// A publish may go ahead of an unfinished proof only if this broker has an admission. The proof covers only
+		// routes that were computed after it began, so the publish is routed again.
 		if cover.proof.Admission() != 0 && !base.IsClosed(cover.done) {
 			if err := v.routeAgain(in, more, properties); err != nil {
 				return err
@@ -123,7 +123,8 @@ func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.Ra
 // be outdated, and its client must repeat it. So these publishes wait instead:
 //
 //   - those of the broker's own clients, some of which can't repeat a publish;
-//   - a numbered publish whose repetition a newly bound queue would drop as a duplicate;
+//   - a publish with a sequence number, unless each queue can record that number itself: the group would drop the
+//     repetition as a duplicate, also for the queue that the publish has missed;
 //   - an unroutable publish, because there is nothing to submit.
 func (v *Verifier) mayGoAhead(in *Publish) bool {
 	if len(in.Route.Targets) == 0 || v.InProcess {

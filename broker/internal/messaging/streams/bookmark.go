@@ -23,7 +23,8 @@ import (
 // The stream keeps an epoch for each name. The epoch rises when an operator sets the name's offset, or when a single
 // active consumer of that name begins its turn. Because of the latter, the stream's fields and ops call it "Turn".
 
-// Bookmark is the state of a named reader. A nil value stands for a reader without a name.
+// Bookmark is the state of a named reader, which is a consumer with x-stream-reader. A nil value stands for a reader
+// without a name.
 type Bookmark struct {
 	name string
 	// reconnects says that the client has read before, and asks to go on at its own position. That position may be
@@ -32,7 +33,7 @@ type Bookmark struct {
 	formerEpoch int64           // the name's epoch when the client reached that position
 	turn        queue.KnownTurn // the name's epoch at Begin; each stored offset carries it
 
-	// The connection's reader owns these fields.
+	// The goroutine that handles the client's acks owns these fields.
 	next  uint64 // the offset after the acked deliveries
 	moved bool   // next is not submitted yet
 }

@@ -20,7 +20,7 @@ type Limit struct {
 type Item struct {
 	Offset  uint64
 	Size    uint32
-	Records uint32 // of a whole chunk
+	Records uint32 // the number of messages, if the item is a whole chunk
 	IsMark  bool
 }
 
@@ -38,8 +38,8 @@ type Cursor struct {
 	next, end          uint64
 	isUnpacked         bool // the entry was compressed
 	unpackedBytes      int
-	values             chunks.Values // of the entries after the current one
-	value              chunks.Value  // of the current entry
+	values             chunks.Values // the filter values of the entries after the current one
+	value              chunks.Value  // the filter value of the current entry
 
 	// These fields are the batch. Stored[i] has the bytes of Items[i], and Values[i] its filter value.
 	Items  []Item

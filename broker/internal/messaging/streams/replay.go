@@ -20,18 +20,20 @@ import (
 const (
 	// MaxBatch bounds the deliveries of one batch.
 	MaxBatch = 2048
-	// DeliveryBytes is how many bytes the broker can read and send in the time that it needs for a delivery.
+	// DeliveryBytes is the fixed cost of one delivery, expressed in bytes. A batch's work is the bytes that it has
+	// read, plus DeliveryBytes for each delivery.
 	DeliveryBytes = 256
 	// ReplayBatch bounds the deliveries of a limited replay's batch, so that no confirm waits long behind one.
 	ReplayBatch = 128
 	// replayBurst is how long a replay's unused rate is kept. It makes up for timers that are late.
 	replayBurst = 2 * time.Millisecond
-	// maxReplayPause bounds a pause, because a replay learns of its stream's publishers only when it reads.
+	// maxReplayPause bounds a pause, because a replay learns only at its next read that the stream has grown, and
+	// that it must speed up (see ReplayLead).
 	maxReplayPause = 100 * time.Millisecond
 	// queueRest is how long the queues count as busy after a message.
 	queueRest = time.Second
-	// ReplayLead is how many times as fast as its stream's publishers a replay may always be. Otherwise it
-	// could fall further behind, until retention removes the messages ahead of it.
+	// A replay is never slowed below ReplayLead times the speed of its stream's publishers. Otherwise it could fall
+	// further behind, until retention removes the messages ahead of it.
 	ReplayLead = 4
 )
 

@@ -20,7 +20,8 @@ type Selection struct {
 	KeepsValues bool                     // the batch includes the filter values, which a link needs
 	Marks       *Marks
 	Bookmark    *Bookmark
-	// End gets an offset that the stream has reached, before each batch. It may be nil.
+	// If End is not nil, the Scanner stores the stream's end there, as far as it is known, whenever it has read a
+	// run.
 	End *atomic.Uint64
 }
 
@@ -89,7 +90,9 @@ func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cu
 	return at, nil
 }
 
-// skipTo passes messages that are removed or too old. A mark says so at once, because no later message may come.
+// skipTo passes messages that retention has removed, or that are older than the consumer's start time. If the
+// consumer gets marks and its offset is known, a mark reports the gap at once, because the next message may never
+// come.
 func (s *Scanner) skipTo(end uint64) {
 	s.OnReach(end)
 	if marks := s.Marks; marks.IsLocated() {
