@@ -36,7 +36,8 @@ type Asker struct {
 // Question is a request to one broker.
 type Question struct {
 	To string
-	// Request is a MsgFetch or MsgCopy. Its number comes from Asker.NextCall.
+	// Request reads from that broker's replica: a MsgFetch for bodies or a stream's chunks, or a MsgCopy for a
+	// backup. Its number comes from Asker.NextCall.
 	Request *Message
 	// Size is the answer's size in bytes, or 0 if its pieces carry the size.
 	Size int
@@ -76,6 +77,7 @@ func (a *Asker) NextCall() uint64 { return a.lastCall.Add(1) }
 //
 // Errors: ErrLaneBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
 func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
+	// ToLeader only marks the message as a request. The receiving broker need not lead the group.
 	return a.await(ctx, q, func() bool { return a.remote.SendTo(q.To, ToLeader, q.Request) })
 }
 

@@ -22,6 +22,7 @@ func (w *call) channelID() queue.ChannelID {
 
 // callTable owns the calls that have no answer yet, by number. Client.mu guards it.
 type callTable struct {
+	// The embedded table has the map "all", and the method keysOf, which lists the numbers of one channel's calls.
 	table[uint64, *call]
 	order []uint64 // call numbers in order; may include answered calls
 	last  uint64   // the number of the latest call

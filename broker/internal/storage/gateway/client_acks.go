@@ -18,7 +18,8 @@ import (
 const (
 	// ackHold is how long after sending acks the Client holds further ones.
 	ackHold = 5 * time.Millisecond
-	// maxHeld bounds the sum of a consumer's unacked messages and the held acks.
+	// No further ack is held once a consumer's unacked messages and the held acks together exceed maxHeld, however
+	// large the prefetch is.
 	maxHeld = 64
 )
 

@@ -36,12 +36,11 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 	return m.Call
 }
 
-// takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
-// unreachable. The calls need not be sent, because the Client resumes its session without those
-// consumers and channels. If the leader stays the same, the leader drops those consumers and
-// channels when the session resumes. A new leader never learns of them. The result also has the pending
-// MsgAttach calls of those consumers, which no leader will get.
-// REQUIRES: mu held.
+// takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is unreachable.
+// The calls need not be sent, because the Client resumes its session without those consumers and channels. If the
+// leader stays the same, the leader drops those consumers and channels when the session resumes. A new leader never
+// learns of them. The result also has the pending MsgAttach calls of those consumers, which no leader will get. The
+// caller must answer all returned calls with success, after it has unlocked mu. REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
 		return nil

@@ -58,8 +58,8 @@ func (t channelTable) delivered(d *queue.Delivery, isGet bool) {
 }
 
 // settled removes settled messages from their channel's unacked set. For an ordinary settlement, it runs before the
-// Client sends the submission. The group may skip a settlement with the flag Dependent, so for such a settlement
-// this method runs only after the group has removed the messages.
+// Client sends the submission. A settlement with the flag Dependent takes effect only if the earlier ops of its
+// submission succeed. For such a settlement, this method runs only after the group has removed the messages.
 func (t channelTable) settled(n Settlement) {
 	if ch := t[n.Channel]; ch != nil {
 		for _, r := range n.Ranges {

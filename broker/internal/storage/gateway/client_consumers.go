@@ -43,8 +43,8 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	}
 	uncredited := 0
 	// The leader delivers only while a consumer has fewer than MaxUnwritten "uncredited" deliveries, for which
-	// Credit has not been called yet. A consumer that pulls must get nothing until it asks, so it begins at that
-	// limit.
+	// Credit has not been called yet. A consumer that "pulls" must get nothing until its client asks for messages.
+	// So it begins at that limit, and only Credit lets deliveries through.
 	if consumed.Pulls {
 		uncredited = int(consumed.MaxUnwritten)
 	}
@@ -68,7 +68,8 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 // keeps the consumer's unacked messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
 
-// detach implements Detach and Leave. The flag is true if the consumer follows its queue to another group.
+// detach implements Detach and Leave. The flag is true if the consumer detaches only to attach again in the group to
+// which its queue is relocated.
 func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 	c.Call(NewDetach(id, follows), func(*Message) {
 		c.mu.Lock()
@@ -78,9 +79,9 @@ func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 	})
 }
 
-// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
-// the last argument lists the delivered messages, and Credit settles them. So even if a lane breaks,
-// the leader learns the state of each message: either not yet written, or settled.
+// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the last
+// argument lists the delivered messages, and Credit settles them. That settlement is a submission, which survives a
+// broken lane. So the leader never mistakes a written message for one that was lost in transit.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,6 +147,7 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 		d := m.Deliveries[0]
 		reply := GetReply{Found: true, Delivery: d, Epoch: m.epoch, Remaining: m.remaining()}
 		c.mu.Lock()
+		// Keep the reply's inline body, if it has one, until the connection calls TakeBody.
 		c.keepBodies(m)
 		c.mu.Unlock()
 		if noAck {

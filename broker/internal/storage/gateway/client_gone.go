@@ -30,8 +30,8 @@ func (c *Client) Revive() (wasGone bool) { return c.gone.Swap(false) }
 // IsGone reports whether the group currently counts as gone: see Client.MarkGone.
 func (c *Client) IsGone() bool { return c.gone.Load() }
 
-// EndGone completes the pending requests to a group that is gone, and cancels the group's consumers. Submissions
-// succeed, just like publishes and acks for a deleted queue.
+// EndGone is called by Tick. It completes the pending requests to a group that is gone, and cancels the group's
+// consumers. Submissions succeed, just like publishes and acks for a deleted queue.
 func (c *Client) EndGone() {
 	c.mu.Lock()
 	if !c.IsGone() {

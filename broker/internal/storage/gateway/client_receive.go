@@ -5,8 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Receive handles a message from a broker. It ignores messages unless they come from the current
-// term's leader.
+// Receive handles a message from a broker. It ignores messages unless they come from the current term's leader. Each
+// case unlocks mu, either itself or in the method that it calls.
 func (c *Client) Receive(from string, m *Message) {
 	c.mu.Lock()
 	if m.Term != c.mu.term || from != c.mu.leader || c.mu.err != nil {
@@ -53,7 +53,7 @@ func (c *Client) Receive(from string, m *Message) {
 			c.OnOwnership()
 		}
 	case MsgReply:
-		// A reply that names a consumer carries the consumer's rank, which the Client keeps for the next leader.
+		// A reply that names a consumer has its rank among single active consumers. Keep that for the next leader.
 		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
 			f.Precedence = m.Consumer.Precedence
 			f.resuming = false
@@ -84,7 +84,8 @@ func (c *Client) cancelled(id queue.ConsumerID) {
 	c.mu.consumers.remove(id)
 	c.mu.Unlock()
 	if f != nil {
-		// f.resuming is set if the leader has refused the consumer when the session resumed.
+		// f.resuming is still set if this cancel answers the MsgAttach of a resuming session. The connection then
+		// knows that the consumer ended while it was attached to no leader.
 		f.to.Cancelled(id, f.resuming)
 	}
 }

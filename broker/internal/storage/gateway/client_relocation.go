@@ -11,15 +11,17 @@ import (
 
 // TakeOver returns the ops that create the given queues in their new group: see queue.Machine.AppendTakeOver. The
 // epoch is the number of the relocation, and the queues must be sealed with that number. TakeOver also returns the
-// queues that the ops leave out, because this group lacks them, they can't move now, or the ops would get too large.
+// queues that the ops leave out, because this group lacks them, their messages still hold deduplication keys, or the
+// ops would get too large.
 func (r Requests) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := r.leader.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()
 	return ops, missing, err
 }
 
-// Expiries returns the remaining lifetime of each message: 0 if the message doesn't expire,
-// otherwise 1 plus the remaining milliseconds. It also returns each message's retry state.
+// Expiries returns the remaining lifetime of each message, in milliseconds plus 1. Adding 1 keeps the value 0 free
+// for a message that doesn't expire. Expiries also returns each message's retry state: how often it was requeued,
+// and how long it must still wait for its next delivery.
 func (r Requests) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, []queue.RetryState, error) {
 	m, err := r.leader.callAndWait(ctx, NewExpiries(q, ranges))
 	if err != nil {
@@ -28,8 +30,8 @@ func (r Requests) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.
 	return m.expiries(int(entry.Count(ranges)))
 }
 
-// RelocationPriority is the priority of the consumer that carries a queue's messages to its new group.
-// Client consumers rank higher.
+// RelocationPriority is the priority of the consumer that carries a queue's messages to its new group. The consumers
+// of clients all have higher priorities.
 const RelocationPriority = queue.RelocationPriority
 
 // DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
@@ -49,8 +51,8 @@ func (r Requests) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
 // single active consumer, this group does not make another consumer the active one.
 func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, true, done) }
 
-// Precedence returns a consumer's rank, so that it can keep that rank in its queue's new group: see
-// queue.Consumer.
+// Precedence returns a consumer's rank in the choice of a single active consumer, so that it can keep that rank in
+// its queue's new group. It returns 0 for an unknown consumer.
 func (c *Client) Precedence(id queue.ConsumerID) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

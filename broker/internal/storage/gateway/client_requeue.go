@@ -50,6 +50,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	}
 	rejected := c.mu.calls.rejected(id)
 	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
+	// The op Return is a requeue with a reason. It has nothing to do with basic.return.
 	requeue := func(q entry.QueueID, why queue.Reason, ranges []entry.Range) {
 		if len(ranges) > 0 {
 			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)

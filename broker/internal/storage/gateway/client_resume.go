@@ -54,11 +54,11 @@ func (c *Client) LaneRestored(broker string) {
 	}
 }
 
-// Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
-// time. If this process was paused, Tick checks that the session has survived. Tick also fails
-// overdue publishes with ErrPublishTimeout. If MarkGone was called, Tick completes the pending
-// requests. The result says whether the Client is idle. An idle Client needs only one Tick per
-// second, until the Client calls Config.RequestTick.
+// Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in time. If this
+// process was paused, Tick checks that the session has survived. Tick also fails overdue publishes with
+// ErrPublishTimeout. If an in-memory group was lost with its broker (MarkGone), Tick completes the pending requests
+// as if their queues were deleted. The result says whether the Client is idle. An idle Client needs only one Tick
+// per second, until the Client calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -148,8 +148,9 @@ func (c *Client) resume() {
 			c.toLeader(s.message(c.Now))
 		}
 	}
-	// Rejections precede MsgResumed. Once the session has resumed, the leader may delete their queue:
-	// another broker's request may be waiting, or an auto-delete queue may have lost its last consumer.
+	// Rejections (MsgDeadLetter) must precede MsgResumed, or their dead letters could be lost. Once the session has
+	// resumed, the leader may delete their queue: another broker's request may be waiting, or an auto-delete queue
+	// may have lost its last consumer.
 	c.mu.calls.compact()
 	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
 	// The flag reports a pause of this process, after which no leader has said yet which deliveries the channels
@@ -180,9 +181,11 @@ func (c *Client) sendConsumers() {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
-	// The first loop removes the messages that it reports for consumers with acks. The second loop reports the rest.
+	// unreported begins with all unacked messages. The loop over the consumers sends each consumer's messages in its
+	// MsgAttach, and removes them here unless the consumer is no-ack. The loop over the channels sends the rest in
+	// MsgUnacked.
 	unreported := c.mu.channels.unackedByReceiver()
-	// attached holds the channels of the consumers with acks whose MsgAttach has reported messages.
+	// attached holds the channels for which the loop over the consumers has removed messages from "unreported".
 	attached := make(map[queue.ChannelID]bool)
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]

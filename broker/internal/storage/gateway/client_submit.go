@@ -29,7 +29,9 @@ type Submission struct {
 	// holds acks, or if no client will be told the outcome. WantsConfirm is set if the submission holds
 	// publishes that must be nacked when the timeout expires, even if NoTimeout is set.
 	NoTimeout, WantsConfirm bool
-	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
+	// MayLinger and MayWait let the leader delay the entry, so that more ops share it. MayLinger is set if the
+	// submission holds only acks. MayWait allows a briefer delay, and is set if the publisher keeps sending without
+	// waiting for confirms.
 	MayLinger, MayWait bool
 	// Delays is set if Ops has delayed publishes.
 	Delays bool
@@ -42,8 +44,8 @@ type Submission struct {
 	// finished is set if Done was already called, because the weak quorum was reached or the
 	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
 	finished bool
-	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
-	// this broker, that leader may still be reading the ops, so their buffer is not reused.
+	// resubmitted is set once a resuming session has sent the submission again. If it first went to a leader on this
+	// broker, that leader may still be reading the ops, so their buffer is not reused.
 	resubmitted bool
 	seq         uint64    // the sequence number within the session
 	since       time.Time // when Submit was called
@@ -69,6 +71,7 @@ type Settlement struct {
 // Sequence returns the number that Submit has given the submission within its session.
 func (s *Submission) Sequence() uint64 { return s.seq }
 
+// complete only calls Done. The method "end" also releases the ops.
 func (s *Submission) complete(o raftgroup.Outcome) {
 	if s.Done != nil {
 		s.Done(o)

@@ -20,8 +20,8 @@ const MaxDelayed = 1024
 const delayedFields = 8
 
 // NewDelayed asks for the group's time, and for the delayed messages that a relocated queue has left in this group.
-// The list starts at the given message id. The argument "number" distinguishes the queue from earlier queues with
-// the same id in this group: see QueueCounts.Number.
+// The list starts at the given message id. A queue keeps its id when it leaves a group and comes back. The argument
+// "number" (QueueCounts.Number) changes then, so it keeps a late request from reading the wrong messages.
 func NewDelayed(q entry.QueueID, number uint64, from entry.MessageID) *Message {
 	return &Message{Kind: MsgDelayed, Queue: q, m: number, n: uint64(from)}
 }
@@ -71,13 +71,15 @@ func (r Requests) Time(ctx context.Context) (time.Time, error) {
 	return time.Unix(0, int64(m.n)), err
 }
 
-// Ahead reads both clocks up to maxReadings times. It stops at the first reading that took at most goodReading.
+// Requests.Ahead reads two clocks up to maxReadings times. It stops at the first reading that took at most
+// goodReading.
 const maxReadings, goodReading = 3, 10 * time.Millisecond
 
-// Ahead returns how many milliseconds the group's clock is ahead of another clock, which the callback reads. The
-// group's clock is read second, so the result is never too small, and a due time that is converted with it is never
-// early. The result is too large by up to the duration of the quickest reading. A reading is slow if a group elects
-// a leader meanwhile.
+// Ahead returns how many milliseconds the group's clock is ahead of another clock, which the callback reads. Each
+// group has a clock of its own, so the caller adds the result to a message's due time when it brings the message to
+// this group. The group's clock is read second, so the result is never too small, and a due time that is converted
+// with it is never early. The result is too large by up to the duration of the quickest reading. A reading is slow
+// if a group elects a leader meanwhile.
 func (r Requests) Ahead(ctx context.Context, of func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
 	milliseconds = math.MaxInt64
 	for range maxReadings {

@@ -16,8 +16,12 @@
 // Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
 // Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler answers MsgReadIndex.
 //
-// A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
-// Package peermsg has the messages between brokers that concern no group.
+// A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append. Package peermsg
+// has the messages between brokers that concern no group.
+//
+// A delivery names the place of its body in the group's log (an entry.Ref). If the leader sends the body along with
+// the delivery, the body is "inline". A delivery is "unwritten" until its connection has written it to the
+// consumer's socket. The Client reports that write as "credit", which lets the leader deliver more.
 //
 // A submission takes the same path whether the leader is local or remote. Client.Submit keeps the
 // Submission and sends a MsgSubmit. Session.submit turns that message into a raftgroup.Submission,
@@ -48,15 +52,16 @@
 //	a lane breaks, or a broker is lost              server.go: Server.LaneBroken, BrokerLost
 //	a session has not resumed in time               server.go: Server.AfterRound
 //	a new leader waits before it delivers           recovery.go: Server.Recovering
-//	a session claims reassigned messages            session.go: Session.isClaim, finishResume
+//	a session claims reassigned messages            session.go: Session.mustAwaitOthers, finishResume
 //
 // # Messages
 //
-// All messages about a group carry the fields Group and Term. The receiver ignores messages from other
-// terms. A call (a request that expects an answer) carries a number in Message.Call. The single answer
-// is a MsgReply with the same number. Each kind of message is documented at its constructor. Some
-// values have no exported field in Message. Each kind of message has reader methods that return those
-// values. These files have the constructors and readers:
+// All messages about a group carry the fields Group and Term. The receiver ignores messages from other terms. A call
+// (a request that expects an answer) carries a number in Message.Call. The single answer is a MsgReply with the same
+// number. Each kind of message is documented at its constructor. Some values travel in general fields of Message
+// (seq, n, m, text, data, numbers), whose meaning depends on the kind. The kind's constructor stores them, and its
+// reader methods return them. Booleans are packed into the field n by flagBits: "flag 0" is its first argument, and
+// m.flag(0) reads it back. These files have the constructors and readers:
 //
 //	a session's start, submissions, deliveries and credit   message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go

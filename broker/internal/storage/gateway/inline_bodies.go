@@ -48,7 +48,8 @@ type inlineMessage struct {
 	kept  int // the number of bodies that are not written yet
 }
 
-// put keeps the bodies of a message.
+// put keeps the bodies that came in m. Beyond maxKeptInline, it drops the bodies of the oldest Messages, but never
+// those of m.
 func (b *inlineBodies) put(m *Message) {
 	from := &inlineMessage{refs: make([]entry.Ref, 0, len(m.Bodies))}
 	for i, body := range m.Bodies {
@@ -74,7 +75,7 @@ func (b *inlineBodies) put(m *Message) {
 		return
 	}
 	// trim removes empty messages only from the front. So one body that is never taken would keep all later messages
-	// in the list. Remove the empty ones when they are the majority.
+	// in the list. A message is empty if it has no bodies left. Remove the empty ones when they are the majority.
 	if len(b.messages) > 2*len(b.bodies)+16 {
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}

@@ -136,7 +136,7 @@ type Message struct {
 
 // An encoded message is preceded by one of these bytes, which selects the receiver.
 const (
-	ToLeader  = 'L'
+	ToLeader  = 'L' // the group's Server; for MsgFetch and MsgCopy, any broker with a replica
 	ToGateway = 'G' // a Client or the Asker; also the messages of package peermsg
 )
 
@@ -282,8 +282,9 @@ func readRanges(r *varint.Reader) (ranges []entry.Range) {
 	return ranges
 }
 
-// A delivery's flags hold Redelivered in bit 0, NoAck in bit 1, and the count Acquired in bits 2 to 17. annotatedBit
-// says that the delivery's annotations follow the flags. No message has annotations below format level 5.
+// A delivery's flags hold Redelivered in bit 0, NoAck in bit 1, and Acquired, a count of the message's requeues, in
+// bits 2 to 17. annotatedBit says that the delivery's annotations follow the flags. No message has annotations below
+// format level 5.
 const annotatedBit = 1 << 18
 
 func appendDelivery(dst []byte, d *queue.Delivery) []byte {

@@ -48,12 +48,15 @@ type CopyRequest struct {
 	// request ends that by setting Complete; its Index is the log index that the backlog must reach first. The
 	// answer to that request has the backlog's final size. Brokers understand both flags from format level 5 on.
 	Follow, Complete bool
-	// A request with Close or KeepAlive gets no answer.
+	// Close ends the reading. KeepAlive keeps the backlog open while the backup reads other groups. Neither request
+	// gets an answer.
 	Close, KeepAlive bool
 }
 
-// BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. The
-// zero value selects all queues. Brokers understand other values from format level 4 on.
+// BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. A backup must
+// capture a relocated queue in its old group first, or it could miss a message in transit. If two groups exchange
+// queues, that order is possible only part by part. The zero value selects all queues. Brokers understand other
+// values from format level 4 on.
 type BacklogPart struct {
 	Leaving     []entry.QueueID // in ascending order
 	OnlyLeaving bool            // false selects the rest
@@ -65,8 +68,7 @@ func (p BacklogPart) Has(q entry.QueueID) bool {
 	return leaving == p.OnlyLeaving
 }
 
-// NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied. The flags 0 to 4 are Close,
-// KeepAlive, OnlyLeaving, Follow and Complete.
+// NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied.
 func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
 	return &Message{
 		Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue),
@@ -111,7 +113,8 @@ func NewFailedPiece(request *Message, err error) *Message {
 	return m
 }
 
-// BacklogSize holds the totals of a backlog: see the methods of queue.Backlog.
+// BacklogSize holds the totals of a backlog. Delayed counts the messages that wait for their time or for a retry.
+// Returned counts the requeued messages that have a queue.RetryState; it has nothing to do with basic.return.
 type BacklogSize struct{ Messages, Bytes, Delayed, Returned uint64 }
 
 // NewBacklogSize answers the first MsgCopy.

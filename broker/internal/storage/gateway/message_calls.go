@@ -78,7 +78,8 @@ func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message 
 	return m
 }
 
-// NewDetach detaches a consumer. The argument "follows" is true if the consumer follows its queue to another group.
+// NewDetach detaches a consumer. The argument "follows" is true if the consumer will attach again in the group to
+// which its queue is relocated.
 //
 // A MsgDetach has three flags: flag 0 is "follows", flag 1 marks NewDetachClients, and flag 2 marks NewTimeOut.
 func NewDetach(id queue.ConsumerID, follows bool) *Message {
@@ -147,7 +148,8 @@ func NewAwaitDeadLetters(q entry.QueueID) *Message {
 // NewPurge removes a queue's ready messages.
 func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
 
-// NewDelete deletes a queue. deadLettered is true if a MsgAwaitDeadLetters was already answered.
+// NewDelete deletes a queue. If the queue has pending dead letters, the leader answers ErrDeadLettering. The caller
+// then waits with MsgAwaitDeadLetters, and asks again with deadLettered set, which skips that check.
 func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
 	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
 }
@@ -187,8 +189,8 @@ func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
-// NewAdopt asks for the ops that another group needs to take over the given queues. In that group, the given number
-// distinguishes each queue from earlier queues with the same id: see QueueCounts.Number.
+// NewAdopt asks a relocation's old group for the ops that create the given queues in their new group. The number
+// identifies the relocation, and becomes each queue's QueueCounts.Number.
 func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
@@ -220,9 +222,9 @@ func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
 	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
 }
 
-// NewExpiriesReply answers a MsgExpiries with one number for each message: see Requests.Expiries.
-// If a message has a retry state, two more numbers for each message follow. No message has such a state
-// below format level 3.
+// NewExpiriesReply answers a MsgExpiries with one number for each message: 0 if it doesn't expire, and otherwise its
+// remaining milliseconds plus 1. If any message has a retry state, a pair for each message follows: how often it was
+// requeued, and how long it must still wait for its retry. No message has such a state below format level 3.
 func NewExpiriesReply(left []uint64, retries []queue.RetryState) *Message {
 	if slices.ContainsFunc(retries, func(s queue.RetryState) bool { return s != queue.RetryState{} }) {
 		for _, s := range retries {

@@ -12,6 +12,7 @@ import (
 // QueueTraffic counts what consumers did with a queue. A new leader continues counting from the
 // totals that its broker has recorded.
 type QueueTraffic struct {
+	// Got, GotNoAck and GotNothing count the answers to basic.get.
 	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck, GotNothing uint64
 	figures.Events
 }
@@ -23,8 +24,9 @@ type QueueCounts struct {
 	Consumers      int
 	Bytes          uint64
 	Published      uint64
-	// Number distinguishes the queue from earlier queues with the same id in this group. The field is
-	// set from format level 1 on.
+	// Number identifies the relocation that brought the queue to this group, and is 0 if the queue was created here.
+	// A queue that leaves and comes back keeps its id, but gets another Number. The field is set from format level 1
+	// on.
 	Number uint64
 	// Oldest is when the oldest message arrived, in Unix nanoseconds; 0 if unknown.
 	Oldest int64
@@ -106,7 +108,7 @@ func NewCount(q entry.QueueID) *Message {
 }
 
 // Reading says what the leader must wait for before it reads a queue's counts. The leader may treat any Reading as
-// Strict, and release 0.3.0 does. The values are the flags 1 to 3 of a MsgCount; flag 0 marks NewCountNow.
+// Strict, and release 0.3.0 does. A Reading travels in the bits 1 to 3 of Message.n, because NewCountNow uses bit 0.
 type Reading uint64
 
 const (
@@ -134,7 +136,8 @@ func NewCountAs(q entry.QueueID, r Reading) *Message {
 // Reading returns the reading of a MsgCount. The mask keeps the flags 1 to 3; Forecast includes the bit of Leased.
 func (m *Message) Reading() Reading { return Reading(m.n) & (Forecast | OfClients) }
 
-// NewCountNow asks for the leader's current counts of queues.
+// NewCountNow asks for the counts of queues as the leader has them now. Unlike NewCount, it waits for nothing, so
+// the counts may be stale. It is meant for monitoring.
 func NewCountNow(queues ...entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, numbers: convert[uint64](queues), n: flagBits(true), m: countFields}
 }

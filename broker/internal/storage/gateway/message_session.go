@@ -10,8 +10,9 @@ import (
 // This file has the constructors and accessors of a session's messages, except for the messages of
 // calls. Client.toLeader and Session.Send fill in the fields Group and Term.
 
-// NewHello opens a session. A MsgHello is also called a greeting, and the Client numbers its
-// greetings. Message.n is set to 1, which asks a leader that runs version 0.2.0 for inline bodies.
+// NewHello opens a session. A MsgHello is also called a greeting, and the Client numbers its greetings. Message.n is
+// always 1: a leader of release 0.2.0 needs that value to send message bodies along with its deliveries. This
+// release ignores it.
 func NewHello(session entry.SessionID, greeting uint64) *Message {
 	return &Message{Kind: MsgHello, Session: session, seq: greeting, n: 1}
 }
@@ -36,7 +37,10 @@ func NewNotLeader(g entry.GroupID, term uint64) *Message {
 	return &Message{Kind: MsgNotLeader, Group: g, Term: term}
 }
 
-// NewSubmit carries a submission. The submission's Result arrives in a MsgResults or MsgDeliver.
+// NewSubmit carries a submission, with three flags. The flag "weak" says that its ack quorum is smaller than a
+// majority. The other two let the leader delay the entry, so that more ops share it. MayLinger is for acks. MayWait
+// allows a briefer delay, for a publisher that doesn't wait for its confirms. The submission's Result arrives in a
+// MsgResults or MsgDeliver.
 func NewSubmit(s *Submission) *Message {
 	flags := flagBits(s.weak, s.MayLinger, s.MayWait) // Release 0.6.0 sets a fourth flag, which nobody reads.
 	return &Message{
@@ -44,9 +48,9 @@ func NewSubmit(s *Submission) *Message {
 	}
 }
 
-// submission reads a MsgSubmit. The flags 0 to 2 are weak, MayLinger and MayWait. The result "weak" is true if the
-// submission's ack quorum is smaller than a majority. KeepOps tells the loop that the Client still needs the ops, to
-// resubmit them to the next leader.
+// submission reads a MsgSubmit. It reads the three flags in the order in which NewSubmit packs them. Early lets the
+// loop apply the ops before their fsync. KeepOps tells the loop that the Client still needs the ops, to resubmit
+// them to the next leader.
 func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
 	return &raftgroup.Submission{
 		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),
@@ -61,7 +65,8 @@ func (m *Message) SubmittedOps() []byte { return m.data }
 // NewResults carries the results of submissions.
 func NewResults(results ...Result) *Message { return &Message{Kind: MsgResults, Results: results} }
 
-// NewDeliver carries deliveries, with any inline bodies and results.
+// NewDeliver carries deliveries. The list of bodies is empty, or has an element for each delivery; the Client's
+// broker reads a missing body from a replica. The results of submissions come along to save a MsgResults.
 func NewDeliver(deliveries []queue.Delivery, bodies [][]byte, results []Result) *Message {
 	return &Message{Kind: MsgDeliver, Deliveries: deliveries, Bodies: bodies, Results: results}
 }

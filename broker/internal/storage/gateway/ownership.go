@@ -106,9 +106,9 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 func (c *Client) reassigned(m *Message) {
 	// c.mu.epoch is the epoch in which the Client made its claims, and c.Pause.Epoch() is the current one.
 	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
-		// The process was paused after the claims. The old epoch is already finished, and a refusal in it would not
-		// cover the deliveries that the connections hold back now. So the Client repeats its claims in the new
-		// epoch.
+		// The process was paused again after the claims, and the method finish would discard a refusal for their
+		// epoch, which is already known. So the Client repeats its claims. The leader's refusal then counts for the
+		// new epoch, and covers the deliveries that the connections hold back now.
 		c.resume()
 		return
 	}

@@ -15,9 +15,9 @@ const (
 	RecoveryTimeout = 700 * time.Millisecond
 	// SuspectTimeout replaces RecoveryTimeout when the silent broker is the previous leader.
 	SuspectTimeout = 100 * time.Millisecond
-	// A broker counts as alive, however slow it is, if it was heard from within AliveTime. The leader
-	// waits up to MaxRecoveryTimeout for such a broker's session. An election starts only after the old
-	// leader was silent for at least AliveTime.
+	// A broker counts as alive, however slow it is, if it was heard from within AliveTime. The leader waits up to
+	// MaxRecoveryTimeout for such a broker's session. A dead leader doesn't count as alive, because an election
+	// starts only after it was silent for at least AliveTime.
 	AliveTime          = 300 * time.Millisecond
 	MaxRecoveryTimeout = SuspendTimeout
 )
@@ -36,10 +36,9 @@ type recovery struct {
 	deferred []func()
 }
 
-// Suspect is called when this broker is elected because the previous leader fell silent. The Server
-// waits only SuspectTimeout for that broker's session. A live broker resumes at once, and waiting
-// longer for a dead broker would stall all consumers. Lead is called later, once this broker has
-// applied the entries that were committed in earlier terms.
+// Suspect is called when this broker is elected because the previous leader fell silent. The Server waits only
+// SuspectTimeout for that broker's session. A live broker resumes at once, and waiting longer for a dead broker
+// would stall all consumers. The recovery itself begins later, in Server.Lead, and starts that timeout again.
 func (srv *Server) Suspect(broker string) {
 	srv.recovery.suspect, srv.recovery.suspectUntil = broker, srv.loop.Now().Add(SuspectTimeout)
 }
@@ -69,7 +68,7 @@ func (srv *Server) stopAwaiting(broker string) {
 //   - A session has not resumed, or its resubmissions are not applied yet. Without this wait, a
 //     message with a pending ack could go to another consumer, or an old requeue could take a
 //     message from its new consumer.
-//   - The Handler must commit ops first.
+//   - The Handler must commit ops first, such as those that mark a missing session's messages as redelivered.
 func (srv *Server) Recovering() bool {
 	return srv.loop.BarrierPending() || srv.awaitingSessions() || !srv.handler.PrepareDispatch()
 }
@@ -122,10 +121,12 @@ func (srv *Server) alive(broker string, now time.Time) bool {
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }
 
-// hasReportedAll reports whether a broker's session has sent all its state but is not ready yet.
+// hasReportedAll reports whether a broker's session has sent all its state but is not ready yet. It then waits for
+// its resubmissions ("applying") or for other sessions ("contesting"). Its broker doesn't cause that delay, so no
+// timeout applies.
 func (srv *Server) hasReportedAll(broker string) bool {
 	s := srv.find(broker)
-	return s != nil && (s.state == applying || s.state == contesting) && !s.gone()
+	return s != nil && (s.state == applying || s.state == contesting) && !s.isClosedOrSuspended()
 }
 
 // AfterRecovery runs f as soon as Recovering is false, which may be immediately.
@@ -155,7 +156,7 @@ func (srv *Server) othersResumed() bool {
 	// This call only serves to drop the overdue sessions.
 	srv.awaitingSessions()
 	for broker := range srv.recovery.awaited {
-		if s := srv.find(broker); s == nil || s.gone() || s.state != contesting {
+		if s := srv.find(broker); s == nil || s.isClosedOrSuspended() || s.state != contesting {
 			return false
 		}
 	}

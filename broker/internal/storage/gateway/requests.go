@@ -50,15 +50,15 @@ func (r Requests) CountNow(ctx context.Context, queues []entry.QueueID) ([]Queue
 		if err == nil {
 			err = m.Counts(counts[start:end])
 		}
-		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After Client.MarkGone, the group's queues count as empty.
+		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // A lost in-memory group answers so, and its queues count as empty.
 			return nil, err
 		}
 	}
 	return counts, nil
 }
 
-// HasMember reports whether a raft id is a member of the group. The leader answers after a
-// ReadIndex, so the answer is current.
+// HasMember reports whether a raft id is a member of the group. The leader answers after a majority has confirmed
+// its leadership, so the answer is current.
 func (r Requests) HasMember(ctx context.Context, id uint64) (bool, error) {
 	m, err := r.leader.callAndWait(ctx, NewHasMember(id))
 	return m.hasMember(), err
@@ -70,7 +70,7 @@ func (r Requests) ReadIndex(ctx context.Context) (uint64, error) {
 	return m.readIndex(), err
 }
 
-// Needed returns the raft ids of the members that the group currently depends on: see Peers.Needed.
+// Needed returns the raft ids of the members that must keep running so that the group stays available.
 func (r Requests) Needed(ctx context.Context) ([]uint64, error) {
 	m, err := r.leader.callAndWait(ctx, NewNeeded())
 	return m.needed(), err
@@ -78,7 +78,7 @@ func (r Requests) Needed(ctx context.Context) ([]uint64, error) {
 
 // Purge removes the ready messages of a queue and returns their number.
 //
-// Errors: queue.ErrNoQueue after a call of Client.MarkGone; RemoteError; ctx.Err().
+// Errors: queue.ErrNoQueue if the group was in memory, and is lost with its broker; RemoteError; ctx.Err().
 func (r Requests) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 	m, err := r.leader.callAndWait(ctx, NewPurge(q))
 	return m.removed(), err

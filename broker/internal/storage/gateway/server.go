@@ -25,15 +25,15 @@ const (
 // ErrOneReplica is returned for a leadership transfer in a group with only one replica.
 var ErrOneReplica = errors.New("only one broker has the group: no other broker can lead it")
 
-// Server serves the Clients of all living brokers, while this broker leads the group.
-// Its methods are called on the group's loop, except for OnLoop.
+// Server serves the Clients of all living brokers, while this broker leads the group. Its methods are called on the
+// group's loop, except for OnLoop and OnLoopFor.
 type Server struct {
 	loop    *raftgroup.Loop
 	group   entry.GroupID
 	handler Handler
 	peers   Peers
 	living  func() []string // returns the reachable brokers that have clients
-	grace   time.Duration   // see SetGrace
+	grace   time.Duration   // how long a suspended session lasts; 0 for the default: see SetGrace
 
 	sessions []*Session // ascending by broker
 	recovery recovery
@@ -52,10 +52,10 @@ type Peers interface {
 	TellCommits(to string)
 	// ShareSyncs lets a broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
 	ShareSyncs(with string)
-	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
-	// still be needed.
+	// HasMember reports whether a raft id belongs to a member of the group, and returns true for every id until the
+	// last change of members is durable. A removed member's vote may be needed until then.
 	HasMember(id uint64) bool
-	// Needed returns the raft ids of this broker and of the other members that are essential to the group.
+	// Needed returns the raft ids of the members that must keep running so that the group stays available.
 	Needed() []uint64
 }
 
@@ -126,7 +126,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 		return
 	}
 	s := srv.find(from)
-	if s == nil || s.gone() || m.Term != s.term {
+	if s == nil || s.isClosedOrSuspended() || m.Term != s.term {
 		// No session can serve the message. MsgNotLeader makes the Client send a new MsgHello. A message from
 		// another term is ignored, unless it is a MsgHello, whose Client waits for an answer.
 		if m.Kind == MsgHello || m.Term == l.Term() {
@@ -235,9 +235,9 @@ func (srv *Server) suspend(s *Session) {
 // messages. If SetGrace has set a time, BrokerLost only suspends the session.
 //
 // Between the two steps, it commits an empty entry. A leader that is itself partitioned can't commit, so it
-// dismisses no session. If the lost broker is reachable again after the commit, that broker keeps its messages. If
-// the commit took longer than SuspectTimeout, several lanes were broken and the lost broker may be about to
-// reconnect. In that case, the broker may still resume its session within AliveTime.
+// dismisses no session. If the lost broker is reachable again after the commit, that broker keeps its messages. A
+// slow commit (longer than SuspectTimeout) suggests that this leader's own lanes were broken, and are just being
+// restored. The lost broker then gets a short time (AliveTime) to resume its session.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

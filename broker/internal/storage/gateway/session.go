@@ -70,15 +70,15 @@ func (s *Session) Ready() bool { return s.state == ready }
 // Served reports whether the session is still served: it is neither suspended nor
 // closed, and this broker leads in the same term.
 func (s *Session) Served() bool {
-	return !s.gone() && s.server.loop.Err() == nil && s.server.loop.Term() == s.term
+	return !s.isClosedOrSuspended() && s.server.loop.Err() == nil && s.server.loop.Term() == s.term
 }
 
 // Data returns the value that the Handler stored with SetData, or nil.
 func (s *Session) Data() any        { return s.data }
 func (s *Session) SetData(data any) { s.data = data }
 
-// gone reports whether the session is closed or suspended, and so exchanges no messages.
-func (s *Session) gone() bool { return s.closed || !s.suspendedUntil.IsZero() }
+// isClosedOrSuspended reports whether the session has stopped exchanging messages.
+func (s *Session) isClosedOrSuspended() bool { return s.closed || !s.suspendedUntil.IsZero() }
 
 // expired reports whether the session has been suspended for too long.
 func (s *Session) expired() bool {
@@ -86,8 +86,9 @@ func (s *Session) expired() bool {
 }
 
 // remind asks the Client to resume, once its session has been suspended for remindAfter. A Client also resumes
-// unasked, when it learns of the broken lane. But its MsgHello may reach the loop before the Server's own report of
-// that break. The report then suspends the new session, and the Client would wait for its results forever.
+// unasked, when it learns of the broken lane. But its MsgHello may reach the loop before the call of
+// Server.LaneBroken for the same break. That call then suspends the new session. Without a reminder, the Client
+// would wait for its results forever.
 func (s *Session) remind() {
 	// The suspension began suspendTimeout before suspendedUntil, so the time left tells how long it has lasted.
 	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
@@ -101,6 +102,8 @@ func (s *Session) serve(m *Message) {
 	srv := s.server
 	switch m.Kind {
 	case MsgSubmit:
+		// The Handler first takes the settled messages from their channels. AwaitRequeued doesn't block: it pauses
+		// the consumers of a channel that requeues messages, until the requeue is applied.
 		srv.handler.NoteSettled(s, m)
 		s.submit(m)
 		srv.handler.AwaitRequeued(m)
@@ -113,14 +116,14 @@ func (s *Session) serve(m *Message) {
 		}
 		srv.loop.After(s.finishResume)
 	case MsgTransfer:
-		srv.loop.Flush() // Without the flush, Clients would have to resend delayed submissions to the next leader.
+		srv.loop.Flush() // Propose the lingering submissions, or their Clients must resend them to the next leader.
 		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
 	case MsgHasMember:
 		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
 	case MsgNeeded:
 		s.AfterReadIndex(func() { s.Reply(m, NewNeededReply(srv.peers.Needed())) })
 	default:
-		if s.isClaim(m) {
+		if s.mustAwaitOthers(m) {
 			s.claims = append(s.claims, m)
 			return
 		}
@@ -163,11 +166,11 @@ func (s *Session) finishResume() {
 	}
 }
 
-// isClaim reports whether m must wait until the other sessions have resumed. That is the case if an
-// earlier leader dismissed this session and may have delivered the session's unacked messages to
-// other consumers. The acks of those consumers may still be in flight. The session's old consumers
-// wait too, because another consumer may have had exclusive use of their queue since.
-func (s *Session) isClaim(m *Message) bool {
+// mustAwaitOthers reports whether m must wait until the other sessions have resumed. That is the case if an earlier
+// leader dismissed this session and may have delivered the session's unacked messages to other consumers. The acks
+// of those consumers may still be in flight. The session's old consumers wait too, because another consumer may have
+// had exclusive use of their queue since.
+func (s *Session) mustAwaitOthers(m *Message) bool {
 	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)
 	// Once one message waits, all later ones wait behind it, so that they keep their order.
@@ -184,7 +187,7 @@ func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges [
 // more is sent until the Client has resumed. If sending continued, the Client could, for example,
 // give credit for later deliveries, and the leader would count that credit for the lost deliveries.
 func (s *Session) Send(m *Message) {
-	if s.gone() {
+	if s.isClosedOrSuspended() {
 		return
 	}
 	m.Group, m.Term = s.server.group, s.term

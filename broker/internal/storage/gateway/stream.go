@@ -11,12 +11,10 @@ import (
 
 // This file has the messages about streams. A stream stores its messages in batches, called chunks.
 //
-// A MsgStream asks the leader to describe a stream. With flag 0, it asks for a search by time instead. In the reply,
-// the flags 0 and 1 are HasOffset and HasSequence, and flag 2 marks the result of a search.
+// A MsgStream asks the leader to describe a stream. Its variant NewStreamSearch asks for a search by time instead.
 //
-// A MsgFetch that names a queue asks any replica for chunks. Its flag 0 is Wait, flag 1 marks a repair's probe
-// (message_gaps.go), and flag 2 is Retained. The answer is a run: consecutive chunks of one file. A run may be sent
-// in several messages, called pieces.
+// A MsgFetch that names a queue asks any replica for chunks. The answer is a run: consecutive chunks of one file. A
+// run may be sent in several messages, called pieces.
 
 // NewStream asks the leader for a stream's queue.StreamInfo. The name selects a consumer's stored offset, or a
 // producer's sequence number.
@@ -68,13 +66,15 @@ func NewStreamSearch(q entry.QueueID, since int64) *Message {
 // StreamSearch reads a MsgStream. It returns false if the message asks for no search.
 func (m *Message) StreamSearch() (since int64, asks bool) { return int64(m.m), m.flag(0) }
 
-// NewSearchReply answers NewStreamSearch with the results of queue.Machine.Search.
+// NewSearchReply answers NewStreamSearch with the two values that SearchStream returns. Flag 2 tells it apart from
+// NewStreamReply, which uses the flags 0 and 1.
 func NewSearchReply(offset uint64, chunkTime int64) *Message {
 	return &Message{Kind: MsgReply, n: flagBits(false, false, true), m: offset, seq: uint64(chunkTime)}
 }
 
-// SearchStream looks for a stream's first chunk that is not older than the given time. It returns the fields Offset
-// and Time of the chunks.Query that finds this chunk: see queue.Machine.Search.
+// SearchStream looks for a stream's first chunk that is not older than the given time. The leader finds only the
+// chunk's file. So the results are that file's first offset, and the lowest chunk time to accept from there on. The
+// caller puts both into a chunks.Query.
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
@@ -117,7 +117,8 @@ type ChunkRequest struct {
 	Wait bool
 }
 
-// NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched.
+// NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched. Flag 1 stays false, because it
+// marks the requests that repair a damaged stream (NewProbe).
 func NewFetchChunks(g entry.GroupID, call uint64, r ChunkRequest) *Message {
 	return &Message{
 		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(r.Wait, false, r.Retained), m: r.Index,

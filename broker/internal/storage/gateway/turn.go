@@ -11,7 +11,7 @@ import (
 // and stops the consumer as the leader says.
 
 const (
-	// ReaderGrace is how long a broker keeps a stream's readers after it has lost the group's majority.
+	// ReaderGrace is how long a broker that has lost the group's majority waits before it ends a stream's consumers.
 	ReaderGrace = 2 * time.Second
 	// TurnLease keeps two consumers from reading at once. A partitioned broker may still deliver to an active
 	// consumer. So after the leader has lost that broker, it starts no other consumer for this time. The broker
@@ -24,12 +24,15 @@ const (
 // Turn is the state of a consumer that takes turns with all other consumers of its stream and name.
 type Turn struct {
 	Name string
-	// Partition is the stream's place in its super stream, from 1; 0 for none.
+	// Partition is the stream's number, from 1, in its super stream, which is a set of streams that share the load.
+	// It is 0 for any other stream.
 	Partition uint64
-	// Joined orders the consumers in the same way under every leader. It is a time in Unix nanoseconds.
+	// Joined is when the consumer began to take turns, in Unix nanoseconds. It orders the consumers in the same way
+	// under every leader.
 	Joined uint64
 	Active bool
-	// Epoch numbers the consumer's latest turn: see queue.AppendBeginTurn.
+	// Epoch numbers the consumer's latest turn: it is the log index at which that turn began. It is unrelated to the
+	// epochs of pauses.
 	Epoch uint64
 }
 

@@ -12,8 +12,9 @@ import (
 )
 
 // A leader gives up an unreachable broker within seconds, so that other consumers get its unacked messages. But a
-// paused or partitioned broker may still have consumers, and they return with it. Their queues must not be deleted
-// as unused meanwhile. So for a while, called the grace, the leader assumes that those consumers still exist.
+// paused or partitioned broker may still have consumers, which go on when it reconnects. Their queues must not be
+// deleted as unused meanwhile. So for a while, called the grace, the leader assumes that those consumers still
+// exist.
 //
 // The log doesn't say which queues they consume from. So during the grace, x-expires treats every queue as used.
 // Auto-delete and deletions with if-unused spare only the queues in absence.missed. A new leader that lacks a
@@ -30,12 +31,12 @@ type absence struct {
 	metadata       Metadata
 	mayHaveClients func() []string
 
-	graceEnd   time.Time
-	returnedAt time.Time // when the last broker returned, but at most the end of its grace
+	graceEnd  time.Time
+	resumedAt time.Time // when a broker last resumed its session, but at most the end of the grace
 	// missed holds the queues that may have a consumer at an absent broker.
 	missed map[entry.QueueID]bool
 	// orphans are the in-memory queues that have lost their last known consumer, but may have one at an absent
-	// broker.
+	// broker. Queues on disk need no such list, because autoDelete has timers for them.
 	orphans []entry.QueueID
 }
 
@@ -55,12 +56,12 @@ func (a *absence) miss(q entry.QueueID) {
 	a.missed[q] = true
 }
 
-// beginGrace is called when the leader takes over, and when it gives a broker up.
+// beginGrace is called when this broker becomes the leader, and when it gives a broker up.
 func (a *absence) beginGrace() { a.graceEnd = a.replica.Loop.Now().Add(absenceGrace) }
 
-// noteReturn is called when a broker has resumed its session. Within the grace, that counts as a use of all queues,
+// noteResumed is called when a broker has resumed its session. Within the grace, that counts as a use of all queues,
 // so the broker's clients have the whole x-expires of their queues to reconnect.
-func (a *absence) noteReturn() { a.returnedAt = a.limit(a.replica.Loop.Now()) }
+func (a *absence) noteResumed() { a.resumedAt = a.limit(a.replica.Loop.Now()) }
 
 // missesBroker reports whether a broker may have consumers that this leader doesn't know. It takes O(brokers) time.
 func (a *absence) missesBroker() bool {
@@ -77,7 +78,7 @@ func (a *absence) assumedUse(now time.Time) time.Time {
 	if a.missesBroker() {
 		return a.limit(now)
 	}
-	return a.returnedAt
+	return a.resumedAt
 }
 
 // missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker. While it

@@ -26,10 +26,10 @@ type attachments struct {
 	autoDelete  *autoDelete
 }
 
-// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet written to its
-// socket. The argument held lists the messages that the gateway reports for the consumer. The argument unwritten is
-// empty unless the consumer replaces a record that this leader had. It then holds that record's no-ack deliveries
-// that are not yet written to the socket.
+// attach adds a consumer. The gateway reports two of the arguments: inFlight counts the deliveries that it has not
+// yet written to the consumer's socket, and held lists the messages that the consumer holds. The argument unwritten
+// comes from the leader's own earlier record of the consumer, if there was one. It holds the no-ack deliveries for
+// which the gateway has reported no write yet.
 func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if a.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -38,6 +38,7 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	if err := a.replica.Dispatcher.Attach(spec); err != nil {
 		return err
 	}
+	// A standalone broker may deliver a message before its fsync, unless the consumer forbids that.
 	if spec.NeedsDurable {
 		a.early.deliverOnlyDurable(spec.Channel)
 	}
@@ -109,9 +110,10 @@ func (a *attachments) restoreUnacked(
 	if len(held) == 0 {
 		return nil
 	}
-	// If a leader may have dismissed the session, the session gets no message back from two kinds of queues. A
-	// relocating queue may already have copied the messages to its new group. And if another consumer has become the
-	// single active one, only that consumer may get messages.
+	// A leader may have dismissed the session, that is, ended it and requeued its messages. Such a session gets no
+	// message back from two kinds of queues, for which "taken" is true. A relocating queue may already have copied
+	// the messages to its new group. And if another consumer has become the single active one, only that consumer
+	// may get messages.
 	taken := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
 	refused = held
 	if !taken || !a.sessions.MayBeReassigned(s.gateway.ID()) {
@@ -156,13 +158,15 @@ func (a *attachments) credit(m *gateway.Message) {
 	a.consumers.forget(c)
 }
 
-// detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback is
-// called. Its unacked messages stay with its channel.
+// detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback is called. Its unacked
+// messages stay with its channel. The argument "how" says whether the client has ended the consumer, which matters
+// for auto-delete.
 func (a *attachments) detach(id queue.ConsumerID, how parting, done func()) {
 	c := a.consumers.byID[id]
 	if c == nil || c.detached {
 		if c != nil {
-			// A relocation may have detached ("expelled") the consumer, and kept its record for this request.
+			// A relocation may have detached ("expelled") the consumer already. Its record was kept until its
+			// connection detaches it too, which happens now.
 			c.expelled = false
 			a.consumers.forget(c)
 		}

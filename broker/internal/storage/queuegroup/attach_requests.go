@@ -19,9 +19,9 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	a.sessions.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && a.relocations.isArriving(m.Consumer.Queue) {
-		// A new exclusive consumer has no rank from the queue's former group (Precedence is 0), and the queue is
-		// still being relocated to this group. So it waits. Another consumer may have had exclusive use of the queue
-		// before the relocation, and that consumer may be about to attach here.
+		// The queue is still being relocated to this group, and this exclusive consumer brings no rank from the
+		// former group (Precedence is 0). So it counts as new, and waits. Another consumer may have had exclusive
+		// use of the queue before the relocation, and that consumer may be about to attach here.
 		a.relocations.afterArrival(m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
 				a.tryAttach(s, m, reply)
@@ -34,7 +34,7 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 		a.tryAttach(s, m, reply)
 		return
 	}
-	from := s.gateway // s.gateway may change later: see BeginResume.
+	from := s.gateway // Keep this session: s.gateway is replaced if the gateway resumes during a wait.
 	a.sessions.afterReports(func() {
 		a.deletions.afterDeletion(from, m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
@@ -46,7 +46,7 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 
 // tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
 func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
-	from := s.gateway // s.gateway may change later: see BeginResume.
+	from := s.gateway // Keep this session: s.gateway is replaced if the gateway resumes during a wait.
 	// attachOrFollow attaches the consumer. If only a relocation's exclusive use of the queue prevents that, it
 	// accepts the consumer all the same, without deliveries.
 	err := a.relocations.attachOrFollow(s, m)
@@ -66,9 +66,9 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 	default:
 		// The consumer was reattaching, so no call waits for a refusal. It is cancelled instead.
 		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && a.sessions.trustsReportOf(from) {
-			// No leader has dismissed this session, and yet another consumer excludes this one. So the earlier
-			// leader has cancelled this consumer at its client's request, and has then admitted the other. The
-			// channel keeps the unacked messages, without a consumer (id 0).
+			// Another consumer excludes this one, although no leader has given up this session. That has one
+			// explanation: the client had cancelled this consumer, the earlier leader then accepted the other, and
+			// the reply to the cancel was lost. The channel keeps the unacked messages, without a consumer (id 0).
 			a.restoreUnacked(s, 0, m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 		}
 		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
@@ -105,7 +105,7 @@ func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, don
 			a.relocations.noteDeparture(c.Queue)
 		}
 		// A consumer that follows its queue to another group was not ended by its client, which matters for
-		// auto-delete. So parting(true) is withBroker, and parting(false) is byClient.
+		// auto-delete. The type parting is a bool that is true for such an end.
 		a.detach(m.Consumer.ID, parting(follows), done)
 	}
 }

@@ -22,15 +22,17 @@ import (
 // The leader proposes the deletion itself, instead of sending a request that could reach a later leader. So a leader
 // that was paused and replaced can't delete a queue for which the new leader still awaits a consumer.
 //
-// Metadata.LastConsumerGone deletes the in-memory auto-delete queues. For them, queue.Settings.AutoDelete is false.
+// In-memory auto-delete queues don't wait. Only the topology knows that they are auto-delete: in this group, their
+// queue.Settings.AutoDelete is false. Metadata.LastConsumerGone deletes them.
 
 const (
 	// consumerWait is how long a queue waits for a new consumer.
 	consumerWait = 30 * time.Minute
-	// returnGrace is how long the end of a consumer is still blamed on its broker, after that broker has returned from a
-	// pause or a network partition. A paused broker reports its consumers before it notices that their clients have given up.
-	// A new leader can't tell which broker has just returned, so it grants that time to all reported consumers.
-	returnGrace = 10 * time.Second
+	// If a consumer ends within resumeGrace after its session has resumed, its queue waits for a new consumer.
+	// Example: a broker is paused, and its client gives up on it. The broker wakes, reports the consumer, and only
+	// then notices the closed connection. That looks like the client's choice, but isn't. A new leader can't tell
+	// which broker was paused, so it grants that time to all reported consumers.
+	resumeGrace = 10 * time.Second
 	// leaveTimeout is how long the reply to the last consumer's cancel or close waits for the queue's deletion. Dead
 	// letters and relocations can delay that deletion.
 	leaveTimeout = time.Second
@@ -41,7 +43,7 @@ type parting bool
 
 const (
 	byClient   parting = false // its client has cancelled it, or has closed or lost its channel
-	withBroker parting = true  // its broker has sent it away, or the leader doesn't know
+	withBroker parting = true  // its broker has disconnected the client, or the leader doesn't know why
 )
 
 // autoDelete owns the auto-delete queues that have lost their last consumer, and decides when they end.
@@ -73,9 +75,9 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 	if !info.Settings.HadConsumer {
 		a.replica.OwnOps = queue.AppendNoteConsumer(a.replica.OwnOps, c.Queue)
 	}
-	// A session that is not ready is resuming, so its broker may have just returned: see returnGrace.
+	// A session that is not ready is resuming, so its broker may have been paused or partitioned: see resumeGrace.
 	if !c.session.gateway.Ready() {
-		c.graceEnd = max(c.graceEnd, a.replica.Time()+int64(returnGrace))
+		c.graceEnd = max(c.graceEnd, a.replica.Time()+int64(resumeGrace))
 	}
 }
 
@@ -89,10 +91,10 @@ func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
 	return how == byClient && !c.OfLink && !c.isCarrier() && a.replica.Time() >= c.graceEnd
 }
 
-// expectReturn is called when the leader gives up consumers of the chosen queues, whose clients may still be
+// expectReconnects is called when the leader gives up consumers of the chosen queues, whose clients may still be
 // connected to a paused or partitioned broker. For the time consumerWait, hasLeft is then false for the remaining
 // consumers of those queues, so their end deletes no queue at once. It takes O(consumers) time.
-func (a *autoDelete) expectReturn(chosen func(entry.QueueID) bool) {
+func (a *autoDelete) expectReconnects(chosen func(entry.QueueID) bool) {
 	end := a.replica.Time() + int64(consumerWait)
 	for _, c := range a.consumers.byID {
 		if chosen(c.Queue) {
@@ -115,7 +117,7 @@ func (a *autoDelete) watchQueue(q entry.QueueID) {
 	a.awaitConsumer(&info)
 }
 
-// applied updates the timers of the queues that an entry deleted, created or configured.
+// applied updates the timers of the queues that an entry has deleted, created or given new settings.
 func (a *autoDelete) applied(fx *queue.Effects) {
 	for _, q := range fx.Deleted {
 		a.unconsumed.forget(q)
@@ -131,8 +133,8 @@ func (a *autoDelete) applied(fx *queue.Effects) {
 	}
 }
 
-// endNow makes deleteUnconsumed delete a queue in this round, if it can. The callback runs when the queue
-// is unregistered, or after leaveTimeout.
+// endNow makes deleteUnconsumed delete a queue in this round, if it can. The callback runs when the topology has
+// dropped the queue too, or after leaveTimeout.
 func (a *autoDelete) endNow(q entry.QueueID, done func()) {
 	answer := sync.OnceFunc(a.onLoop(done))
 	timeout := time.AfterFunc(leaveTimeout, answer)

@@ -21,7 +21,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 		along, tells bool
 	}{
 		{"small body", true, 100, true, false},
-		{"large body", true, maxInlineToCopy, false, true},
+		{"large body", true, maxInlineToMirror, false, true},
 		{"small body, to the leader's own broker", false, 100, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -57,6 +57,7 @@ func (cl *closings) removeChannels() (closed []closingChannel, requeued []abando
 	for i := range closed {
 		ids[i] = closed[i].id
 	}
+	// The dispatcher closes the channels, and takeBack collects their unacked messages.
 	requeued = cl.requeues.takeBack(ids, cl.replica.Dispatcher.CloseChannels)
 	for i, id := range ids {
 		for _, c := range cl.consumers.removeChannel(id) {

@@ -24,7 +24,7 @@ type compaction struct {
 	checkpoints   *raftgroup.Checkpointer // nil for an in-memory group
 	thinner       *thinning.Thinner       // may be nil
 	onFreed       func(bytes uint64)      // may be nil
-	hasSavedState func() bool             // Config.KeepsFormerState; may be nil
+	hasSavedState func() bool             // answers keepsFormerState; may be nil
 
 	// released holds the entries that are dropped after the current round of the loop.
 	released []uint64
@@ -65,7 +65,8 @@ func (c *compaction) freeSpace() {
 
 const (
 	// heapPerWeight converts queue.Machine.Weight, the estimated size of a checkpoint, to bytes in memory.
-	heapPerWeight    = 3
+	heapPerWeight = 3
+	// minReportedBytes is the least amount that Config.OnFreed is told about.
 	minReportedBytes = 4 << 20
 )
 
@@ -90,8 +91,9 @@ func (c *compaction) reportFreed() {
 	}
 }
 
-// thinEntries begins a pass of package thinning if one is due. A pass drops the bodies of messages that have left
-// their queues. Backups, traces and a standby may still read those bodies, so the pass waits for them.
+// thinEntries begins a pass of package thinning if one is due. An entry can't be released while one of its messages
+// is still in a queue, so a pass drops the bodies of its other messages. Backups, traces and a standby may still
+// read those bodies, so the pass waits for them.
 func (c *compaction) thinEntries() {
 	// On disk, only the entries up to the newest checkpoint are thinned, because no restart applies those again.
 	floor := uint64(math.MaxUint64)
@@ -117,7 +119,9 @@ func (c *compaction) dropUnusedEntries() {
 	}
 }
 
-// keepsFormerState reports whether this broker is a standby that still needs the bodies of an earlier state.
+// keepsFormerState reports whether this broker is a standby that still needs the bodies of an earlier state. A
+// standby saves its state at the cut before it receives a checkpoint, because a takeover needs all groups at the
+// cut.
 func (c *compaction) keepsFormerState() bool {
 	return c.hasSavedState != nil && c.hasSavedState()
 }

@@ -124,7 +124,7 @@ func TestAReportedConsumerMayStillBeLostWithItsBroker(t *testing.T) {
 			b2.SetLeader("leader", 2)
 		},
 	} {
-		for _, after := range []time.Duration{returnGrace - time.Second, returnGrace} {
+		for _, after := range []time.Duration{resumeGrace - time.Second, resumeGrace} {
 			t.Run(name+"/"+after.String(), func(t *testing.T) {
 				u, b1, b2 := newAutoDeleteTest(t)
 				b2.consume(2)
@@ -132,7 +132,7 @@ func TestAReportedConsumerMayStillBeLostWithItsBroker(t *testing.T) {
 				report(u, b1, b2)
 				u.expectAfter(after, true)
 				b2.CloseChannel(b2.holder, func() {})
-				if after < returnGrace {
+				if after < resumeGrace {
 					u.expectWait()
 				} else {
 					u.expectAfter(0, false)

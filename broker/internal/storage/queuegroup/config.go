@@ -55,18 +55,18 @@ type Config struct {
 	// IsEnding reports whether the broker has failed, or has ended its work. The loop may run a little longer. It may be nil.
 	IsEnding func() bool
 	// Tap holds the broker's active message traces, and may be nil. If it is set, IsEnding and Spawn must be set
-	// too. Spawn starts a goroutine: see base.Runtime.Spawn.
+	// too. Spawn starts a goroutine, or returns false if the broker starts no more.
 	Tap   *traces.Tap
 	Spawn func(func()) bool
 	// Gateway is this broker's gateway to the group. It is nil for an in-memory group.
 	Gateway *gateway.Client
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
-	// OnLost gets the queues that end while a client still uses them. It runs on the loop, and must not block: see
-	// Deletions.ReportLost. It may be nil.
+	// OnLost gets the in-memory queues that the topology has dropped while a client still uses them. It runs on the
+	// loop, and must not block. It may be nil.
 	OnLost func([]*topology.Queue)
 	// Inherited is 0 unless this site has taken over from a lost one. It is then the last index that the lost site
-	// wrote. The messages up to that index are marked as redelivered: see queue.Dispatcher.Inherit.
+	// wrote. The messages up to that index are marked as redelivered, because the lost site may have delivered them.
 	Inherited uint64
 	// KeepsFormerState reports whether a standby may fall back to an earlier state, and so needs its bodies. It may be nil.
 	KeepsFormerState func() bool
@@ -76,7 +76,7 @@ type Config struct {
 type Cluster interface {
 	// Alone reports whether this broker is standalone, so that no other broker can reach it.
 	Alone() bool
-	// Votes reports whether a broker has a complete replica of the group.
+	// Votes reports whether a broker is a voter of the group, and so has a complete replica.
 	Votes(g entry.GroupID, broker string) bool
 	// Room reports whether the lane to a broker has room for the given number of additional bytes.
 	Room(broker string, size int) bool
@@ -93,8 +93,9 @@ type Metadata interface {
 	Settings(*topology.Queue) queue.Settings
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
 	TakeLead(*Group)
-	// LastConsumerGone must call the callback: after deleting the queue if it is an auto-delete queue,
-	// and at once otherwise. The group has deleted a stored auto-delete queue before it calls this.
+	// LastConsumerGone is called when a queue has lost its last consumer. It deletes an auto-delete queue from the
+	// topology, and then calls the callback. For any other queue, it calls the callback at once. If an auto-delete
+	// queue is on disk, the group has already deleted it from its own state.
 	LastConsumerGone(q entry.QueueID, then func())
 	// Expired is called after the group has deleted an unused queue.
 	Expired(entry.QueueID)

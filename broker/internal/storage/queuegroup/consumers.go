@@ -51,8 +51,8 @@ type consumer struct {
 	detached, expelled bool
 	ofStream           bool          // it reads a stream, so its own broker delivers: see streams.go
 	turn               *gateway.Turn // nil unless it competes to be a stream's single active consumer
-	// granted is the number of a turn that the log has begun for this consumer. It is 0 again once the consumer is
-	// told to start: see turns.go.
+	// The leader commits a number for each turn before it tells the consumer to start. The field granted holds that
+	// number between the two steps, and is 0 otherwise: see turns.go.
 	granted uint64
 	// graceEnd is a time on the group's clock, or 0. If the consumer ends before that time, its auto-delete queue
 	// waits for a new consumer instead of being deleted: see auto_delete.go.
@@ -65,7 +65,7 @@ type consumers struct {
 	byID      map[queue.ConsumerID]*consumer
 	byChannel map[queue.ChannelID][]*consumer
 	ofLinks   map[queue.ChannelID]bool // the open channels that belong to links
-	// needDurable holds the open channels that must get only durable messages: see early.go.
+	// needDurable holds the open channels that must not get a message before its fsync: see early.go.
 	needDurable map[queue.ChannelID]struct{}
 	teams       teams // the consumers of streams that take turns
 }

@@ -25,10 +25,10 @@ const prepareAfter = time.Second
 type Delays struct {
 	replica *replica.Replica
 
-	inUse     atomic.Bool // see InUse
+	inUse     atomic.Bool // the group has had a delayed message
 	preparing bool        // the reads of prepareEntries are pending
 	proposed  bool        // ops that make delayed messages ready are not applied yet
-	waiting   []func()    // see afterDue
+	waiting   []func()    // the functions that wait until those ops are applied
 }
 
 // InUse reports whether the group has had a delayed message. If so, consumers may read the group's bodies in another
@@ -43,9 +43,9 @@ func (d *Delays) afterRound() {
 	}
 }
 
-// prepareEntries reads the large entries with delayed messages once, in the background. The first
-// Bodies.ReadPart of an entry must read the whole entry. Without this step, each of the first thousands
-// of due messages would pay for such a read.
+// prepareEntries reads the large entries with delayed messages once, in the background. The first Bodies.ReadPart of
+// an entry must read the whole entry, while later ones read only their message. Package queue calls such entries
+// "crowded". Without this step, each of the first thousands of due messages would pay for such a read.
 func (d *Delays) prepareEntries() {
 	if d.preparing {
 		return

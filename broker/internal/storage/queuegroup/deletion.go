@@ -22,7 +22,7 @@ import (
 //
 //   - A paused or partitioned broker may still have a consumer: see absent.go.
 //   - A sealed queue may have consumers and messages in another group. The client's broker then asks
-//     again, first the former group (countWithClients) and then the new one.
+//     the former group for the queue's counts, and repeats the deletion in the new group.
 
 // Deletions owns the pending deletions of queues, and the requests that wait for their results.
 type Deletions struct {
@@ -150,8 +150,8 @@ func (d *Deletions) isThereToStay(q entry.QueueID) bool {
 	return there && !deleting && !d.ttl.isDeleting(q)
 }
 
-// isCommitted reports whether a submission was committed. A publish timeout means that the
-// submission was committed, but is on fewer replicas than its ack quorum requires.
+// isCommitted reports whether a submission was committed. At the leader, ErrPublishTimeout is no failure to commit.
+// It means that the submission was committed, but is on fewer replicas than its ack quorum requires.
 func isCommitted(o raftgroup.Outcome) bool {
 	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }

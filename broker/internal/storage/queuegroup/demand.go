@@ -13,9 +13,9 @@ import (
 // fetches messages for the queue only then. The link sends a gateway.MsgDemand with the demand that it last saw, and
 // the leader answers when the demand differs.
 
-// demandPatience is how long a gateway.MsgDemand waits before it is answered even without a change.
-// The leader doesn't learn when a caller gives up, so such calls would pile up otherwise. No timer
-// wakes an idle group when this time has passed.
+// demandPatience is how long a gateway.MsgDemand waits before it is answered even without a change. The leader
+// doesn't learn when a caller gives up, so such calls would pile up otherwise. An idle group answers later, in its
+// next round: no timer wakes it for this.
 const demandPatience = 5 * time.Minute
 
 // demandCall is a gateway.MsgDemand that waits for a change.
@@ -40,8 +40,9 @@ func (d *demand) await(from *gateway.Session, m *gateway.Message) {
 
 func (d *demand) follow() { d.calls = nil }
 
-// answerCalls answers each waiting call if the demand of its queue has changed (see
-// queue.Dispatcher.HasDemand). It costs O(federated queues) in each round of the loop.
+// answerCalls answers each waiting call if the demand of its queue has changed (see queue.Dispatcher.HasDemand), or
+// if the call has waited for demandPatience. A queue that is deleted or has left for another group gets
+// queue.ErrNoQueue. It costs O(federated queues) in each round of the loop.
 func (d *demand) answerCalls() {
 	if len(d.calls) == 0 {
 		return

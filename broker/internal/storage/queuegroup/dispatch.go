@@ -36,9 +36,9 @@ func (ds *deliveries) dispatch() {
 	ds.replica.Dispatcher.DispatchPending(ds.deliver)
 }
 
-// activate notifies a gateway that its consumer has become the queue's single active consumer. The
-// notice precedes any delivery. To keep the queue's order, the consumer waits until its
-// predecessor's messages are requeued.
+// activate notifies a gateway that its consumer has become the queue's single active consumer. The notice is an
+// extra attachReply with the consumer's new rank, and precedes any delivery. To keep the queue's order, the consumer
+// waits until its predecessor's messages are requeued.
 func (ds *deliveries) activate(id queue.ConsumerID) {
 	// The group's own ops may hold that requeue. Submit them first, so that the pause covers them.
 	if len(ds.replica.OwnOps) > 0 {
@@ -109,19 +109,19 @@ func (ds *deliveries) removeDeadNow() {
 	ds.deaths.RemoveDead()
 }
 
-// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a replica of
-// the group. If the bodies are not sent, that broker reads them from its replica. For that to work, the
-// leader must send every entry and every new commit index to that replica without delay (see lazy appends
-// in package replicate). Up to this size, it is cheaper to send the bodies with the deliveries.
-const maxInlineToCopy = 16 << 10
+// maxInlineToMirror limits the body bytes that are sent with deliveries to a broker that has a replica of the group.
+// If the bodies are not sent, that broker reads them from its replica. For that to work, the leader must send every
+// entry and every new commit index to that replica at once, although it could otherwise save messages by sending
+// them later. Up to this size, it is cheaper to send the bodies with the deliveries.
+const maxInlineToMirror = 16 << 10
 
 // inlineBodies returns the bodies to send along with deliveries. It returns them only if the
 // receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
 // are in memory, up to gateway.MaxInlineBytes, and only if the lane has room. The receiver fetches
 // the rest, or reads them from its replica.
 func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
-	// Votes tells whether the receiving broker has a complete replica. The leader's own broker then reads even small
-	// bodies from that replica. An in-memory group sends no bodies along.
+	// No bodies are sent in two cases. The group is in memory (cluster is nil). Or the receiver has a complete
+	// replica (Votes), and either it is this very broker or the bodies are large.
 	if ds.cluster == nil || (ds.cluster.Votes(ds.replica.ID, to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
 		return nil
 	}
@@ -147,5 +147,5 @@ func areSmall(deliveries []queue.Delivery) bool {
 	for i := range deliveries {
 		size += int(deliveries[i].Ref.Size)
 	}
-	return size <= maxInlineToCopy
+	return size <= maxInlineToMirror
 }

@@ -24,7 +24,8 @@
 // part knows the Group. Each holds the replica.Replica and the parts that it calls: new.go shows which. A part's
 // method "lead" runs when this broker becomes the leader, "follow" when it stops leading, and "applied" after an
 // entry. A part proposes an op by submitting it to the loop, or by appending it to Replica.OwnOps, the "group's own
-// ops", which go into the next entry.
+// ops", which go into the next entry. Loop.After runs a callback once all earlier submissions are applied. The
+// parameter fx holds the effects of one applied entry, such as the queues that it has created.
 //
 //	a consumer is attached or detached                       attachments   attach.go, attach_requests.go
 //	a consumer is given the next message                     deliveries    dispatch.go, reclaim.go

@@ -66,7 +66,8 @@ func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
 		if f.budget--; f.budget < 0 {
 			break
 		}
-		// A session that is not ready resubmits. Its publishes may be duplicates, so they are not certain.
+		// A session that is not ready is resuming, and repeats its unanswered submissions. Its publishes may be
+		// duplicates, so they are not certain.
 		p := comingPublish{from.ID(), m.SubmittedSeq(), q, certain && from.Ready()}
 		f.publishes = append(f.publishes, p)
 		f.count(p, 1)

@@ -60,7 +60,8 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			reply(gateway.NewGetReply(one, gs.deliveries.inlineBodies(from, one), remaining))
 		case remaining > 0 && !gs.relocations.isArriving(q):
 			// Messages are ready, but the next one is above the high-water mark. Commit a higher mark (the op
-			// Reserve), then retry. A queue that is still arriving from another group is left to the cases below.
+			// Reserve), then retry. A queue that is still arriving from another group may hold ready messages back
+			// for the older ones, so it is left to the cases below.
 			gs.replica.OwnOps = gs.replica.Dispatcher.AppendReserves(gs.replica.OwnOps)
 			if len(gs.replica.OwnOps) > 0 {
 				gs.replica.ProposeOwn()
@@ -73,8 +74,8 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			gs.recorder.TrafficOf(q).GotNothing++
 			reply(gateway.NewReply(gateway.ErrNoMessage))
 		default:
-			// The queue looks empty, but an earlier publish may not be applied yet, or another broker
-			// may be the leader by now.
+			// The queue looks empty, but an earlier publish may not be applied yet, or another broker may be the
+			// leader by now. afterRead waits until both are ruled out.
 			gs.questions.afterRead(from, q, func() { take(true) })
 		}
 	}

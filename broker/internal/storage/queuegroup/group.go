@@ -88,5 +88,6 @@ func (g *Group) State() *queue.Machine { return g.Replica.State }
 // Streams returns the files of the group's streams, or nil for an in-memory group. Safe from any goroutine.
 func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
 
-// PendingBytes returns the bytes that count against Config.MaxPending, or 0 at a mirror. Safe from any goroutine.
+// PendingBytes returns the memory for messages that wait for a retry, and for the keys of queues that are ordered by
+// key. Config.MaxPending limits it. It is 0 at a mirror. Safe from any goroutine.
 func (g *Group) PendingBytes() int64 { return g.memory.pendingBytes.Load() }

@@ -9,9 +9,9 @@ import (
 // new leader in time (PrepareDispatch). Each of the two methods calls many parts, so they belong to the Group
 // itself.
 //
-// The session's broker may only be paused or partitioned, and may return with its consumers. So both methods protect
-// those consumers' queues from deletion for a while (absence, autoDelete). They also postpone the choice of another
-// single active consumer for streams (turns).
+// The session's broker may only be paused or partitioned, and may reconnect with its consumers. So both methods
+// protect those consumers' queues from deletion for a while (absence, autoDelete). They also postpone the choice of
+// another single active consumer for streams (turns).
 
 // Release removes the channels and consumers of a gateway whose broker is gone. One log entry both
 // requeues their messages and removes the gateway's session from the log. Another consumer gets one
@@ -36,7 +36,7 @@ func (g *Group) Release(from *gateway.Session) {
 		g.closings.closeChannel(channel, withBroker, func() {})
 	}
 	closed, requeued := g.closings.removeChannels()
-	g.autoDelete.expectReturn(func(q entry.QueueID) bool { return lost[q] })
+	g.autoDelete.expectReconnects(func(q entry.QueueID) bool { return lost[q] })
 	g.absence.beginGrace()
 	g.tracer.traceAbandoned(requeued)
 	// This adds the session's removal to the group's own ops. The next call adds the requeues, and proposes both.
@@ -58,12 +58,13 @@ func (g *Group) PrepareDispatch() bool {
 		// A broker has not reported. The log doesn't say which queues its clients consume from, so protect all
 		// queues.
 		if g.absence.missesBroker() {
-			g.autoDelete.expectReturn(func(entry.QueueID) bool { return true })
+			g.autoDelete.expectReconnects(func(entry.QueueID) bool { return true })
 			for q := range g.Replica.State.UnsortedQueues() {
 				g.absence.miss(q)
 			}
 		}
-		// There are ops only if a session is missing. Its broker may still deliver to a stream's active consumer.
+		// redeliverMissing returns ops only if a session has not reported. That session's broker may still deliver
+		// to a stream's active consumer, so turns.hold postpones the start of another one.
 		if ops := g.sessions.redeliverMissing(); len(ops) > 0 {
 			g.turns.hold()
 			g.sessions.proposeBeforeDispatch(ops)

@@ -14,9 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Operator owns operators' requests for single messages: see package backlog. Any goroutine may
-// call its methods. They fail with raftgroup.ErrNotLeader (if another broker leads),
-// raftgroup.ErrStopping or context.Cause(ctx).
+// Operator owns the requests with which an operator lists a queue's messages, or reserves some of them, for example
+// to move them. Package backlog makes those requests. Any goroutine may call its methods. They fail with
+// raftgroup.ErrNotLeader (if another broker leads), raftgroup.ErrStopping or context.Cause(ctx).
 type Operator struct {
 	replica     *replica.Replica
 	early       *earlyEntries
@@ -33,7 +33,7 @@ func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.Mess
 		list = append(list, m)
 		return len(list) < limit
 	}
-	err = o.leading(ctx, false, func() {
+	err = o.runAsLeader(ctx, false, func() {
 		if byID {
 			o.replica.Dispatcher.Browse(q, after+1, add)
 		} else {
@@ -50,7 +50,7 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 	list []queue.Browsed, last entry.MessageID, err error,
 ) {
 	var refusal error
-	err = o.leading(ctx, false, func() {
+	err = o.runAsLeader(ctx, false, func() {
 		if o.relocations.carriesDelayed(q) {
 			refusal = ErrInTransit
 			return
@@ -70,7 +70,7 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 
 // Last returns the highest message id that a queue has assigned.
 func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID, err error) {
-	err = o.leading(ctx, false, func() {
+	err = o.runAsLeader(ctx, false, func() {
 		if info, ok := o.replica.State.Queue(q); ok {
 			last = info.Last
 			// Each lower priority has its own last id.
@@ -87,9 +87,10 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 // caller may settle them instead of calling Unclaim.
 func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	var refusal error
-	err = o.leading(ctx, true, func() {
+	err = o.runAsLeader(ctx, true, func() {
 		if o.relocations.isSealed(q) {
-			// A message that was published after the seal gets another id in the new group: see queue.AppendSeal.
+			// The queue is being relocated. A message that was published after the seal gets another id in the new
+			// group, so the caller could not rely on the claimed ids.
 			refusal = errSealed
 			return
 		}
@@ -108,11 +109,11 @@ func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// leading is a helper that runs f on the loop if this broker is the leader. It first waits until the gateways have
-// reported their unacked messages. If confirm is set, it also confirms this broker's leadership before it runs f.
-// Without that flag, it waits until all applied entries are on disk. So f may show the ids of messages: no power
-// failure can give those ids to other messages (early.go). If the helper returns an error, f has not run.
-func (o *Operator) leading(ctx context.Context, confirm bool, f func()) error {
+// runAsLeader runs f on the loop if this broker is the leader. It first waits until the gateways have reported their
+// unacked messages. If confirm is set, it also confirms this broker's leadership before it runs f. Without that
+// flag, it waits until all applied entries are on disk. So f may show the ids of messages: no power failure can give
+// those ids to other messages (early.go). If runAsLeader returns an error, f has not run.
+func (o *Operator) runAsLeader(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop
 	var answered atomic.Bool // set by the first answer, or when the caller gives up, so that f can't claim messages later

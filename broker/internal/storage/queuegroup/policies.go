@@ -14,8 +14,8 @@ import (
 // metadata/registry/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
 // applies the new settings on every replica. docs/contributing/architecture.md lists all steps.
 
-// maxConfigured limits how many queues Apply checks at a time, so that it doesn't stall the group's loop.
-const maxConfigured = 1000
+// maxCheckedQueues limits how many queues Apply checks at a time, so that it doesn't stall the group's loop.
+const maxCheckedQueues = 1000
 
 // Policies owns the proposals that bring the queues' settings in line with their policies.
 type Policies struct {
@@ -34,11 +34,11 @@ func (ps *Policies) Apply(queues []*topology.Queue) {
 			return // Only the leader proposes settings.
 		}
 		if !ps.replica.MayUseFormats() {
-			return // All policies are applied again when the format level rises.
+			return // A starting broker has yet to raise the format level. It applies all policies again then.
 		}
-		n := min(len(queues), maxConfigured)
+		n := min(len(queues), maxCheckedQueues)
 		ps.proposeSettings(queues[:n])
-		if rest := queues[n:]; len(rest) > 0 { // The pause lets the leader and the mirrors do other work.
+		if rest := queues[n:]; len(rest) > 0 { // Go on once these ops are applied, so that other work runs in between.
 			ps.replica.Loop.After(func() { ps.Apply(rest) })
 		}
 	})
@@ -52,8 +52,8 @@ func (ps *Policies) proposeSettings(queues []*topology.Queue) {
 	for _, q := range queues {
 		info, there := ps.replica.State.Queue(q.ID)
 		wanted := ps.metadata.Settings(q)
-		// Some settings of an existing queue can't change. Configured returns the settings that the op would
-		// produce.
+		// Some settings can't change: a queue never becomes a stream, for example. So "next" holds the wanted
+		// settings as far as this queue can take them.
 		if next := info.Settings.Configured(wanted); there && !reflect.DeepEqual(next, info.Settings) {
 			ops = queue.AppendConfigure(ops, q.ID, next)
 			ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
@@ -76,9 +76,9 @@ type proposedSettings struct {
 // applyLaterPolicies runs when proposed settings are applied. It calls Apply again for each queue whose policy has
 // changed since the proposal.
 //
-// Apply compares with the applied settings. If a policy is set and deleted before the first change is applied, the
-// deletion seems to change nothing, and Apply proposes no op for it. The queue would keep the deleted policy, and
-// might drop messages by its limits.
+// Example: a policy sets a length limit, and is deleted while its op is still pending. For the deletion, Apply
+// compares "no limit" with the replicated state, which has no limit yet, and so proposes nothing. Then the pending
+// op takes effect. Without this second check, the queue would keep the limit, and drop messages.
 func (ps *Policies) applyLaterPolicies(proposed []proposedSettings) {
 	var changed []*topology.Queue
 	for _, p := range proposed {

@@ -55,10 +55,10 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 	answer := func(coming uint64) {
 		// Only a strict answer may say that the queue is gone.
 		if !qs.deletions.isThereToStay(q) {
-			strictly(qs.countAlive)
+			strictly(qs.countWithinLimits)
 			return
 		}
-		c := qs.countAlive(q)
+		c := qs.countWithinLimits(q)
 		c.Ready, c.Published = c.Ready+coming, c.Published+coming
 		reply(gateway.NewCountReply(m, func(entry.QueueID) gateway.QueueCounts { return c }, nil))
 	}
@@ -89,14 +89,15 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 	case m.Reading() == gateway.OfClients:
 		qs.server.AfterRecovery(func() { strictly(qs.countWithClients) }) // A new leader must first learn of the consumers.
 	default:
-		strictly(qs.countAlive)
+		strictly(qs.countWithinLimits)
 	}
 }
 
-// countAlive is like Counts.Count, but first applies the queue's length limit and TTL. They otherwise apply at the end
-// of the round, so a declaration right after a publish would count more messages than the limit allows.
-func (qs *questions) countAlive(q entry.QueueID) gateway.QueueCounts {
+// countWithinLimits is like Counts.Count, but first applies the queue's length limit and TTL. They otherwise apply
+// at the end of the round, so a declaration right after a publish would count more messages than the limit allows.
+func (qs *questions) countWithinLimits(q entry.QueueID) gateway.QueueCounts {
 	info, _ := qs.replica.State.Queue(q)
+	// s.Expires means that the queue has a message TTL. It is not x-expires.
 	if s := &info.Settings; s.LimitsLength || s.LimitsBytes || s.Expires {
 		qs.deliveries.removeDeadNow()
 	}
@@ -120,27 +121,29 @@ type shortcuts struct {
 
 // shortcutsFor returns the shortcuts that a queue allows. The forecast needs a queue on disk (its group is below
 // entry.Volatile) that is neither a stream nor auto-delete, and is not being relocated or deleted. The read lease
-// also needs a classic queue without x-expires. A question restarts the timer of x-expires. If a deposed leader
-// answered, the real leader's timer would run on, and could delete a queue in use.
+// has two further conditions: the queue's type is not "quorum", and it has no x-expires. The reason for the latter
+// is that a question restarts the timer of x-expires. If a deposed leader answered, the real leader's timer would
+// run on, and could delete a queue in use.
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
 		return shortcuts{}
 	}
-	expires := info.Settings.UnusedFor != 0
+	hasXExpires := info.Settings.UnusedFor != 0
 	qs.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
 		allowed.forecast = q != nil && !q.IsStream() && !q.AutoDelete &&
 			q.Group < entry.Volatile && staysIn(q, qs.replica.ID)
-		allowed.lease = allowed.forecast && q.Type != "quorum" && !expires
+		allowed.lease = allowed.forecast && q.Type != "quorum" && !hasXExpires
 	})
 	return allowed
 }
 
-// countWithClients returns a queue's counts with only the consumers of clients (gateway.OfClients). A consumer that
-// may exist at an absent broker counts too. It takes O(consumers) time.
+// countWithClients returns a queue's counts for a deletion with if-unused (gateway.OfClients). It counts only the
+// consumers of clients, and not the one with which a relocation reads the queue. A consumer that may exist at an
+// absent broker counts too. It takes O(consumers) time.
 func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
-	counts := qs.countAlive(q)
+	counts := qs.countWithinLimits(q)
 	counts.Consumers = 0
 	for _, c := range qs.consumers.byID {
 		if c.Queue == q && c.isActiveClient() {
@@ -153,8 +156,8 @@ func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
 	return counts
 }
 
-// serveBrowse answers a MsgBrowse with the places of a queue's last messages in the log. A broker that has lost the
-// lead doesn't answer: the next leader does.
+// serveBrowse answers a MsgBrowse with the places of a queue's last messages in the log. A recent-history exchange
+// reads its stored messages that way. A broker that has lost the lead doesn't answer: the next leader does.
 func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message)) {
 	if qs.replica.Dispatcher == nil {
 		return

@@ -32,7 +32,7 @@ func (e *queueExpiry) watchQueue(q entry.QueueID) {
 	}
 }
 
-// applied updates the timers of the queues that an entry deleted, created or configured.
+// applied updates the timers of the queues that an entry has deleted, created or given new settings.
 func (e *queueExpiry) applied(fx *queue.Effects) {
 	for _, q := range fx.Deleted {
 		e.ttl.forget(q)
@@ -40,7 +40,7 @@ func (e *queueExpiry) applied(fx *queue.Effects) {
 	for _, q := range fx.Created {
 		e.watchQueue(q)
 	}
-	for _, q := range fx.DueChanged { // After a message has become due, consumers get the whole x-expires to fetch it.
+	for _, q := range fx.DueChanged { // A delayed message may have become ready. Consumers get the whole x-expires to fetch it.
 		e.ttl.used(q)
 	}
 	// New settings may have changed x-expires, so start the timer again, unless the deletion is already proposed.
@@ -74,7 +74,7 @@ func (e *queueExpiry) deleteUnused() {
 		case e.replica.Dispatcher.Consumers(q.id) > 0, e.hasDelayed(q.id):
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(q.unusedFor))
-		case e.relocations.isMoving(q.id): // The other group may have consumers, so the time begins anew after the move.
+		case e.relocations.isMoving(q.id): // The other group may have consumers, so the time begins anew after the relocation.
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case e.deaths.HasJobs(q.id): // Dead-lettering must finish first.

@@ -12,10 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is a group's part in relocating a queue between groups: see package relocation.
-// The carrier is the consumer that takes the queue's messages to its new group.
+// This file is a group's part in relocating a queue between groups: see package relocation. The carrier is the
+// consumer that takes the queue's messages to its new group. A client's consumer "follows" the queue: its connection
+// detaches it here, and attaches it there.
 //
-// relocation_state.go answers the other parts' questions about a move, and relocation_export.go describes a queue for its new group.
+// relocation_state.go answers the other parts' questions about a relocation, and relocation_export.go describes a
+// queue for its new group.
 
 // relocations owns the leader's knowledge of the queues that move to or from this group.
 type relocations struct {
@@ -35,6 +37,7 @@ type attacher interface {
 	detach(id queue.ConsumerID, how parting, done func())
 }
 
+// follow runs when this broker stops leading. It has nothing to do with consumers that follow a queue.
 func (rel *relocations) follow() {
 	clear(rel.onArrival)
 	clear(rel.departing)
@@ -52,10 +55,10 @@ func (rel *relocations) isLeaving(c *consumer) bool {
 	return !c.isCarrier() && (departing || rel.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is like attachOrResume, with one exception. The carrier usually consumes
-// exclusively, so it may block a consumer whose broker or connection has not yet followed the queue
-// to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the consumer
-// but marks it as expelled: it gets no deliveries (see expel).
+// attachOrFollow attaches a consumer, or accepts it without deliveries until it follows its queue. The carrier
+// usually consumes exclusively, so it may block a consumer whose broker or connection has not yet followed the queue
+// to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the consumer but marks it as
+// expelled: it gets no deliveries (see expel).
 func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := rel.attacher.attachOrResume(s, m)
@@ -85,7 +88,8 @@ func (rel *relocations) hasCarrier(q entry.QueueID) bool {
 // expel stops deliveries to all of a queue's consumers except the carrier. Each of these consumers
 // is detached later by its connection.
 func (rel *relocations) expel(q entry.QueueID) {
-	// A queue with an Epoch has taken part in a relocation. If it is not sealed, it is not leaving this group now.
+	// Epoch numbers the queue's latest relocation. If the queue has had one but is not sealed, it is not leaving
+	// this group now.
 	if info, _ := rel.replica.State.Queue(q); info.Epoch != 0 && !info.Sealed {
 		return // The request belongs to an earlier relocation, and the queue has come back.
 	}
@@ -111,7 +115,7 @@ func (rel *relocations) expelled(q entry.QueueID) (n int) {
 	return n
 }
 
-// afterArrival runs f once further messages of a queue have arrived, its move has ended, or it is deleted.
+// afterArrival runs f once further messages of a queue have arrived, its relocation has ended, or it is deleted.
 func (rel *relocations) afterArrival(q entry.QueueID, f func()) {
 	rel.onArrival[q] = append(rel.onArrival[q], f)
 }

@@ -21,10 +21,12 @@ func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Messa
 	reply(gateway.NewAdoptReply(rel.adoptOps(m)))
 }
 
-// adoptOps returns the ops that let another group take over queues. It also returns the queues that
-// it leaves out, because they no longer exist, don't fit, or can't move now.
+// adoptOps returns the ops that let another group take over queues. It also returns the queues that it leaves out,
+// because they no longer exist, exceed adoptBytes, are not sealed for this relocation, or have messages that still
+// hold deduplication keys.
 func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
-	// The number identifies the relocation. The op TakeOver is the form of the op Adopt for a sealed queue.
+	// The number identifies the relocation. Both ops create the queue in its new group, without its messages. The
+	// request asks for TakeOver if the relocation has sealed the queue, and otherwise for Adopt.
 	appendOp, number := rel.replica.State.AppendAdopt, m.AdoptNumber()
 	if m.IsTakeOver() {
 		appendOp = rel.replica.State.AppendTakeOver
@@ -45,8 +47,9 @@ func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entr
 	return ops, missing
 }
 
-// expiries returns the messages' remaining times to live, for the reply to MsgExpiries. Each value is
-// the time in milliseconds plus 1; 0 means no expiry. It also returns the messages' retry states.
+// expiries returns the messages' remaining times to live, for the reply to MsgExpiries. Each value is the time in
+// milliseconds plus 1, which keeps 0 free for "no expiry". It also returns each message's retry state: how often it
+// was requeued, and how long it must still wait for its next delivery.
 func (rel *relocations) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64, retries []queue.RetryState) {
 	now := rel.replica.Time()
 	for _, r := range ranges {

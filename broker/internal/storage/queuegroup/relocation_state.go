@@ -7,12 +7,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// The other parts learn from this file how far a queue's move has come. The group's log and the topology each hold a
-// part of the answer, and the local topology may lag.
+// The other parts learn from this file how far a queue's relocation has come. The group's log and the topology each
+// hold a part of the answer, and the local topology may lag.
 //
 // In the topology, a queue's record names up to three groups, which together are its Home. Group has the queue. Next
 // is the destination, until the relocation switches the groups. Former is the old group after that switch, while it
 // still forwards messages.
+//
+// In the old group's log, the queue is first sealed, and then departs. In the new group's log, it is arriving until
+// the old group's messages have come.
 
 var errSealed = errors.New("the queue is moving to another group: try again")
 
@@ -54,14 +57,16 @@ func (rel *relocations) isArriving(q entry.QueueID) bool {
 }
 
 // getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's former group.
-// basic.get doesn't wait if the queue is ordered by key, that is, has a GroupHeader. That queue's relocation waits
-// for unacked messages, and the client that is asking may hold one.
+// basic.get doesn't wait if the queue is ordered by key. (GroupHeader names the message header with that key, and
+// has nothing to do with replicated groups.) That queue's relocation waits for unacked messages, and the client that
+// is asking may hold one, so each would wait for the other.
 func (rel *relocations) getAwaitsArrival(q entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(q)
 	return info.Arriving && info.Settings.GroupHeader == ""
 }
 
-// isSealed reports whether a queue has begun to leave this group: see queue.AppendSeal.
+// isSealed reports whether a queue has begun to leave this group, so that the consumers of clients get nothing more
+// from it here.
 func (rel *relocations) isSealed(q entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(q)
 	return info.Sealed

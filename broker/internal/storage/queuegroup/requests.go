@@ -17,11 +17,12 @@ type handler struct {
 // Serve handles a gateway's requests, except MsgSubmit. For a submission, gateway.Session calls
 // NoteSettled to update the dispatcher, and then passes the submission to the raft loop.
 //
-// Two steps come first. Closes of channels are collected, because finishing them together is cheaper. So Serve
-// finishes them before any request that could observe those channels. It also notes the channels of links, whose
-// requeues don't count as failed deliveries.
+// Two steps precede the request itself. First, Serve finishes the pending closes of channels, if the request could
+// observe those channels. (Closes are collected, because finishing them together is cheaper.) Second, it notes
+// whether the channel belongs to a link, because a link's requeues don't count as failed deliveries.
 //
-// logSession lists a session in the log if it may hold messages, so that the next leader waits for its report.
+// Requests that give a session messages call logSession. It lists the session in the log, so that the next leader
+// waits for its report.
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
 		g.closings.finishClosing()
@@ -82,7 +83,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgReclaim:
 		g.deliveries.serveReclaim(from, m)
 	case gateway.MsgStream:
-		// The figures about retention are only for display, so they need no confirmed leadership.
+		// This variant asks how soon offsets will be trimmed. That is only for display, so it may be stale.
 		if offsets, asks := m.RetentionQuestion(); asks {
 			reply(g.streams.retentionReply(m.Queue, offsets))
 		} else {

@@ -10,10 +10,12 @@ import (
 
 // requeues owns the requeue ops that are proposed but not applied yet.
 //
-// A requeued message is ready once its op is applied. A consumer that attaches before then must not
-// get a later message first. This gives two guarantees that RabbitMQ also gives. A client that closes
-// its channel and consumes again gets its messages in order. A client that requeues a message gets
-// that message before the next one. Other existing consumers may get later messages meanwhile.
+// A requeued message is ready once its op is applied. A consumer that attaches before then must not get a later
+// message first. This gives two guarantees that RabbitMQ also gives. A client that closes its channel and consumes
+// again gets its messages in order. A client that requeues a message gets that message before the next one. Other
+// existing consumers may get later messages meanwhile.
+//
+// queue.AppendReturn builds a requeue op with a reason. It has nothing to do with basic.return.
 type requeues struct {
 	replica   *replica.Replica
 	consumers *consumers

@@ -34,7 +34,7 @@ func (r *resumingChannel) has(q entry.QueueID, id entry.MessageID) bool {
 	return s != nil && s.Has(id)
 }
 
-// lost returns the messages in s that the channel does not have.
+// lost takes messages that the leader has delivered, and returns those that the gateway has not reported.
 func (r *resumingChannel) lost(q entry.QueueID, s *idset.Set) (ranges []entry.Range) {
 	for _, each := range s.Ranges() {
 		for id := each.First; id <= each.Last; id++ {
@@ -111,10 +111,10 @@ func (rs *resumptions) BeginResume(from, was *gateway.Session) {
 func (rs *resumptions) FinishResume(from *gateway.Session) {
 	// From now on, the leader believes this session's claims to messages, and its broker no longer counts as absent.
 	rs.sessions.trust(from)
-	rs.absence.noteReturn()
+	rs.absence.noteResumed()
 	if rs.cluster != nil && !rs.server.Recovering() {
-		// The gateway's broker may have just started. Submit an empty entry, so that the replica on that
-		// broker learns the group's time.
+		// The gateway's broker may have just started. Submit an empty entry, so that the replica on that broker can
+		// set its copy of the group's clock: each entry carries the leader's time.
 		rs.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)
@@ -157,6 +157,7 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 		return rs.replica.Dispatcher.Resume(channels, has, func(d queue.Delivery) { lost = append(lost, d) })
 	})
 	rs.requeues.requeue(unreceived, rs.requeues.requeueUnreceived)
+	// The dispatcher doesn't track no-ack deliveries, so add the lost ones from the consumers' records.
 	for _, channel := range resumed {
 		lost = rs.appendUnwritten(lost, channel, resuming[channel])
 	}

@@ -27,9 +27,8 @@ type sessionLog struct {
 type termSessions struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
-	// The leader believes the reports of trusted sessions only. A session is trusted if an earlier
-	// leader logged it, or if it has finished reporting to this leader. The messages of any other
-	// session may have been given to other clients.
+	// A session is trusted if an earlier leader logged it, or if it has finished reporting to this leader. Any other
+	// session may report messages that other clients have received since, so the leader examines its report last.
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
@@ -122,9 +121,9 @@ func (l *sessionLog) trustsReportOf(from *gateway.Session) bool {
 	return !l.term.recovered && !l.MayBeReassigned(from.ID())
 }
 
-// redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that
-// mark as redelivered any message that the missing sessions may have held. The ops also remove
-// sessions without a gateway from the log.
+// redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that mark as
+// redelivered any message that the missing sessions may have held. The ops also remove from the log the sessions
+// that have not even begun to resume.
 func (l *sessionLog) redeliverMissing() (ops []byte) {
 	for _, s := range l.term.earlier {
 		from := l.server.Session(s)
@@ -157,9 +156,8 @@ func (l *sessionLog) AllSessionsKnown() bool {
 // finished reporting to this leader.
 func (l *sessionLog) MayBeReassigned(s entry.SessionID) bool { return !l.term.trusted[s] }
 
-// proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.
-// It does not wait for the ack quorum, which may be more than a majority while a replica is being
-// replaced.
+// proposeBeforeDispatch proposes ops that have to be committed before anything is delivered. The commit is enough:
+// deliveries don't wait for the ack quorum, which may be more than a majority while a replica is being replaced.
 func (l *sessionLog) proposeBeforeDispatch(ops []byte) {
 	term := l.term // The callback must not change a later term.
 	term.pending++

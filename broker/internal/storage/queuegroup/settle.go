@@ -32,7 +32,7 @@ type settlements struct {
 // A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that is already
 // applied. Such a submission may have requeued a message that has since been delivered to the same channel again. A
 // submission that is not applied yet may settle messages that no channel holds under this leader. Those messages
-// must not be delivered: see Dispatcher.Resubmitted.
+// look ready, so Dispatcher.Resubmitted keeps them from being delivered.
 //
 // A dependent ack takes effect only if the earlier ops of its submission succeed. So its messages stay with their
 // channel until the ack is applied, and a resuming session reports them as unacked.
@@ -68,8 +68,8 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// requeueUnwritten handles requeued no-ack deliveries that were never written to the client's
-// socket.
+// requeueUnwritten handles requeued no-ack deliveries that were never written to the client's socket. The dispatcher
+// doesn't track no-ack deliveries, so the consumers' records must supply them.
 func (st *settlements) requeueUnwritten(s gateway.Settlement) {
 	for _, c := range st.consumers.byChannel[s.Channel] {
 		if !c.NoAck || c.Queue != s.Queue || c.unwritten.Empty() {

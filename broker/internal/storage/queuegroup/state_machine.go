@@ -22,8 +22,9 @@ func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	if skew := g.streams.skew(); skew != 0 {
 		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
 	}
-	// A queue that refuses publishes when it is full needs its number of unacked messages in the log. A recovering
-	// leader doesn't know that number yet.
+	// Every replica must agree on whether a full queue refuses a publish. That depends on the number of unacked
+	// messages, which only the leader knows, so the leader reports it in the log. A recovering leader doesn't know
+	// that number yet.
 	if !g.server.Recovering() {
 		g.Replica.OwnOps = g.Replica.Dispatcher.AppendUnackedReports(g.Replica.OwnOps)
 	}
@@ -83,6 +84,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.expiry.applied(fx)
 		g.autoDelete.applied(fx)
 		g.recorder.Applied(fx)
+		// fx.Unannotated lists the queues that had no room for a message's annotations.
 		g.memory.warnOfUnannotated(fx.Unannotated)
 		g.streams.applied(fx)
 		g.forecaster.applied(fx.Results)
@@ -190,8 +192,9 @@ func (g *Group) AfterRound() {
 	g.compaction.freeSpace()
 }
 
-// NextDue returns when the next message is due, or the next message or queue may expire. Only a leader has such
-// deadlines. The result "idle" is false if the group has work for the next round anyway.
+// NextDue returns the group's earliest deadline, such as the end of a message's delay, or the expiry of a message or
+// a queue. Only a leader has such deadlines. The result "idle" is false if the group has work for the next round
+// anyway.
 func (g *Group) NextDue() (due time.Time, idle bool) {
 	if g.Replica.Dispatcher == nil {
 		return time.Time{}, true
@@ -281,5 +284,5 @@ func (g *Group) setClock(index uint64, payload []byte) {
 	}
 }
 
-// Weight implements raftgroup.Snapshotter.
+// Weight returns the estimated size of a checkpoint. It implements raftgroup.Snapshotter.
 func (g *Group) Weight() int64 { return g.Replica.State.Weight() }

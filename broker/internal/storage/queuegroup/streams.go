@@ -13,9 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Each replica copies a stream's messages from the log to files, called segments. Package streamfiles explains why
-// those files are durable. A stream's consumers attach to the leader as a queue's do, so that they are counted and
-// cancelled. But the leader sends them no deliveries: their own brokers read the files.
+// Each replica copies a stream's messages from the log to files, called segments. The files hold the messages in
+// batches, called chunks. The log keeps the messages until those files are synced. A stream's consumers attach to
+// the leader as a queue's do, so that they are counted and cancelled. But the leader sends them no deliveries: their
+// own brokers read the files.
 
 // trimPause is the least time between two ops Trim, which remove the streams' old segments.
 const trimPause = time.Second
@@ -106,9 +107,10 @@ func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) 
 	}
 }
 
-// skew returns how far the leader's wall clock is ahead of the group's clock. Streams date their chunks
-// by the wall clock, so each entry carries this difference. The result is 0 if the group has no streams, if the
-// format level is too low, or if the difference is below half of queue.ClockStep.
+// skew returns how far the leader's wall clock is ahead of the group's clock. Streams date their chunks by the wall
+// clock, so each entry carries this difference. The result is 0 if the group has no streams, if a starting broker
+// has yet to raise the format level, or if the difference is too small to matter. Chunks ignore changes below
+// queue.ClockStep.
 func (s *streams) skew() time.Duration {
 	if !s.hasStreams {
 		return 0
@@ -130,7 +132,7 @@ func (s *streams) noteNewStreams(created []entry.QueueID) {
 }
 
 // warnOfStaleOffsets logs that streams have ignored outdated requests to store an offset. It logs only one line for
-// each entry, because a broker that returns from a partition may send thousands of such requests.
+// each entry, because a broker that reconnects after a network partition may send thousands of such requests.
 func (s *streams) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	if len(stale) == 0 {
 		return

@@ -19,10 +19,10 @@ type queueTimers struct {
 // expiringQueue is the timer of one queue.
 type expiringQueue struct {
 	id        entry.QueueID
-	unusedFor time.Duration // how long the queue may stay unused (x-expires)
+	unusedFor time.Duration // how long the queue may stay unused: x-expires, or the wait for a consumer
 	// lastUsed is when the queue was last used, or was last seen to have consumers.
 	lastUsed time.Time
-	check    time.Time // time of the next check. Invariant: at most lastUsed + unusedFor
+	check    time.Time // when the owner next looks at the queue
 	index    int       // index in the heap
 	// deleting is true while the deletion is pending. The queue can't be used any more, but clients
 	// learn that only after the deletion is committed.
@@ -66,7 +66,8 @@ func (t *queueTimers) forget(id entry.QueueID) {
 	}
 }
 
-// used records that a client used a queue. It ignores queues without a timer.
+// used records that a client used a queue. It ignores queues without a timer. It leaves the heap alone, so that a
+// use is cheap: the owner sees lastUsed at the next check, and then postpones that check.
 func (t *queueTimers) used(id entry.QueueID) {
 	if q := t.queues[id]; q != nil {
 		q.lastUsed = t.now()
@@ -79,7 +80,8 @@ func (t *queueTimers) isDeleting(id entry.QueueID) bool {
 	return q != nil && q.deleting
 }
 
-// next returns a queue whose check is due, or nil.
+// next returns a queue whose check is due, or nil. It returns the same queue again until the owner calls checkAt,
+// setDeleting or forget.
 func (t *queueTimers) next(now time.Time) *expiringQueue {
 	if len(t.checks) == 0 || t.checks[0].check.After(now) {
 		return nil

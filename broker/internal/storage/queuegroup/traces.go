@@ -118,8 +118,8 @@ func (t *tracer) stepOf(l queue.Loss) *sharedStep {
 	case figures.Rejected, figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit:
 		step.detail = figures.NoDeadLetterExchange.Explanation()
 	}
-	// Two losses count as purges, but traces name them: a cancelled delayed message, and a message of a deleted
-	// queue.
+	// l.Why says "purged" also for a cancelled delayed message, and for a message that is deleted with its queue.
+	// Traces show the exact reason.
 	if l.Cancelled {
 		step.reason = traces.Cancelled
 	}
@@ -129,7 +129,8 @@ func (t *tracer) stepOf(l queue.Loss) *sharedStep {
 	return step
 }
 
-// traceAbandoned lists the messages of a lost broker's consumers, because that broker can't report their return.
+// traceAbandoned lists the messages of a lost broker's consumers, because that broker can't report that they are
+// requeued.
 func (t *tracer) traceAbandoned(all []abandoned) {
 	for _, a := range all {
 		step := t.newStep(a.Queue, traces.Requeued, traces.BrokerLost)
@@ -168,7 +169,7 @@ func (t *tracer) startExamining(done func()) bool {
 	return t.examining
 }
 
-// examine reports the steps of the messages that match. It reads each entry once.
+// examine reports the steps of the messages that match a trace's filter. It reads each entry once.
 func (t *tracer) examine(batch []unexamined) {
 	base.Sort(batch, func(a, b unexamined) int {
 		return cmp.Or(cmp.Compare(a.ref.Index, b.ref.Index), cmp.Compare(a.ref.Offset, b.ref.Offset))

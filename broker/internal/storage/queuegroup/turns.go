@@ -20,7 +20,7 @@ import (
 //  2. If the active consumer's broker is lost, the leader waits for gateway.TurnLease. By then, that broker
 //     has stopped delivering.
 //  3. The log gives each turn a number, its epoch. The stream ignores offsets that are stored with an older epoch.
-//  4. If the replaced consumer returns, the leader recognizes its old epoch, and cancels it.
+//  4. If the replaced consumer's broker reconnects, the leader recognizes its old epoch, and cancels it.
 
 // team names the consumers that take turns.
 type team struct {
@@ -76,7 +76,7 @@ type turns struct {
 	cluster   Cluster // nil for an in-memory group
 	detach    func(id queue.ConsumerID, how parting, done func())
 
-	heldUntil int64 // see hold; on the group's clock
+	heldUntil int64 // no consumer starts before this time on the group's clock
 }
 
 // reportTurn handles a gateway's report. c is nil if the consumer is gone.
@@ -95,8 +95,9 @@ func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 	ts.consumers.teams.report(c, turn)
 }
 
-// cancelReplaced ends a consumer whose turn has gone to another one without its knowledge. Its client
-// subscribes again. If it were only told to stop, it would wait for its last offset to be stored.
+// cancelReplaced ends a consumer whose turn has gone to another one without its knowledge. Its client then
+// subscribes again. Telling it to stop would not do: it would wait for its last offset to be stored, but the stream
+// ignores offsets with its old epoch.
 func (ts *turns) cancelReplaced(c *consumer) {
 	ts.detach(c.ID, byClient, func() {})
 	c.session.gateway.Send(gateway.NewCancelled(c.ID))
@@ -141,11 +142,11 @@ func (ts *turns) passTurns() {
 	}
 }
 
-// passTurn chooses a member of a team, and takes one step towards making it active. If the stream is a partition of
-// a super stream, the partition's number, counted from 1, selects the member. For any other stream, it chooses the
-// member that is active already, or else the oldest. passTurn first stops any other member, then commits a new
-// epoch, and then starts the chosen one. It returns false if it must run again. Invariant: at most one member is
-// active.
+// passTurn chooses a member of a team, and takes one step towards making it active. A super stream consists of
+// several streams, its partitions. Partition 1 chooses the first member, partition 2 the second, and so on in a
+// circle, which spreads the load. For any other stream, it chooses the member that is active already, or else the
+// oldest. passTurn first stops any other member, then commits a new epoch, and then starts the chosen one. It
+// returns false if it must run again. Invariant: at most one member is active.
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
 	chosen := max(active, 0)
@@ -187,7 +188,7 @@ func (ts *turns) beginTurn(key team, c *consumer) {
 			c.granted = ts.epochOf(key)
 			members := ts.consumers.teams.members[key]
 			if i := slices.IndexFunc(members, (*consumer).isActive); i >= 0 && members[i].turn.Epoch < c.granted {
-				ts.cancelReplaced(members[i]) // An earlier active consumer has returned while the op was pending.
+				ts.cancelReplaced(members[i]) // An earlier active consumer has reconnected while the op was pending.
 			}
 		},
 	})

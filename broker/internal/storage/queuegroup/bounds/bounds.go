@@ -115,6 +115,7 @@ func (w *Watcher) Applied(fx *queue.Effects) {
 			b.idleLooks = 0
 		}
 	}
+	// fx.Touched includes each queue whose messages the entry has changed.
 	for _, q := range fx.Touched {
 		if b := w.queues[q]; b != nil {
 			w.checkBound(q, b)
@@ -122,6 +123,7 @@ func (w *Watcher) Applied(fx *queue.Effects) {
 	}
 }
 
+// memoryOf returns the bytes that a queue's messages take: the queue's bookkeeping for them, plus their contents.
 func (w *Watcher) memoryOf(q entry.QueueID) int64 {
 	use := w.replica.State.MemoryUse(nil, q)
 	return use.Messages + use.Contents

@@ -6,8 +6,9 @@
 // A backup calls Set.Open, then Capture.Complete, then reads, and closes the capture. Between Open and Complete, the
 // capture "follows" the group: it also takes in the new messages, called latecomers.
 //
-// A backup captures a group in two parts (gateway.BacklogPart): the queues that are leaving for another group, and
-// the rest.
+// A backup must capture a relocated queue in its old group first, or it could miss a message in transit. If two
+// groups exchange queues, neither group can go first. The backup then captures each in two parts
+// (gateway.BacklogPart): first the queues that are leaving it, and then the rest.
 package capture
 
 import (
@@ -36,12 +37,13 @@ type Set struct {
 // NewSet returns a set without captures.
 func NewSet(r *replica.Replica) *Set { return &Set{replica: r} }
 
-// Releasable filters indexes in place, and returns the entries that no capture holds. The captures release the others later.
+// Releasable takes the indexes of entries whose messages have all left their queues. It filters them in place, and
+// returns those that no capture holds. The captures release the others later.
 func (s *Set) Releasable(indexes []uint64) []uint64 {
 	return s.rest.releasable(s.leaving.releasable(indexes))
 }
 
-// Postpone reports whether a capture holds an entry without live messages. If so, that capture releases it later.
+// Postpone is like Releasable, for one entry. It returns true if a capture holds the entry, and will release it.
 func (s *Set) Postpone(index uint64) bool {
 	return s.leaving.postpone(index) || s.rest.postpone(index)
 }
@@ -104,8 +106,8 @@ func (c *Capture) Read(index uint64) ([]byte, error) {
 	return payload, err
 }
 
-// ReadPart returns one message of an entry that the reader has passed. The result is valid until the
-// next call of ReadPart.
+// ReadPart returns one message of an entry that the reader comes back to. Unlike Read, it releases no entry. The
+// "part" is a part of that entry, not of the group. The result is valid until the next call of ReadPart.
 func (c *Capture) ReadPart(ref entry.Ref) (part []byte, err error) {
 	if payload, ok := c.set.replica.Bodies.Recent(ref.Index); ok {
 		return ref.In(payload)
@@ -121,7 +123,7 @@ func (c *Capture) Close() {
 }
 
 func (c *Capture) release(indexes []uint64) {
-	if indexes = c.set.Releasable(indexes); len(indexes) > 0 { // The other part may need the same entries.
+	if indexes = c.set.Releasable(indexes); len(indexes) > 0 { // The group's other capture may need the same entries.
 		c.set.replica.Bodies.Release(indexes)
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// hold is the set of log entries that are kept for a capture (see Capture), even after their
-// messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
-// needs no more space than the entries that were live when it began, or came before Complete. Entries are released as the
-// capture's reader advances.
+// hold is the set of log entries that are kept for a capture (see Capture), even after their messages are consumed.
+// Keeping these entries makes the capture a consistent snapshot. A message is "live" while it is in a queue. The
+// hold keeps only entries that had a live message when the capture began, or that were applied before
+// Capture.Complete. Entries are released as the capture's reader advances.
 type hold struct {
 	mu sync.Mutex
 	// owner is the open capture, or nil if there is none.

@@ -10,7 +10,8 @@ import (
 //
 // Each broker samples the counts of all queues. With many queues, asking for the idle ones would cost too much. So a
 // sampler first asks which queues have changed since its last question. The questions of a term are numbered, and a
-// cursor holds such a number. Nothing is recorded before the first question, so a small cluster pays nothing.
+// cursor holds such a number. Nothing is recorded before the first question, so the list costs nothing if no sampler
+// asks.
 type Changes struct {
 	questions uint64
 	// The map "after" holds, for each queue, the number of the last question before the queue's latest change. It is
@@ -32,6 +33,8 @@ func (c *Changes) applied(fx *queue.Effects) {
 	if c.after == nil {
 		return
 	}
+	// These are the queues whose messages or delayed messages have changed, the new queues, and those with new
+	// settings.
 	for _, list := range [...][]entry.QueueID{fx.Touched, fx.DueChanged, fx.Created, fx.Configured} {
 		for _, q := range list {
 			c.Note(q)

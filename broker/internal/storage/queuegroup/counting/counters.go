@@ -14,22 +14,22 @@ import (
 
 // Counters holds counts since the broker's start, summed over all groups that the broker leads.
 type Counters struct {
-	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not enqueued: they
-	// were duplicates, or too old to tell.
+	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not enqueued: their
+	// sequence numbers were repeated, or were too old for the group to tell.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
 	// These fields are the sums of the queues' figures.Events.
 	retried, consumerTimeouts, deadLettered atomic.Uint64
 	removed                                 [len(figures.Removed{})]atomic.Uint64
 	discarded                               [len(figures.Discarded{})]atomic.Uint64
-	// These fields hold the figures.Deaths. The first counts dead messages by class (see countDeaths) and by reason.
-	// The other two concern queues with the strategy at-least-once: they count the dead letters that reached a
-	// queue, and the attempts after which a dead message stayed in its own queue.
+	// These fields hold the figures.Deaths. The array "deaths" counts dead messages by class (see countDeaths) and
+	// by reason. The other two concern queues with the dead-letter strategy at-least-once. "confirmed" counts the
+	// dead letters that reached a queue, and "kept" the attempts after which a dead message stayed in its own queue.
 	deaths          [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
 	confirmed, kept atomic.Uint64
 	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.
 	StreamDamage atomic.Uint64
-	// Enqueues counts the entries that gave messages to a queue other than a stream, also at a mirror.
+	// Enqueues counts the log entries that gave messages to a queue other than a stream, also at a mirror.
 	Enqueues atomic.Uint64
 	// Unlike the other fields, Totals covers all queues, whichever broker leads them.
 	Totals Totals

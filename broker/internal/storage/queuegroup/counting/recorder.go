@@ -97,7 +97,8 @@ func (rec *Recorder) CountAcked(s *gateway.Settlement) {
 	}
 }
 
-// countDuplicates counts the publishes that were not enqueued because their sequences were duplicates or too old.
+// countDuplicates counts the publishes that were not enqueued because an idempotent producer has repeated a sequence
+// number, or has sent one that is too old to check.
 func (rec *Recorder) countDuplicates(fx *queue.Effects) {
 	if fx.Duplicates == 0 && len(fx.TooOld) == 0 {
 		return
@@ -113,6 +114,7 @@ func (rec *Recorder) countDuplicates(fx *queue.Effects) {
 
 // countRetries counts the requeued messages that begin to wait for a delayed retry.
 func (rec *Recorder) countRetries(fx *queue.Effects) {
+	// p.Returned is the number of such messages in one queue.
 	for _, p := range fx.Paused {
 		rec.TrafficOf(p.Queue).Retried += p.Returned
 		rec.counters.retried.Add(p.Returned)

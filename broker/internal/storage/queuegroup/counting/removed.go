@@ -46,8 +46,9 @@ func (rec *Recorder) CountDropped(record *topology.Queue, why queue.Cause, n uin
 	rec.CountFates(record, why, figures.Fates{Discarded: figures.Discarded{figures.NoDeadLetterExchange: n}})
 }
 
-// CountFates counts dead messages, and logs the first message that a queue discards for each cause.
-// The record is nil if the queue is being deleted.
+// CountFates counts dead messages, and logs the first message that a queue discards for each cause. The argument
+// "why" is the reason for their deaths. The record is the queue's entry in the topology, and is nil if the queue is
+// being deleted.
 func (rec *Recorder) CountFates(record *topology.Queue, why queue.Cause, fates figures.Fates) {
 	// Without a dispatcher, this broker no longer leads, so it doesn't count.
 	if rec.replica.Dispatcher == nil || record == nil || record.IsHistory() {

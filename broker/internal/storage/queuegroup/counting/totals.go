@@ -33,8 +33,8 @@ type total struct {
 }
 
 // Epoch identifies the uninterrupted period in which one leader collected the given counts. The result depends on
-// the group, the term, and the random number that a queue gets when it arrives in a group. The result is 0 for term
-// 0, which means that no leader answered. Epochs are only compared for equality.
+// the group, the term, and c.Number, which changes each time that a relocation brings the queue to the group. The
+// result is 0 for term 0, which means that no leader answered. Epochs are only compared for equality.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
@@ -68,15 +68,16 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 		ts.mu.queues[q] = t
 	}
 	if epoch != 0 {
-		t.follow(epoch, &c.QueueTraffic)
+		t.update(epoch, &c.QueueTraffic)
 	}
 	t.published = max(t.published, c.Published) // This count is replicated, but a mirror may lag.
 	c.Published, c.QueueTraffic = t.published, t.traffic
 }
 
-// follow updates the totals from a leader's counts. In a new epoch, the leader may start below the totals that this
-// broker has shown. The difference then becomes the offset, so that the totals keep rising from where they were.
-func (t *total) follow(epoch uint64, counted *gateway.QueueTraffic) {
+// update computes the totals from a leader's counts. In a new epoch, the leader may start below the totals that this
+// broker has shown. The difference then becomes the offset, so that the totals keep rising from where they were. If
+// this broker has shown 100 and the new leader reports 90, the offset is 10, and a later 95 is shown as 105.
+func (t *total) update(epoch uint64, counted *gateway.QueueTraffic) {
 	changed := epoch != t.epoch
 	t.epoch = epoch
 	shown, offset := fieldsOf(&t.traffic), fieldsOf(&t.offset)

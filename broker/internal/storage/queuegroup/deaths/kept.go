@@ -16,8 +16,9 @@ import (
 // all target queues have taken them. The leader retries such "kept" messages. No client waits for them. Their deaths
 // are in the log, so the next leader finds them too.
 
-// retryBatch is how many kept messages are retried at a time. Even if the target queue is still full, a retry writes
-// its messages to that queue's log. So a retry must not take all kept messages.
+// retryBatch is how many kept messages are retried at a time. Each retried message is written to the log of the
+// target's group, even if the target is still full and refuses it. Retrying all kept messages each time would flood
+// that log.
 const retryBatch = 32
 
 // keptBackoff bounds the pause before a retry, which grows until a message leaves.
@@ -79,7 +80,8 @@ func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 	}
 }
 
-// addRetry adds a job for kept messages. It sets j.last, which tells StartJobs that their deaths are already logged.
+// addRetry adds a job for kept messages. Their deaths are in the log already, and StartJobs logs only the jobs whose
+// field "last" is 0. So addRetry sets that field to l.finished, the number of a death that is logged.
 func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
 	j := d.deadLetter(q, why, 0, ranges)
 	j.isRetry, j.last, j.retried = true, l.finished, done

@@ -68,8 +68,9 @@ func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
 }
 
 // rejectLate dead-letters messages, whoever holds them. A message that is leaving the queue for another reason is
-// "undecided", because it may still come back. rejectLate then tries again in each round. So if a message follows
-// its queue to another group, it has arrived there before the callback is called.
+// "undecided", because it may still come back. rejectLate then tries again in each round. It does the same for a
+// message that a relocation may have copied, so that message has reached its new group before the callback is
+// called.
 func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)
 	if len(taken) > 0 {
@@ -93,7 +94,8 @@ func (r *Rejections) RepeatLate() {
 }
 
 // HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection. A job that
-// has to wait stops counting as one when its deaths are logged: see holdBack.
+// has to wait, for example for memory, stops counting as one when its deaths are logged, because no later leader
+// delivers those messages again.
 func (d *Tracker) HasRejections(q entry.QueueID) bool {
 	return slices.ContainsFunc(d.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 })
 }

@@ -16,8 +16,9 @@ import (
 // ID returns the group's number.
 func (d *Tracker) ID() entry.GroupID { return d.replica.ID }
 
-// LastRecord returns the record that a queue had when the topology unregistered it, or nil. It also reports whether
-// the group still has the queue. Safe from any goroutine.
+// LastRecord returns the last record of a queue that the topology has deleted, or nil. The worker needs it to route
+// the queue's remaining dead letters. It also reports whether the group still has the queue. Safe from any
+// goroutine.
 func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Queue, bool) {
 	type answer struct {
 		record *topology.Queue
@@ -34,6 +35,8 @@ func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Qu
 // dead, which package backlog needs to move them. Safe from any goroutine.
 func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
 	return raftgroup.Ask(ctx, d.replica.Loop, func() (found []deadletter.Message) {
+		// A queue's deaths are numbered. All dead messages up to this number have left the queue, so none of them
+		// will be published again.
 		settled := d.Settled(q)
 		found = make([]deadletter.Message, 0, entry.Count(ranges))
 		for _, r := range ranges {
@@ -54,8 +57,9 @@ func (d *Tracker) CountFates(record *topology.Queue, why queue.Cause, fates figu
 	d.replica.Loop.Call(func() { d.recorder.CountFates(record, why, fates) })
 }
 
-// CountKept counts dead messages that stay in their queue for a retry (kept.go). It logs one warning for each cause,
-// and warns again only after all kept messages have left the queue. Safe from any goroutine.
+// CountKept counts dead messages that stay in their queue for a retry (kept.go). The argument "why" says why they
+// died, and "causes" says why no target took them. It logs one warning for each cause, and warns again only after
+// all kept messages have left the queue. Safe from any goroutine.
 func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figures.Discarded) {
 	d.recorder.CountKept(causes.Sum())
 	d.replica.Loop.Call(func() {

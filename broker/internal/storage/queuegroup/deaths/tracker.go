@@ -75,8 +75,9 @@ type deadLetterJobs struct {
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
-	// Deaths are numbered within a series that has a random id. queue.Death calls that series a stream; it has
-	// nothing to do with stream queues. These two fields hold the series' id, and its highest sequence number.
+	// Deaths are numbered, so that a target queue can recognize a dead letter that is published twice. Each leader
+	// numbers them within a series that has a random id. queue.Death calls that series a stream; it has nothing to
+	// do with stream queues. These two fields hold the series' id, and its highest sequence number.
 	stream, last uint64
 	// finished is the sequence number up to which all jobs have ended.
 	finished uint64
@@ -84,7 +85,7 @@ type deadLetterJobs struct {
 	// It doesn't rise while the queue has kept messages.
 	settled uint64
 	kept    keptMessages
-	answers []answer // the callbacks of answerLater, in the order of their jobs
+	answers []answer // waiting callbacks, mostly replies to rejections, in the order of their jobs
 }
 
 // jobsOf returns the unfinished jobs of a queue.
@@ -346,8 +347,8 @@ func (d *Tracker) AfterJobs(q entry.QueueID, f func()) {
 	f()
 }
 
-// AwaitDeadLetters waits until the currently dead messages are dead-lettered or wait for room, this broker
-// no longer leads the group, or ctx ends. Safe from any goroutine.
+// AwaitDeadLetters waits until the currently dead messages are dead-lettered or wait for memory or disk space, this
+// broker no longer leads the group, or ctx ends. Safe from any goroutine.
 func (d *Tracker) AwaitDeadLetters(ctx context.Context) {
 	done := make(chan struct{})
 	waits, _ := raftgroup.AskReadOnly(ctx, d.replica.Loop, func() bool {
@@ -369,11 +370,12 @@ func (d *Tracker) AwaitDeadLetters(ctx context.Context) {
 // KeepRecord stores the last record of a queue that the topology has unregistered. REQUIRES: this broker leads.
 func (d *Tracker) KeepRecord(record *topology.Queue) { d.unregistered[record.ID] = record }
 
-// KeptRecord returns the record that KeepRecord has stored, or nil.
+// KeptRecord returns the record that KeepRecord has stored, or nil. Neither method concerns kept messages.
 func (d *Tracker) KeptRecord(q entry.QueueID) *topology.Queue { return d.unregistered[q] }
 
-// DiscardVhost gives up the unfinished dead letters of a deleted vhost's queues. They must not
-// reach a later vhost of the same name. Call it after queuegroup.Deletions.Discard. Safe from any goroutine.
+// DiscardVhost gives up the unfinished dead letters of a deleted vhost's queues. They must not reach a later vhost
+// of the same name. Call it after queuegroup.Deletions.Discard, which stores the records that it drops. Safe from
+// any goroutine.
 func (d *Tracker) DiscardVhost(vhost string) {
 	d.replica.Loop.Call(func() {
 		// Without a queue's record, the worker can't route its dead letters.

@@ -74,8 +74,9 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 // hasMaxKept reports whether the queue has reached maxKept.
 func (l *deadLetterJobs) hasMaxKept() bool { return len(l.kept.messages) >= maxKept }
 
-// mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now.
-// While memory is short, it returns false once maxLoggedWaiting deaths are logged.
+// mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now. There is one
+// exception. If memory is short and maxLoggedWaiting deaths are logged, it returns false: the jobs still wait, but
+// further rejections are neither logged nor answered.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 	if lacks != figures.LacksMemory {
 		return lacks != figures.LacksNothing || l.hasMaxKept()
@@ -131,8 +132,9 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	return ops
 }
 
-// attachAfter makes callbacks of AfterJobs wait for all jobs. If the queue has reached maxKept, the callbacks wait
-// only for the started jobs. A callback may delete the queue, and kept messages must never hold up that deletion.
+// attachAfter hands callbacks of Tracker.AfterJobs to the last job, so that they run once all jobs have finished. If
+// the queue has reached maxKept, the callbacks wait only for the started jobs. A callback may delete the queue, and
+// kept messages must never hold up that deletion.
 func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	awaited := l.jobs
 	if l.hasMaxKept() {

@@ -19,7 +19,7 @@ type Bodies interface {
 	// ReadPart is like Read, but returns only one message's bytes. It also returns the buffer, which may have grown,
 	// for the next call: see log.Log.ReadPart.
 	ReadPart(ref entry.Ref, buffer []byte) (part, grown []byte, err error)
-	// Release drops entries that hold no live message.
+	// Release drops entries that are no longer live: all their messages have left their queues.
 	Release(indexes []uint64)
 	// Retain releases every entry that is not live. It is called after a restart, and after a
 	// checkpoint has replaced the log.
