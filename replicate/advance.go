@@ -149,7 +149,7 @@ type logWrite struct {
 	number  uint64
 	entries []Entry
 	state   *HardState
-	early   bool // see MarkEarly
+	early   bool // the log may report this write before its fsync: see MarkEarly
 }
 
 // write hands a MsgStorageAppend to the log. If only the commit index changed, nothing is written.
@@ -168,8 +168,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// A response may tell an earlier leader that its entries are stored, although this write replaces
-	// those entries before they ever reached the disk. So responses of earlier terms are dropped.
+	// Drop the acks for leaders of earlier terms. A newer leader's entries may have replaced the acked entries
+	// before those were ever written, so such an ack could report entries that no disk write has stored.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})

@@ -29,7 +29,7 @@ func (n *Node) check(m *raftpb.Message) error {
 	case max(m.GetTerm(), m.GetIndex(), m.GetRejectHint()) > maxNumber:
 		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
 	}
-	// checkCommitted, checkAck and checkCommit compare the message with the local log. They fail the Node if the
+	// checkCommitted, checkAck and checkHeartbeat compare the message with the local log. They fail the Node if the
 	// message proves that acknowledged entries were lost: see lost.go.
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -40,10 +40,10 @@ func (n *Node) check(m *raftpb.Message) error {
 	case raftpb.MsgAppResp:
 		return n.checkAck(m)
 	case raftpb.MsgHeartbeat:
-		return n.checkCommit(m)
+		return n.checkHeartbeat(m)
 	case raftpb.MsgHeartbeatResp:
-		// A context is empty, or the 8-byte number of a ReadIndex request, or the mark of a response that AskLeader
-		// sent.
+		// A context is empty, or the 8-byte number of a ReadIndex request, or unsolicitedContext, which marks a
+		// response that a mirror has sent without a heartbeat (AskLeader).
 		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != unsolicitedContext {
 			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", ErrMessage, size)
 		}

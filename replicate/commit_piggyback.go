@@ -58,7 +58,8 @@ func (n *Node) SendCommits(to func(id uint64) bool) {
 	}
 	// First merge the outbox's appends with the delayed ones, so that the release below covers them too.
 	n.delayAppends()
-	// WithProgress only lists the members here. commitSentAt starts the second in which a member can't be lazy.
+	// WithProgress only lists the members here. Each matching member stops being lazy (a mirror whose entries are
+	// delayed), and commitSentAt keeps it from becoming lazy again for one second.
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
 		if id != n.config.ID && to(id) {
 			n.commitSentAt[id] = n.ticks

@@ -36,7 +36,8 @@ type Config struct {
 	// Group identifies the group, and with it the group's log entries and state machine.
 	Group entry.GroupID
 	// ID is this member's raft id: the incarnation of the broker's data
-	// directory. An id whose log was lost must never be used again.
+	// directory. An id whose log was lost must never be used again. A log that was discarded on purpose is
+	// different: see Promised.
 	ID uint64
 	// Voters are the raft ids that the group was formed with.
 	Voters []uint64
@@ -49,9 +50,10 @@ type Config struct {
 	Members Members
 	// History lists where the group's latest terms began, up to the position Config.Applied. It may be empty.
 	History History
-	// Promised is the position at which this member's earlier log ended, if that log was discarded.
-	// Until its new log reaches that position, the member does not lead and does not vote for a
-	// candidate whose log ends before that position.
+	// Promised is the position at which this member's earlier log ended, if that log was discarded. The member has
+	// acknowledged those entries under the same id, so others may still rely on them. Until its new log reaches
+	// that position, the member does not lead and does not vote for a candidate whose log ends before that
+	// position.
 	Promised entry.Position
 	// Log keeps the group's entries and hard state.
 	Log Log
@@ -72,7 +74,8 @@ type Config struct {
 	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
 	// are not needed for a commit. The owner sends the entries with SendDelayed. See lazy_append.go.
 	LazyAppends bool
-	// IsLandmark reports whether an entry is a landmark: see landmark.go. It may be nil if nobody calls Node.LastLandmark.
+	// IsLandmark selects the entries whose latest index Node.LastLandmark reports: see landmark.go. It may be nil
+	// if nobody calls that method.
 	IsLandmark func(payload []byte) bool
 	// CommitLimit is for a standby, which must not apply all that is committed. It returns the highest commit index
 	// that this member accepts from its leader: see commit_limit.go. It may be nil.

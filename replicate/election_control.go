@@ -59,8 +59,9 @@ func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.con
 func (n *Node) ReplaysPromised() bool { return n.applied.Compare(n.config.Promised) < 0 }
 
 // breaksPromise reports whether a message must be dropped while LacksPromised is true. That applies
-// to a vote request from a candidate behind Config.Promised, and to a heartbeat whose commit index
-// is beyond the log's end.
+// to a vote request from a candidate behind Config.Promised, because that candidate may lack entries that this
+// member has acknowledged. It also applies to a heartbeat whose commit index is beyond the log's end, which the
+// Node would take for proof of lost data.
 func (n *Node) breaksPromise(m *raftpb.Message) bool {
 	if !n.LacksPromised() {
 		return false
@@ -168,10 +169,10 @@ func (n *Node) noteLogged(state HardState) *HardState {
 	return &state
 }
 
-// fenced reports whether m comes from a leader whose term is below the fence. As an exception, it
-// returns false if that leader's term is also below this member's raft term. Such a message is still
-// passed to raft, because raft's response makes the old leader step down.
-func (n *Node) fenced(m *raftpb.Message) bool {
+// isBelowFence reports whether m comes from a leader whose term is below the fence. As an exception, it returns
+// false if that leader's term is also below this member's raft term. Such a message is still passed to raft,
+// because raft's response makes the old leader step down.
+func (n *Node) isBelowFence(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow:
 		return m.GetTerm() < n.fence && m.GetTerm() >= n.hardState.Term

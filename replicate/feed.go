@@ -30,7 +30,8 @@ const (
 	// queued behind that message. An entry that is larger than this is still sent whole.
 	feedPiece = 256 << 10
 	// feedAhead is how many bytes are read ahead for one mirror; feedRead is the size of one read.
-	// Both are larger than the amount that may be sent between two of raft's requests for entries.
+	// Both are larger than the amount that may be sent between two of raft's requests for entries, so that the
+	// reads stay ahead of the sending.
 	feedAhead = 8 << 20
 	feedRead  = 2 << 20
 	// maxFeeds bounds the number of mirrors for which entries are read ahead.

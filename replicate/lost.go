@@ -20,10 +20,10 @@ var (
 	ErrDiverged = errors.New("this broker has committed entries that its cluster has lost")
 )
 
-// checkCommit fails the Node if a heartbeat's commit index lies beyond the log's end. A leader's heartbeat never
+// checkHeartbeat fails the Node if a heartbeat's commit index lies beyond the log's end. A leader's heartbeat never
 // carries a commit index above the last index that this member has acknowledged. So this member must have lost
 // entries.
-func (n *Node) checkCommit(m *raftpb.Message) error {
+func (n *Node) checkHeartbeat(m *raftpb.Message) error {
 	if last := n.storage.terms.last; m.GetTerm() >= n.hardState.Term && m.GetCommit() > last {
 		return n.fail(fmt.Errorf("%w: leader %x expects it to have entry %d, but the log ends at %d", ErrLostEntries, m.GetFrom(), m.GetCommit(), last))
 	}

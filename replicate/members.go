@@ -113,7 +113,8 @@ func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 // MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest
 // membership change is committed. A member writes the commit index to disk only together with a
 // later entry. Until then a removed member may still be needed: if all members crashed, they would
-// restart with the old configuration and need the removed member's vote again.
+// restart with the old configuration and need the removed member's vote again. An applied entry above
+// membersChangedAt is such a later entry, and a majority has stored it.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // mayLoseSecondVoter reports whether the group has two voters, and this leader may have an unapplied change of the

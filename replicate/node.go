@@ -57,7 +57,7 @@ type Node struct {
 	// are not yet applied. proposed counts the proposed entries that are not yet handed to the log.
 	uncommitted uint64
 	proposed    uint64
-	// proposedEarly counts those of the proposed entries for which MarkEarly was called.
+	// proposedEarly counts those of the proposed entries that may be applied before their fsync (MarkEarly).
 	proposedEarly int
 
 	// appliedBytes is how many bytes the current Advance has applied.
@@ -108,8 +108,8 @@ type Node struct {
 	readConfirmed, readAsked uint64
 	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
-	landmark    atomic.Uint64    // see LastLandmark
-	sharing     []sharedSync     // see shared_sync.go
+	landmark    atomic.Uint64    // at least the index of the log's last landmark: see LastLandmark
+	sharing     []sharedSync     // the mirrors that this leader tells of its fsyncs: see shared_sync.go
 	distant     []*distantMember // the learners at another site: see distant.go
 	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
 	// n.collect.
@@ -159,7 +159,8 @@ func New(config Config) (node *Node, err error) {
 		commitSentAt:   make(map[uint64]uint64),
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
-	// New doesn't search the log for its last landmark, so the last entry counts as one.
+	// New doesn't search the log for its last landmark, so the last entry counts as one. An index that is too high
+	// is safe.
 	n.assumeLandmark()
 	n.fence = stored.Term // The stored term may be a fence that was set before the restart.
 	defer n.recoverRaft(&err)
@@ -199,7 +200,8 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.role != Leader {
 		return 0, ErrNotLeader
 	}
-	// A single proposal may exceed MaxUncommitted, or it could never be made. ErrBusy describes both conditions.
+	// The limit doesn't apply while nothing is uncommitted, or a payload above MaxUncommitted could never be
+	// proposed. mayLoseSecondVoter is true while a group of two voters changes its members.
 	if (n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted) || n.mayLoseSecondVoter() {
 		return 0, ErrBusy
 	}
@@ -240,7 +242,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	if err := n.check(message); err != nil {
 		return err
 	}
-	if n.fenced(message) {
+	if n.isBelowFence(message) {
 		return nil
 	}
 	// Lower the message's commit index on a standby, record that the sender has answered, and note whether the

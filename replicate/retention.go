@@ -13,7 +13,7 @@ import (
 //
 //   - A leader returns the slowest member's match index. But it retains at most RetainReachable bytes
 //     for a reachable member, and at most RetainUnreachable bytes for any other member. While a
-//     snapshot is being sent, the leader retains the entries after that snapshot. A distant member always
+//     snapshot is being sent, the leader retains the entries after that snapshot. A member at another site always
 //     counts as unreachable.
 //   - A follower retains the last RetainFollower bytes of the log, because it may lead next and does
 //     not know the other members' positions.
@@ -54,8 +54,8 @@ type sizeSample struct{ index, total uint64 }
 
 // append adds the entry at index, replacing any entries from that index on.
 func (s *sizes) append(index uint64, size int) {
-	// Drop the samples of replaced entries. The total falls back only to the oldest of them, which is precise
-	// enough.
+	// Drop the samples of replaced entries. The exact size before index is unknown, so the total becomes the size
+	// at the oldest dropped sample. That is slightly too high, which an estimate can bear.
 	for n := len(s.samples); n > 0 && s.samples[n-1].index >= index; n-- {
 		s.total = min(s.total, s.samples[n-1].total)
 		s.samples = s.samples[:n-1]

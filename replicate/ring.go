@@ -21,9 +21,10 @@ type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// The callback grown runs when the ring grows beyond Budget.idleBytes. aboveIdle is set while the
-	// ring stays that large. oldBelow is an index: the next call of Ring.forget may evict the
-	// entries below it. appendedBytes is the number of bytes appended since the last call of Ring.forget.
+	// Budget.idleBytes is the small size that a quiet group's ring may keep. The callback grown runs when the ring
+	// exceeds it, and asks the owner for periodic calls of Ring.forget. aboveIdle is set while the ring stays that
+	// large. oldBelow is an index: the next call of Ring.forget may evict the entries below it. appendedBytes is
+	// the number of bytes appended since the last call of Ring.forget.
 	grown         func()
 	aboveIdle     bool
 	oldBelow      uint64
@@ -101,8 +102,9 @@ func (r *Ring) put(e *raftpb.Entry) {
 }
 
 // forget evicts old entries that have been applied, until only Budget.idleBytes bytes remain. An
-// entry is old if it was already in the ring at the previous call. Nothing is evicted if the group is
-// busy. The result says whether the ring is still larger than Budget.idleBytes.
+// entry is old if it was already in the ring at the previous call. Nothing is evicted if the group is busy, which
+// means that it has appended more than 1/busyShare of one ring's limit (Budget.each) since that call. The result
+// says whether the ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
 	for !busy && r.first < min(r.oldBelow, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {
@@ -128,7 +130,8 @@ func (r *Ring) Release() {
 		r.drop(r.first)
 		r.first++
 	}
-	// Nothing is left to evict. This call shrinks the slots, and takes the ring out of the count Budget.rings.
+	// Nothing is left to evict. This call shrinks the slots, and takes the ring out of Budget.rings, the count of
+	// the rings above the idle size.
 	r.forget(r.next)
 }
 
@@ -139,7 +142,8 @@ func (r *Ring) clear() {
 	r.budget.held.Add(r.bytes.Load() - before)
 }
 
-// truncate drops the entries from an index on. As with drop, the caller must update Budget.held.
+// truncate drops the entries from an index on. As with drop, the caller must update Budget.held, the bytes of all
+// rings.
 func (r *Ring) truncate(from uint64) {
 	for r.next > from {
 		r.next--

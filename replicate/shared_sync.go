@@ -12,7 +12,7 @@ import (
 // answers with the commit index. A group of three voters can save that round trip. The leader and any mirror are a
 // majority there, so an entry of the leader's term is committed once both have synced it.
 //
-//  1. Right after its own fsync, the leader sends the mirror an empty append with that entry as the commit index.
+//  1. Right after its own fsync, the leader sends the mirror an empty append whose commit index is its last synced entry.
 //  2. The mirror accepts the append only if it holds the entry and is still in the leader's term.
 //  3. The mirror applies the entry after its own fsync.
 //

@@ -25,8 +25,9 @@ import (
 //  3. A broker sends peermsg.Applied only to brokers that it has accepted. Older releases do the same.
 //  4. The founding broker votes once the others have sent it that message.
 //
-// A founder is one of the listed brokers. If every founder waits for all others, each broker with a log knows all
-// the original data directories. So one surviving disk is enough to refuse any number of empty brokers.
+// A founder is one of the listed brokers. If every founder waits for all others, then any broker that has log
+// entries has met, and stored, the original data directories of all founders. So a single broker that keeps its
+// disk can refuse any number of brokers that come back empty.
 
 // Founding owns an empty broker's wait for its acceptance. It also rewrites the data directory if the broker
 // turns out to belong to a cluster that exists.

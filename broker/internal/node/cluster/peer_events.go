@@ -53,7 +53,7 @@ func (c *Cluster) PeerDown(name string) {
 	// If the lanes to all brokers broke at once, this process may have been paused without its clock showing it.
 	// Only the lanes within the active site count.
 	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.Peers.AllLanesBroke() {
-		c.Pause.Assume() // Act as after a pause.
+		c.Pause.Assume() // Other brokers may lead by now, so act as after a measured pause.
 	}
 	c.Statuses.PeerDown(name)
 	c.Compatibility.forget(name)

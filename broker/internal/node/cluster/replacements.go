@@ -14,7 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// ErrDataLost stops a broker that learns that it has lost its data.
+// ErrDataLost stops a broker that learns that it has lost its data. The program restarts a broker that ends with
+// this error.
 var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
 
 // Replacements owns the messages that detect and replace a broker that has lost its data, which may be
@@ -101,9 +102,9 @@ func (r *Replacements) Replace(name string, replacement uint64) {
 }
 
 // refuseOtherCluster compares the member list in a peermsg.Wiped with this broker's, and reports whether the sender
-// belongs to another cluster. If so, this broker treats the sender like a broker that has lost its data. So
-// notifyWiped sends this broker's member list back, and the sender detects the two clusters too. A broker with an
-// empty topology has no cluster yet, and refuses no sender.
+// belongs to another cluster. If so, this broker treats the sender like a broker that has lost its data. As a
+// result, notifyWiped sends it a peermsg.Wiped with this broker's member list, from which the sender detects the
+// two clusters too. A broker with an empty topology has no cluster yet, and refuses no sender.
 //
 // A cluster gets its id with its first member list. Until then, its id counts as 0.
 func (r *Replacements) refuseOtherCluster(name string, members *memberlist.Members) bool {

@@ -33,9 +33,9 @@ func (s *Sites) line(peer string) backbone.Line {
 	return backbone.Line{IsDistant: s.layout.IsStandby(peer), Rate: s.layout.Members().StandbyRate}
 }
 
-// HasRoom reports whether a leader may send more entries to a raft id: see replicate.Config.HasRoom. Entries may
-// fill only half of the replication lane's window (which has the size lanes.GatewayWindow too), so that the
-// heartbeats of all groups still get through.
+// HasRoom reports whether a leader may send more entries now to the standby with the given raft id. It implements
+// replicate.Config.HasRoom. Entries may fill only half of the replication lane's flow control window, so that the
+// heartbeats of all groups still get through. Despite its name, lanes.GatewayWindow is the size of that window too.
 func (s *Sites) HasRoom(id uint64) bool {
 	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.GatewayWindow/2)
 }

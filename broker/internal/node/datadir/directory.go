@@ -32,8 +32,9 @@ func (d Directory) has(name string) (bool, error) {
 	return err == nil, err
 }
 
-// read returns a file's content. It prefers the file's shadow, if that shadow is valid and TrustShadows has ever
-// been called for this directory.
+// read returns a file's content. It prefers the file's shadow, if that shadow is valid and the directory's shadows
+// are trusted. They are trusted once no older release, which would update only the file, can open the directory:
+// see TrustShadows.
 func (d Directory) read(name string) ([]byte, error) {
 	if content, ok := d.readShadow(name); ok && d.trustsShadows() {
 		return content, nil

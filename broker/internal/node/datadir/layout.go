@@ -16,8 +16,8 @@ import (
 
 const (
 	// membersFile is the file in the data directory that identifies the cluster to which the data belongs. It has a
-	// line for each broker's name (or "alone"), and the numbers of replicas and groups. The file is ignored once
-	// stateFile exists, which holds the topology's full member list.
+	// line for each broker's name (or "alone"), and the numbers of replicas and groups. Despite its name, it is not
+	// the topology's member list. That list is in stateFile, and once stateFile exists, this file is ignored.
 	membersFile = "members"
 	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
 	// the same name that lost its data. If the file exists, this broker uses a new raft id, called
@@ -27,7 +27,7 @@ const (
 
 // OpenLayout reads the layout (the cluster's brokers and their groups) from the data directory. In a new directory,
 // it records the requested layout. The argument identity is the directory's id. The argument logged is the highest
-// group id in the directory's log, or -1 if the log has no group.
+// group id in the directory's log, or -1 if the log has no group, and so is still unused.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of replicas and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
@@ -110,8 +110,8 @@ func IsStandalone(data Directory) bool {
 // foundingConfig returns the configuration that the cluster was created with, given the content of membersFile.
 // While the log has no group (logged < 0), the requested replicas and groups override the file.
 //
-// Earlier versions wrote only the brokers' names to the file. With such a file, every broker has a
-// replica of each group, and the number of groups comes from the log.
+// Earlier releases wrote only the brokers' names to the file. With such a file, every broker has a replica of each
+// group, and the number of groups comes from the log.
 func foundingConfig(c placement.LayoutConfig, content string, logged int) placement.LayoutConfig {
 	if content == "" {
 		return c
@@ -143,7 +143,7 @@ func foundingConfig(c placement.LayoutConfig, content string, logged int) placem
 // checkConfig returns an error if the requested broker names differ from the stored names. It also logs
 // the flags that are ignored.
 func checkConfig(c placement.LayoutConfig, m *memberlist.Members, alone bool, logger *slog.Logger) error {
-	names, wanted := slices.Sorted(slices.Values(activeNames(m))), c.Cluster
+	names, wanted := slices.Sorted(slices.Values(currentNames(m))), c.Cluster
 	if alone {
 		names = []string{"alone"}
 	}
@@ -198,7 +198,7 @@ func BecomeReplacement(data Directory, m *placement.Layout, members *memberlist.
 
 // fileContent returns the content of membersFile.
 func fileContent(m *memberlist.Members, alone bool) string {
-	names := activeNames(m)
+	names := currentNames(m)
 	if alone {
 		names = []string{"alone"}
 	}

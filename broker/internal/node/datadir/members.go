@@ -68,8 +68,8 @@ func DecodeMembers(content []byte) (*memberlist.Members, error) {
 	return m, nil
 }
 
-// activeNames returns the names of all brokers that were not removed.
-func activeNames(m *memberlist.Members) (names []string) {
+// currentNames returns the names of all brokers that were not removed.
+func currentNames(m *memberlist.Members) (names []string) {
 	for i := range m.Brokers {
 		if m.Brokers[i].State != memberlist.Removed {
 			names = append(names, m.Brokers[i].Name)
@@ -87,9 +87,10 @@ func isAlone(m *memberlist.Members) bool {
 // configured addresses. Once the cluster exists, the data directory determines the names, and
 // supplies the addresses that the configuration lacks.
 //
-// If the configuration and the directory have only this broker in common, the directory belongs to
-// another cluster, and OpenLayout will refuse it. The parameter joins is true if this broker has
-// joined a cluster or is about to join one. In that case the configuration lists no other brokers.
+// If the directory lists several brokers, and has only this one in common with the configuration, it belongs to
+// another cluster. Peers then returns asked unchanged, and OpenLayout will refuse the directory. The parameter
+// joins is true if this broker has joined a cluster or is about to join one. In that case the configuration lists
+// no other brokers.
 func Peers(data Directory, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := ReadMembers(data)
 	if err != nil {
@@ -124,7 +125,7 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		return nil, fmt.Errorf("data directory: %w", placement.ErrRemoved)
 	case joins && !isMember: // Without this error, the broker would join again and keep the votes that it cast under its old name.
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
-			strings.Join(activeNames(members), ", "), self)
+			strings.Join(currentNames(members), ", "), self)
 	}
 	same := len(asked) == len(peers) // whether the configuration names exactly the stored members
 	for name := range peers {

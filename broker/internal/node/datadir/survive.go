@@ -18,8 +18,8 @@ import (
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
-// ReadSurvivor tries to infer it from the data directory. For the parameters identity and logged, see
-// OpenLayout.
+// ReadSurvivor tries to infer it from the data directory. The argument identity is the directory's id, and logged
+// is the highest group id in its log, or -1 for an unused log.
 func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*placement.Layout, error) {
 	members, err := ReadMembers(data)
 	if err != nil {
@@ -33,15 +33,16 @@ func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*pl
 		if err != nil {
 			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
-		// No member list is stored, so compute the one with which the cluster was founded. The log counts as used
-		// (logged >= 0), so only the stored numbers apply.
+		// No member list is stored, so compute the one with which the cluster was founded. For an unused log,
+		// foundingConfig would prefer requested numbers of replicas and groups to the stored ones, so pass at least
+		// 0.
 		made := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(logged, 0))
 		if len(made.Cluster) == 0 {
 			return nil, errAlone
 		}
 		members = placement.FoundingMembers(made, identity)
 	}
-	names := activeNames(members)
+	names := currentNames(members)
 	if name == "" {
 		others, err := ReadIncarnations(data)
 		if err != nil {

@@ -34,7 +34,8 @@ type Config struct {
 	Pauses func() uint32
 	// BeginRefresh returns a channel that is closed once the topology has all changes committed before the call.
 	BeginRefresh func() <-chan struct{}
-	// Admission returns this process's admission in the applied topology, or 0.
+	// Admission returns the token of this process's admission in the applied topology, or 0 if it has none. The
+	// token is a number that differs for each admission.
 	Admission func() uint64
 	// SeekAdmission asks for an admission in the background.
 	SeekAdmission func()
@@ -64,7 +65,7 @@ type Prover struct {
 		vouched map[uint64]uint64 // by voter, the latest round for which it has vouched
 		// doubts is set when the voters have failed to complete a proof. A refresh must then complete it.
 		doubts bool
-		pauses uint32 // Proof.pauses of the latest complete proof
+		pauses uint32 // the result of Config.Pauses when the latest complete proof was created
 	}
 }
 
@@ -90,9 +91,10 @@ func (p *Prover) Begin() *Proof {
 	if p.mu.next == nil {
 		next := &Proof{done: make(chan struct{}), pauses: p.config.Pauses()}
 		// This broker has probably been skipped if the voters have failed to vouch, if the process was paused since
-		// the last proof, or if no majority is reachable. A publish that was routed at once might then fail. So the
-		// proof gets no admission in these cases, and the publish waits for the proof. Safety doesn't depend on
-		// this guess, because Proof.Kept detects every skip.
+		// the last proof, or if no majority is reachable. A proof with an admission lets a publish be routed at
+		// once, but after a skip that publish may fail. So in these cases the proof gets no admission, and the
+		// publish waits for the proof before it is routed. A wrong guess is safe: before a confirm, Proof.Kept
+		// checks that the admission has lasted.
 		if !p.mu.doubts && next.pauses == p.mu.pauses && p.isMajority(p.config.Voters.ReachesVoter) {
 			next.admission = p.mu.view.Admission
 		}
@@ -103,7 +105,8 @@ func (p *Prover) Begin() *Proof {
 }
 
 // Vouched takes a voter's answer. The voter vouches if this broker is admitted and has applied the voter's last
-// landmark. That counts for the answer's round and for all earlier rounds. Otherwise a refresh begins.
+// landmark. That also counts for all earlier rounds, because the voter has answered after they began. If the voter
+// doesn't vouch, a refresh begins.
 func (p *Prover) Vouched(answer peermsg.Vouch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

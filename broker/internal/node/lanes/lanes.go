@@ -21,8 +21,8 @@ type Lanes struct {
 
 	mu struct {
 		sync.Mutex
-		// refusals records the gateways that missed a message from a leader. The keys are the gateway's
-		// broker and then the group. The value is the leader's term.
+		// refusals records the gateways that missed a message from a leader, and must be asked to resume their
+		// sessions. The keys are the gateway's broker and then the group. The value is the leader's term.
 		refusals map[string]map[entry.GroupID]uint64
 	}
 }
@@ -99,7 +99,7 @@ func (l *Lanes) Drain(to string) bool { return l.links.Get(to).drain(l.Backbone(
 func (l *Lanes) Clear(to string) { l.links.Get(to).clear() }
 
 // Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
-// now. If Room returns false, the backbone calls LaneWritable later.
+// now. If not, the backbone calls its handler's LaneWritable once the lane has room again.
 func (l *Lanes) Room(to string, size int) bool {
 	link := l.links.Get(to)
 	if link == nil {
@@ -107,7 +107,8 @@ func (l *Lanes) Room(to string, size int) bool {
 	}
 	link.mu.Lock()
 	defer link.mu.Unlock()
-	// Submissions and bodies may fill only bulkShare bytes of the window, so the rest must be free as well.
+	// Submissions and bodies may fill only bulkShare bytes of the window, so that answers always find room. So ask
+	// for the size plus the reserved rest of the window.
 	return len(link.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+GatewayWindow-bulkShare)
 }
 

@@ -21,7 +21,7 @@ const (
 )
 
 // link is the sending end of the lane that carries gateway and leader messages to another broker.
-// Messages are queued while the lane is full.
+// Messages are queued while the lane is full. The type has nothing to do with shovels or federation links.
 type link struct {
 	mu          sync.Mutex
 	queue       [][]byte

@@ -38,8 +38,9 @@ type proposedChange struct {
 // change it proposes an empty entry, because members record a change's commit on disk only together with a later
 // entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
-	// e.stableAt is the last version of the layout and of raft's members that needed no change. A replacement for a
-	// broker that lost its data may need a change without a new version.
+	// Skip the work if neither the member list nor raft's members have changed since they last matched
+	// (e.stableAt). Don't skip it while a broker that lost its data is connected under a new id: an operator's
+	// approval of that replacement changes neither of the two.
 	version := e.membershipVersion()
 	if e.node.Status().Role != replicate.Leader || (version == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
 		return
@@ -148,8 +149,8 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 }
 
 // awaits reports whether the named broker must become a voter before the group removes a member.
-// The group never waits for a joining broker. It waits for an unreachable broker only if that
-// broker is getting a new replica.
+// The group never waits for a broker that is still joining the cluster. It waits for an unreachable broker only if
+// that broker is getting a new replica.
 func (e *election) awaits(name string) bool {
 	layout := e.Layout
 	if layout.IsJoining(name) {

@@ -29,10 +29,10 @@ type election struct {
 	replica *snapshot.Replica
 	gateway *gateway.Client
 
-	// The fields actions, mirrors and named are reusable buffers.
-	actions []elect.Action
-	mirrors []replicate.Mirror
-	named   []elect.Mirror // the voting mirrors, with names instead of raft ids
+	// The fields actions, mirrors and voterMirrors are reusable buffers.
+	actions      []elect.Action
+	mirrors      []replicate.Mirror
+	voterMirrors []elect.Mirror // the voting mirrors, with names instead of raft ids
 	// leader and term are the values last reported to the gateway.
 	leader string
 	term   uint64
@@ -65,7 +65,7 @@ type election struct {
 
 	// checkpoints is kept for Elections.Replica.
 	checkpoints *raftgroup.Checkpointer
-	lastStatus  replicate.Status // see noteProgress
+	lastStatus  replicate.Status // raft's status when noteProgress last looked
 }
 
 func (e *election) newElector(now time.Time) (err error) {
@@ -147,16 +147,16 @@ func (e *election) reportState(now time.Time) {
 	local.SmallestQuorum, local.QuorumAssumed = e.Broker.SmallestQuorum(e.group)
 	if s.Role == replicate.Leader {
 		e.mirrors = e.node.Mirrors(e.mirrors[:0])
-		e.named = e.named[:0]
+		e.voterMirrors = e.voterMirrors[:0]
 		for _, m := range e.mirrors {
 			if m.Learner {
 				continue
 			}
-			e.named = append(e.named, elect.Mirror{
+			e.voterMirrors = append(e.voterMirrors, elect.Mirror{
 				Name: e.Layout.Name(m.ID), Match: m.Match, Active: m.Heard,
 			})
 		}
-		local.Mirrors = e.named
+		local.Mirrors = e.voterMirrors
 	}
 	e.elector.SetState(now, local)
 	if e.elector.Leads() {
@@ -206,6 +206,7 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 		e.node.Fence(a.Term)
 		e.reportState(now)
 	case elect.Promoted:
+		// The group has a new leader. The elector calls that a promotion.
 		e.Promotions.add(*a.Promotion)
 		// A former leader that fell silent or handed over has probably stopped. The group's server then waits only
 		// briefly for that broker's gateway to resume.

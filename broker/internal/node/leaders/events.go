@@ -29,8 +29,9 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 		err = elect.ParseMessages(payload, func(m elect.Message) {
 			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			s.Routes.Receive(now, from, m) // Reports of broken routes travel as elector messages too.
-			// If this broker has no vote in the group, observeLeader returns true, and the change of the leader
-			// (the promotion) is recorded here. On a voter, the group's election records it.
+			// Record the change of the leader (a promotion) for the status output. A voter's own election does
+			// that, so it happens here only if observeLeader returns true: on a broker that has no settled vote in
+			// the group.
 			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
 				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now

@@ -115,7 +115,7 @@ func (h *Heartbeats) QuietBeat() []byte {
 
 const (
 	// A disk counts as hung when a write takes slowWriteFactor times as long as the slowest recent
-	// write, or longer than maxSlowWrite.
+	// write, or longer than maxSlowWrite. A write always gets at least elect.DefaultHang.
 	slowWriteFactor = 4
 	maxSlowWrite    = time.Second
 )

@@ -64,10 +64,10 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 // voterNames returns the names of the voters. The preferred leader comes first, and brokers that
 // are giving up their replica come last.
 //
-// A broker that regains a replica replays old log entries, from a time when it was a voter (ReplaysPromised is true
-// meanwhile). Until the broker has applied those entries, it stays a learner, and takes the voters from the
-// topology instead of the log. If the broker used the voters from the old entries, it would not find the leader
-// among them. It would then start an election and refuse the rest of the log.
+// A broker that has dropped its replica may later get one again, as a learner. It then replays old entries, whose
+// voters are outdated and may include the broker itself (ReplaysPromised is true meanwhile). During that replay, it
+// takes the voters from the topology instead of the log. If the broker used the voters from the old entries, it
+// would not find the leader among them. It would then start an election and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.Layout
 	if e.node.ReplaysPromised() {

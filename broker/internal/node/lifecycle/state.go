@@ -29,8 +29,8 @@ type State struct {
 
 	ready          atomic.Bool
 	readySince     atomic.Pointer[time.Time]
-	hasStarted     atomic.Bool // see Started
-	paused         atomic.Bool // see SetPaused
+	hasStarted     atomic.Bool // the start is complete, so a rolling restart may go on: see Started
+	paused         atomic.Bool // clients are kept away because of a partition; the process itself runs
 	notReadyReason atomic.Pointer[error]
 	cluster        atomic.Pointer[cluster.Cluster]
 
@@ -39,7 +39,7 @@ type State struct {
 	fail     context.CancelCauseFunc
 	failOnce sync.Once
 	tellOnce sync.Once
-	failed   chan error // see Failed; tellOnce guards the only send
+	failed   chan error // gets the error of Fail or Retire; tellOnce guards the only send
 }
 
 // New returns the state of a starting broker. The state's context keeps the values of ctx, but is not

@@ -16,8 +16,8 @@ import (
 const (
 	// eagerAttempts is how often a broker tries before it waits for its time slot.
 	eagerAttempts = 3
-	// slotPerBroker times the number of brokers is the length of a time slot, because a change takes longer in a
-	// larger cluster.
+	// A time slot lasts slotPerBroker for each broker of the cluster (50 ms with five brokers), because a change
+	// takes longer in a larger cluster.
 	slotPerBroker = 10 * time.Millisecond
 )
 

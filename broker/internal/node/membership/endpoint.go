@@ -26,7 +26,7 @@ type Endpoint struct {
 
 	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
-	nextSecret atomic.Value // a string: see AcceptSecret; "" if there is no second secret
+	nextSecret atomic.Value // a second secret with which other brokers may log in, or ""
 	sightings  sightings    // what this broker, while empty, has learned of an existing cluster
 }
 
@@ -67,8 +67,9 @@ func (m *Member) Connect(ctx context.Context) error {
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {
-		// A founding broker starts to watch for its removal only when the founding ends. It may have the name of a
-		// removed founder, and must then join again instead of stopping.
+		// A founding broker, which is empty and waits for the others to accept it, starts to watch for its removal
+		// only when the founding ends. It may have the name of a removed founder, and must then join again instead
+		// of stopping.
 		if !m.Cluster.Founding.IsActive() {
 			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 		}

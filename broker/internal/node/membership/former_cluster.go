@@ -64,8 +64,8 @@ func (s *sightings) add(next sighting) {
 }
 
 // noteStranger records a hello from a broker that has joined a cluster with this broker's list of founders. A hello
-// is the backbone's periodic sign of life. It reveals the cluster even if no survey is answered, which can happen
-// because external NATS servers may pass a survey to other brokers.
+// is the backbone's periodic sign of life. It reveals the cluster even if the survey doesn't, because external NATS
+// servers may deliver a survey to some other broker than the one that sent the hello.
 func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that joined later"}) }
 
 // connectedAsker puts a question to all brokers that have connected to this one, as Backbone.AskConnected does. It

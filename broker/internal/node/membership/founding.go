@@ -40,8 +40,9 @@ type Founding struct {
 	Waits func(reason string)
 }
 
-// Found waits until this founding broker may vote. If a cluster exists that doesn't take this broker for a founder,
-// this broker joins that cluster. Found then returns cluster.ErrDataLost, which restarts the broker.
+// Found (as in "to found a cluster") waits until this empty broker may vote. If a cluster exists that doesn't take
+// this broker for a founder, this broker joins that cluster. Found then returns cluster.ErrDataLost, which restarts
+// the broker.
 func (m *Member) Found(ctx context.Context, f Founding) error {
 	stopListening := m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)
 	defer stopListening()
@@ -53,9 +54,9 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 	for {
 		// A survey takes time, so the acceptances are read before and after it.
 		before := m.Cluster.Peers.Acceptance()
-		var found survey
+		var answers survey
 		if isDue || len(before.Missing) == 0 { // Once all have agreed, the survey of the Service need not wait.
-			found = m.Endpoint.survey(ctx, f, before.Away)
+			answers = m.Endpoint.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
 		after, seen := m.Cluster.Peers.Acceptance(), m.Endpoint.sightings.get()
@@ -63,13 +64,13 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 		// A founding is unopposed if this round has surveyed all brokers that are away, none of them may have data,
 		// and no connected broker casts doubt, by withholding its acceptance or by being a replacement.
 		isSurveyed := isDue && slices.Equal(after.Away, before.Away)
-		isUnopposed := isSurveyed && !found.mayHaveData && !after.IsDoubted
+		isUnopposed := isSurveyed && !answers.mayHaveData && !after.IsDoubted
 		hasMajority := len(after.Agreed) >= len(after.Missing) // This broker is in neither list, and tips the count.
 		switch {
 		case ctx.Err() != nil: // The survey was cut short, so its silence means nothing.
 			return context.Cause(ctx)
-		case len(found.clusters) > 0:
-			return m.joinInstead(ctx, f, found.clusters)
+		case len(answers.clusters) > 0:
+			return m.joinInstead(ctx, f, answers.clusters)
 		case seen.founders != nil: // A former cluster knows this broker with another data directory.
 			return m.returnInstead(ctx, f)
 		case after.IsExpected: // A broker with data has accepted this one as a founder.
@@ -78,14 +79,14 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			f.Waits(seen.whyWait())
 		case delay > 0 && hasMajority: // The founders still listen for a former cluster.
 			due.Reset(min(delay, surveyInterval))
-		case len(before.Missing)+len(after.Missing)+len(found.unknown) == 0: // All have agreed, and the whole Service has answered.
+		case len(before.Missing)+len(after.Missing)+len(answers.unknown) == 0: // All have agreed, and the whole Service has answered.
 			return m.endFounding()
 		case !f.NeedsAll && isUnopposed && hasMajority && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
 				"missing", after.Missing, "to prevent it", "--founders all")
 			return m.endFounding()
-		case isDue && len(after.Missing)+len(found.unknown) > 0:
-			f.Waits(found.whyWait(after.Missing))
+		case isDue && len(after.Missing)+len(answers.unknown) > 0:
+			f.Waits(answers.whyWait(after.Missing))
 		}
 		select {
 		case <-m.Cluster.Founding.AcceptanceChanged():
@@ -168,8 +169,8 @@ func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*mem
 			return nil, context.Cause(ctx)
 		}
 		// Refresh the cluster's addresses for the next attempt.
-		if found := l.survey(ctx, f, l.listedOthers()); len(found.clusters) > 0 {
-			at = found.clusters
+		if answers := l.survey(ctx, f, l.listedOthers()); len(answers.clusters) > 0 {
+			at = answers.clusters
 		}
 	}
 }
@@ -182,32 +183,32 @@ func (l *Endpoint) listedOthers() []string {
 // FoundAlone serves a listed broker that has the data of a standalone broker, or is empty and lists only itself.
 // It waits until this broker may begin a cluster of one, which the other listed brokers then join. For
 // that, all other listed brokers must be empty. This broker answers no survey meanwhile, so two standalone brokers
-// never both begin a cluster. Without f.NeedsAll, it is enough that a majority is empty, because that majority
-// would otherwise found a cluster of its own.
+// never both begin a cluster. Without f.NeedsAll, it is enough that a majority is empty. If this broker waited
+// longer, that majority would found a cluster without it.
 //
 // If a survey finds a cluster, a broker without data joins that cluster, and a broker with data gets an error.
 func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) error {
 	for {
-		found := l.survey(ctx, f, l.listedOthers())
-		missing := slices.DeleteFunc(l.listedOthers(), func(name string) bool { return slices.Contains(found.empty, name) })
+		answers := l.survey(ctx, f, l.listedOthers())
+		missing := slices.DeleteFunc(l.listedOthers(), func(name string) bool { return slices.Contains(answers.empty, name) })
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case len(found.clusters) > 0 && hasData:
+		case len(answers.clusters) > 0 && hasData:
 			return fmt.Errorf("the data belong to a standalone broker, and the broker at %s has a cluster already: "+
-				"empty the data directories of one side, which deletes its messages, queues and users", found.clusters[0])
-		case len(found.clusters) > 0:
-			members, err := l.awaitJoin(ctx, f, found.clusters)
+				"empty the data directories of one side, which deletes its messages, queues and users", answers.clusters[0])
+		case len(answers.clusters) > 0:
+			members, err := l.awaitJoin(ctx, f, answers.clusters)
 			if err != nil {
 				return err
 			}
 			return l.enter(l.Config().Peers, members, f.Identity)
-		case !f.NeedsAll && len(found.empty) > len(l.Config().Peers)/2:
+		case !f.NeedsAll && len(answers.empty) > len(l.Config().Peers)/2:
 			return nil
 		case len(missing) > 0:
 			f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))
-		case len(found.unknown) > 0 && !hasData: // A silent address of the Service may have a cluster to join.
-			f.Waits(found.whyWait(nil))
+		case len(answers.unknown) > 0 && !hasData: // A silent address of the Service may have a cluster to join.
+			f.Waits(answers.whyWait(nil))
 		default:
 			return nil
 		}

@@ -182,7 +182,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
-// admit adds the sender of a join request to the member list, and returns the list.
+// admit adds the sender of a join request to the member list, and returns the list. That is unrelated to the
+// admissions that keep routes up to date.
 func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
 	// Only a ready member of a cluster answers.
 	if !m.Life.Ready() || m.Cluster.Alone() {

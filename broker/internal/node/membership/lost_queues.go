@@ -36,11 +36,14 @@ const (
 // without a majority either: the deletion would commit only after the missing brokers had returned, and those
 // brokers would still have their queues.
 //
-// A removed broker never comes back, so its queues end at once. Another broker may have taken its name, but not its group.
+// A removed broker never comes back, so its queues end at once. A new broker may have taken its name, but has
+// another group for its in-memory queues. So the argument group tells the two apart.
 func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 	var waited grace
 	for {
-		term := m.Metadata.LeadingTerm() // 0 unless this broker leads. Read it before the facts on which the deletion rests.
+		// The deletion takes effect only in this raft term. Read the term before the checks below, so that their
+		// results can't be older than the term.
+		term := m.Metadata.LeadingTerm() // 0 unless this broker leads
 		removed := !slices.Contains(m.Layout.Names(), name) || m.Layout.VolatileGroup(name) != group
 		if !removed && m.Cluster.Peers.Trusted(name) {
 			return

@@ -27,8 +27,9 @@ const (
 	// lookupTimeout bounds the lookup of Founding.Service, and maxAsked the number of its addresses.
 	lookupTimeout = 2 * time.Second
 	maxAsked      = 64
-	// noMember is the raft id in a survey's request. Releases up to 0.4.0 take the request for a question
-	// about that member, and decline it. Without an id, they would admit the sender.
+	// noMember is a raft id that no broker has. A survey carries it for the sake of releases up to 0.4.0, which
+	// know no surveys. They take the request for the question whether that member was removed, and decline it.
+	// Without an id, they would take it for a join, and add the sender.
 	noMember = 1<<64 - 1
 )
 
@@ -92,7 +93,8 @@ func (l *Endpoint) survey(ctx context.Context, f Founding, names []string) (s su
 	}
 	asked := make(map[string]string) // names by address; "" for any name
 	pods := lookUp(ctx, f.Service)
-	// Each other pod counts as unknown until it answers. Only a founder that waits for all brokers waits for them.
+	// Each other pod counts as unknown until it answers. Unknown pods delay the founding, so they are listed only
+	// if the founding needs all brokers (NeedsAll).
 	if len(pods) > 0 && f.NeedsAll {
 		s.unknown = otherPods(pods, lookUp(ctx, config.Peers[config.Name]))
 	}

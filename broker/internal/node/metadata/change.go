@@ -42,6 +42,7 @@ func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error
 // AddWithin is like Add, but the caller chooses the limits on MQTT's sessions and retained messages.
 func (m *Store) AddWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if err := m.Limits.awaitRoom(ctx, topology.Growth{}); err != nil {
+		// The buffer won't be submitted, so return it to the pool from which raftgroup.TakeOps took it.
 		raftgroup.GiveOps(ops)
 		return nil, err
 	}
@@ -76,13 +77,15 @@ func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 	return o, err
 }
 
-// Record is like Commit, but returns only the error. Without ops, it is like CatchUp.
+// Record is like Commit, but returns only the error. It has nothing to do with the journal's method Record. Without
+// ops, it is like CatchUp.
 func (m *Store) Record(ctx context.Context, ops []byte) error {
 	_, err := m.Commit(ctx, ops)
 	return err
 }
 
-// CatchUp waits until every topology change committed so far is applied locally.
+// CatchUp waits until every topology change committed so far is applied locally. It submits an empty list of ops,
+// which the log orders after those changes.
 func (m *Store) CatchUp(ctx context.Context) error {
 	_, err := m.Commit(ctx, raftgroup.TakeOps())
 	return err

@@ -36,8 +36,9 @@ type Flushes struct {
 	flushed   base.Signal // an index has left that list
 }
 
-// Relocations returns the number of flushes that this broker has started. Every step of a queue's relocation starts
-// a flush. So does a new binding of an exchange that keeps its recent messages: see Histories.
+// Despite its name, Relocations counts the flushes that this broker has started. When the count changes, each
+// connection submits the publishes that it has already routed. Every step of a queue's relocation starts a flush.
+// So does a new binding of an exchange that keeps its recent messages: see Histories.
 func (m *Store) Relocations() uint64 { return m.Flushes.count.Load() }
 
 // NextRelocation returns a channel that is closed when that counter changes.
@@ -77,8 +78,9 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
 	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from
-	// group A to B, and now returns to A. The first relocation may still have messages in flight to B, and
-	// settles them in A only after they have arrived.
+	// group A to B, and now returns to A. The first relocation may still have messages in flight to B, and settles
+	// them in A only after they have arrived. So the wait for A (the destination) can cover those settles only if
+	// it follows the wait for B.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
@@ -93,8 +95,9 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// Compact only saves repeated waits for the same group. The list is not sorted, because its order matters.
 	for _, g := range slices.Compact(groups) {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes. AwaitAll waits
-		// until every replica has them. That is needed because a publish may be resent after the relocation: the
-		// duplicate is confirmed on the strength of the original, whatever ack quorum the duplicate asks for.
+		// until every replica has them. A majority would not be enough, because a publish may be resent after the
+		// relocation. It is then recognized as a duplicate, and confirmed without being stored again. So the
+		// original must already satisfy every ack quorum.
 		//
 		// A replica may be down for a long time, so the wait times out and starts again. Without the timeout, the
 		// wait would keep all later submissions in memory.

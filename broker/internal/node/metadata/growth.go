@@ -17,7 +17,8 @@ const alarmTimeout = 3 * time.Second
 type Limits struct {
 	state *lockedState
 	// maxSessionQueues bounds the bytes that the queues of MQTT's sessions take in the topology. maxTopology bounds
-	// the bytes that topology.State.Size counts. If maxTopology is 0, neither limit applies.
+	// the bytes of the other objects, as topology.State.Size counts them. A topology.Growth has one number of bytes
+	// for each of the two limits. If maxTopology is 0, neither limit applies.
 	maxTopology, maxSessionQueues int64
 	alarm                         memoryAlarm
 }

@@ -44,12 +44,12 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 	})
 }
 
-// AwaitHistory waits until the history q is complete in a single group. It returns the queue's current record,
-// which names that group.
+// AwaitHistory waits until the publishes from before the bind have reached the history q, and all its messages are
+// in one group. It returns the queue's current record, which names that group.
 //
 // If the history is being relocated, its messages must first arrive in the new group. Reading them in the former
 // group could fail, because that group releases each message that it has passed on. Another relocation may begin at
-// any time, so the caller must call Contents.HasRelocated after it has read the messages.
+// any time, so the caller's read is valid only if Contents.HasRelocated returns false afterwards.
 func (h *Histories) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	h.awaitHistoryFlush(ctx)
 	return h.contents.AwaitCarried(ctx, q)

@@ -29,7 +29,7 @@ type Journal struct {
 	layout       *placement.Layout
 	gateways     *base.Table[entry.GroupID, *gateway.Client]
 	onUnrecorded func(n uint64) // counts the dropped entries
-	recording    atomic.Int64   // see maxRecording
+	recording    atomic.Int64   // the entries of Record that still wait for the leader
 }
 
 // WatchEvents sets the function that gets the changes which one gateway session has submitted. It runs on the
@@ -117,7 +117,8 @@ func (j *Journal) Record(ctx context.Context, e journal.Entry) {
 // over HTTP, because many programs purge their queues at each start.
 func (j *Journal) RecordPurge(ctx context.Context, q *topology.Queue, messages uint64) {
 	author, _ := j.authorOf(ctx)
-	// ShelfOf chooses RemovalsShelf for a long-lived queue. It returns false if the journal ignores the queue.
+	// ShelfOf returns the given shelf if the queue is long-lived. It returns false if the journal ignores the
+	// queue.
 	shelf, kept := topology.ShelfOf(q, journal.RemovalsShelf, author)
 	if kept && (messages > 0 || author.Via == journal.ViaHTTP) {
 		j.Record(ctx, journal.Entry{Shelf: shelf, Kind: "queue.purged", Vhost: q.Vhost, Name: q.Name, Details: fmt.Sprint("messages=", messages)})

@@ -18,7 +18,8 @@ func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
 // the observer which vhosts have their firehose on, RabbitMQ's tracing of messages. That setting is stored among
 // the parameters, like the links' definitions. REQUIRES: mu held.
 func (r *replica) noteLinks() {
-	// Both versions only rise, so their sum changes whenever one of them does.
+	// The first version covers the links' definitions, and the second their assignments to brokers. Both only rise,
+	// so their sum changes whenever one of them does.
 	if version := r.mu.state.LinksVersion() + r.mu.state.Links().Version(); version != r.linksVersion {
 		r.linksVersion = version
 		r.observer.OnTracing(r.mu.state.Parameters().TracingVhosts())

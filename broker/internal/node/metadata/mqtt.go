@@ -14,8 +14,8 @@ import (
 // MQTTLimits returns this broker's limits, in bytes, on retained messages, on sessions, and on the sessions'
 // queues.
 //
-// Don't raise the defaults. A single client that keeps changing its client id can reach all three limits. Their sum
-// only just fits below the memory watermark, at which the broker raises a memory alarm.
+// Don't raise these shares of MaxTopology. A single client that keeps changing its client id can reach all three
+// limits. Their sum only just fits below the memory watermark, at which the broker raises a memory alarm.
 func (m *Store) MQTTLimits() mqttstate.Limits {
 	half := m.MaxTopology / 2
 	return mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
@@ -31,7 +31,8 @@ func withLimits(ops []byte, limits mqttstate.Limits) []byte {
 }
 
 // RecordWithin commits ops under the given limits, and returns the ops' results. Like Record, it doesn't wait for
-// the other brokers. It returns no results if there are no ops or if all limits are zero.
+// the other brokers. The results show whether a limit has refused an op. That can't happen without ops, or if all
+// limits are zero (unlimited), so RecordWithin returns no results then.
 func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if len(ops) == 0 || limits == (mqttstate.Limits{}) {
 		return nil, m.Record(ctx, ops)

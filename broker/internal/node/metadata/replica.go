@@ -50,7 +50,7 @@ type replica struct {
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects       // the effects of the latest entry; Apply reuses their memory
-	onEvents    func([]topology.Event) // see WatchEvents
+	onEvents    func([]topology.Event) // gets the changes that this broker has submitted: see WatchEvents
 	results     ownResults             // the results of this broker's submissions, until their callers take them
 	quorums     smallestQuorums        // the ack quorums that each group's queues use
 	formatLevel atomic.Uint64          // the state's format level, readable without mu
@@ -79,7 +79,7 @@ type replica struct {
 type lockedState struct {
 	sync.RWMutex
 	state           *topology.State
-	routesChangedAt uint64 // no later entry has changed a route
+	routesChangedAt uint64 // an index; no applied entry above it has changed a route
 }
 
 // view runs f under the read lock.
@@ -159,6 +159,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1) // outdateRoutes explains this second rise.
 	}
+	// QueuesConfigured lists the queues whose policies may have changed.
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
 		r.jobs.policies.Apply(fx.QueuesConfigured)
 	}
@@ -194,9 +195,10 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 // the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
 // older route.
 //
-// Apply raises the version a second time, after it has started the entry's flushes. Those flushes change the
-// counter Store.Relocations, and connections expect a new version after each change of that counter. REQUIRES: mu
-// held.
+// Apply raises the version a second time, after it has started the entry's flushes. Each flush raises the counter
+// Store.Relocations, which asks the connections to submit the publishes that they have routed. A connection with
+// cached routes checks that counter when it sees a new version, so a new version must follow the counter's change.
+// REQUIRES: mu held.
 func (r *replica) outdateRoutes() {
 	r.mu.routesChangedAt = r.mu.state.Applied()
 	r.version.Add(1)
@@ -224,8 +226,9 @@ func (r *replica) AfterRound() {
 		r.announce()
 	}
 	if r.node != nil && !r.quorums.known.Load() {
-		// Applying an entry of the leader's term proves that this replica has caught up. quorums.known records
-		// that. Apply has left out the policies so far (see isCurrent), so they are applied to all queues now.
+		// Applying an entry of the leader's term proves that this replica has caught up. The flag quorums.known
+		// records that for the whole replica, not only for the ack quorums. Apply has left out the policies so far
+		// (see isCurrent), so they are applied to all queues now.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
 			queues := r.mu.state.Registry().All()

@@ -11,7 +11,9 @@ import (
 
 // smallestQuorums tracks, per group, the smallest numeric ack quorum above 1 that any queue uses.
 // If that quorum is below the majority, an election must compare the log positions of more than a
-// majority of the replicas (see package elect).
+// majority of the replicas (see package elect). For example, with 5 replicas and a quorum of 2, only a comparison
+// of 4 logs is sure to find each confirmed message. A quorum of 1 doesn't count, because it promises nothing once
+// the leader is lost.
 type smallestQuorums struct {
 	// counts holds the number of queues by group and ack quorum. The topology's loop owns this map.
 	counts map[entry.GroupID]map[int]int

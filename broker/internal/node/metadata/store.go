@@ -71,7 +71,7 @@ type Observer interface {
 	OnTracing(vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's
 	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
-	// The argument "relocations" is the value of Store.Relocations after the change.
+	// The argument "relocations" is the new value of Store.Relocations, a counter that rises with each such call.
 	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
 	// OnRevived is called when a broker that counted as lost registers a new in-memory queue, and so proves to be
 	// alive. OnRevived must not read the topology.

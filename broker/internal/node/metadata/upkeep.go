@@ -68,7 +68,9 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 		next = placement.Rebalance(known, u.cluster.Peers.Reaches, u.cluster.Peers.Lost)
 	}
 	if next != nil {
-		// appendKeptName preserves a federating cluster's name, if the new list would change that name.
+		// By default a cluster is named after its first broker, and federation links name their upstream queues
+		// after the cluster. If such a cluster's first broker is renamed, appendKeptName adds an op that keeps the
+		// old name.
 		u.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), s, next), next), func() {
 			u.logger.Debug("the members have changed in the topology", "version", next.Version)
 		})
@@ -95,8 +97,9 @@ func (u *upkeep) raiseFormatLevel(s *topology.State) {
 // Only one such submission is in flight at a time.
 func (u *upkeep) propose(ops []byte, done func()) {
 	u.proposing.Store(true)
-	// Submit through the gateway. The loop's own submissions have no session, so the topology would drop
-	// such a submission as a duplicate if an earlier leader had used the same sequence number.
+	// Submit through the gateway, whose session numbers its own submissions. A submission made directly to the loop
+	// has no session. The topology would drop it as a duplicate if an earlier leader had used the same sequence
+	// number.
 	u.gateways.Get(entry.Topology).Submit(&gateway.Submission{
 		Ops: ops,
 		Done: func(o raftgroup.Outcome) {

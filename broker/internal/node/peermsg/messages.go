@@ -43,7 +43,8 @@ type Wiped struct {
 	Members []byte
 }
 
-// Replace says that an operator has replaced a broker by a new incarnation.
+// Replace says that an operator lets a broker that has lost its data take part again, with the given new
+// incarnation.
 type Replace struct {
 	Broker      string
 	Incarnation uint64

@@ -27,7 +27,7 @@ type AppliedIndexes struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	byName  map[string]uint64 // each broker's applied index
-	phases  map[string]Phase  // the phase that each peer has announced since it last connected
+	phases  map[string]Phase  // the startup phase that each peer has announced since it last connected
 	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
 	// before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
@@ -114,7 +114,8 @@ func (a *AppliedIndexes) AwaitApplied(ctx context.Context, index uint64) {
 	a.awaitPunctual(ctx, index, a.peers.Living)
 }
 
-// awaitPunctual implements AwaitApplied. A broker is punctual if it has reached its index in a.overdue.
+// awaitPunctual implements AwaitApplied. It waits only for the punctual brokers: those that have applied the entry
+// of the last wait that timed out for them, if any.
 func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living func() []string) {
 	punctual := func() []string {
 		return slices.DeleteFunc(slices.Clone(living()), func(name string) bool { return a.byName[name] < a.overdue[name] })
@@ -124,8 +125,8 @@ func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// The wait has timed out. The brokers that have reached the index stay punctual, and the others are skipped from
-	// now on, also by the waits that are under way.
+	// The wait has timed out. Record its index for all awaited brokers. That has no effect on those that have
+	// reached it. The others are skipped from now on, also by the waits that are under way.
 	for _, name := range punctual() {
 		base.Put(&a.overdue, name, index)
 	}

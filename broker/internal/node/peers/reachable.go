@@ -17,8 +17,9 @@ func (t *Table) Others() []string {
 	return t.names(func(p *peer, _ bool) bool { return p.state == peerTrusted })
 }
 
-// Serving returns this broker and the trusted peers, sorted. It includes removed brokers, but no standby.
-// Clients of a removed broker keep their resources until that broker stops.
+// Serving returns the brokers that may have clients: this broker and the trusted peers, sorted by name. Like
+// Living, it omits the standbys. Unlike Living, it includes removed brokers. Clients of a removed broker keep their
+// resources until that broker stops.
 func (t *Table) Serving() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

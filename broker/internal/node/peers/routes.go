@@ -26,8 +26,9 @@ const (
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// doubtAfter is how long a broker B must be silent here before a third broker may already miss B. It is shorter
-	// than missAfter, because the brokers get B's last frames, and check for silence, at different times.
+	// Once a broker B has been silent here for doubtAfter, this broker assumes that others may rightly miss B. The
+	// time is shorter than missAfter, because the brokers get B's last frames, and check for silence, at different
+	// times.
 	doubtAfter = missAfter / 2
 	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
 	// are retried about once a second. During meetTime, a missing connection does not indicate a broken route.
@@ -86,7 +87,7 @@ type heardOf struct {
 // Tick records which brokers this broker misses, and reports them to the other brokers.
 func (r *Routes) Tick(now time.Time) {
 	if r.layout.StandsBy() {
-		return // A standby reports nothing, so that a bad link between the sites moves no leader.
+		return // A standby reports nothing, so that a bad connection between the sites moves no leader.
 	}
 	pause := now.Sub(r.ticked)
 	if pause > pauseThreshold && !r.ticked.IsZero() {
@@ -150,10 +151,10 @@ func (r *Routes) noteSilent(now time.Time) {
 // isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
 //
 // A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker must
-// therefore never count as established, or the healthy brokers that miss it would give up their groups. The method
-// misses can't rule that out, for two reasons: it ignores silence while this machine is busy, and it forgets a
-// silence at once, while the other brokers' reports of that silence are still valid. So isEstablished uses
-// silentAt.
+// therefore never count as established, or the healthy brokers that miss it would give up their groups. It would
+// not be enough to check that this broker doesn't miss it, for two reasons. This broker ignores silence while its
+// machine is busy. It also stops missing a broker as soon as it hears from it, while the other brokers' reports
+// stay valid for missedLifetime. So isEstablished demands that the broker was not silent for the last meetTime.
 func (r *Routes) isEstablished(now time.Time, name string) bool {
 	if name == r.layout.Self() {
 		return now.Sub(r.awake) > missAfter

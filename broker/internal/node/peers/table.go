@@ -29,8 +29,9 @@ type peer struct {
 	state peerState
 	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// joined is true if the peer only seems to be wiped. It has joined the cluster under the name of a removed
-	// broker, and the local member list still has that removed broker. The peer's raft id reveals this case.
+	// joined is true if the peer only seems to be wiped. It is a new member with the name of a removed broker, but
+	// the local member list is outdated, and still expects that broker's data directory. HearsJoined detects this
+	// case from the peer's raft id.
 	joined bool
 	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
 	isForeign bool

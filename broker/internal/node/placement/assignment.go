@@ -9,7 +9,8 @@ import (
 const (
 	// maxLocalAdvantage is the highest result of localAdvantage.
 	maxLocalAdvantage = 4
-	// unevenShare lets a group have a quarter more queues than the emptiest, before it counts as overloaded.
+	// unevenShare is a divisor. It lets a group have a quarter more queues than the emptiest, before it counts as
+	// overloaded.
 	unevenShare = 4
 )
 
@@ -18,7 +19,8 @@ const (
 // emptiest group's queue count.
 //
 // In a small cluster every broker stores every message, so a few more queues in one group matter little. In a
-// larger cluster, the extra queues would leave other brokers without work.
+// larger cluster, the extra queues would leave other brokers without work, so the advantage begins at 0 and grows
+// with the number of queues.
 func (m *Layout) localAdvantage(emptiest int) int {
 	if len(m.Names()) <= defaultReplicas {
 		return maxLocalAdvantage
@@ -37,13 +39,12 @@ func (m *Layout) IsUneven(emptiest, fullest int) bool {
 // value selects the emptiest of all groups.
 //
 // Ties go to a group with a replica on this broker, which saves this broker's consumers a transfer of each body,
-// and then to the lowest group id. Only groups that have had a leader are considered; if no group has had a leader,
-// all groups are considered. The two callbacks describe a group: whether it has had a leader, and how many queues
-// it holds.
-func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
+// and then to the lowest group id. Only the groups for which isCandidate returns true are considered, or all groups
+// if there is no such group. The callback queues returns how many queues a group holds.
+func (m *Layout) ChooseGroup(locator any, isCandidate func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
-	if withLeader := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(withLeader) > 0 {
-		candidates = withLeader
+	if eligible := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !isCandidate(id) }); len(eligible) > 0 {
+		candidates = eligible
 	}
 	var local, emptiest entry.GroupID // 0 for none
 	for _, id := range candidates {

@@ -65,7 +65,7 @@ func withGroups(m *memberlist.Members, groups int) *memberlist.Members {
 	}
 	more := *m
 	more.Groups = slices.Clone(m.Groups)
-	// Place all groups from the beginning, and take only the new ones.
+	// placeGroups always starts with group 1, so skip its results for the groups that exist.
 	for _, chosen := range placeGroups(brokers, min(int(m.Replicas), len(brokers)), groups)[have:] {
 		var p memberlist.Placement
 		for _, b := range chosen {

@@ -14,8 +14,9 @@ import (
 // groups are no faster than three. A standalone broker has one group: more groups would only split its batches.
 const leastGroups = 3
 
-// defaultGroups returns a cluster's default number of queue groups: one for each broker to lead. A broker then
-// has as many replicas in a large cluster as in a small one. More groups would make the batches smaller.
+// defaultGroups returns a cluster's default number of queue groups: one for each broker to lead. With three
+// replicas per group, each broker then holds three replicas, however large the cluster is. More groups would make
+// the batches smaller.
 func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 
 // GroupsChooser decides whether the operator or the cluster chooses the number of groups. The result is the value
@@ -23,8 +24,8 @@ func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 // in a new cluster. The second is the version that is about to replace it.
 //
 // Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
-// from an operator. A cluster with that default begins to choose only when a broker joins. An upgrade alone must
-// not add groups, because they can't be removed again.
+// from an operator. If an upgraded cluster has that default, the choice stays open until a broker joins, and then
+// goes to the cluster. An upgrade alone must not add groups, because they can't be removed again.
 func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Chooser {
 	groups, active := len(next.Groups)-1, len(sharesOf(next)) // sharesOf has one element for each active broker.
 	switch {

@@ -48,8 +48,8 @@ type Layout struct {
 	self string
 	// identity identifies this broker's data directory, and id is the broker's raft id.
 	identity, id uint64
-	// number is this broker's number. It is kept after the broker is removed from the cluster, because
-	// clients may still be connected.
+	// number is this broker's number. It is kept after the broker is removed from the cluster, because its
+	// remaining clients still need it for UniqueID and VolatileGroup.
 	number uint64
 	// replaced is true if the raft id is a replacement id. The id's bits alone don't prove that,
 	// because the id of a broker that was created standalone can have the same bits.
@@ -81,14 +81,14 @@ const (
 	// These three describe a replacement id (see Layout): its top bits, the bit offset of its slot, and its low
 	// bits.
 	replacementBits = 0b10 << 62
-	replacementSlot = 56
-	identityMask    = 1<<replacementSlot - 1
+	slotShift       = 56
+	identityMask    = 1<<slotShift - 1
 	// slots is the maximum number of brokers in a cluster at one time. Each current broker has its own slot, a
 	// number below slots that follows from its broker number.
 	slots = 64
-	// joinedNumber is the bit offset of the broker's number within the ids that UniqueID returns. It
+	// brokerNumberShift is the bit offset of the broker's number within the ids that UniqueID returns. It
 	// applies only to a broker that joined an existing cluster.
-	joinedNumber = 40
+	brokerNumberShift = 40
 )
 
 // IsReplacement reports whether an incarnation belongs to a replacement for a broker that lost its
@@ -170,7 +170,7 @@ func slot(number uint64) uint64 { return (number - 1) % slots }
 
 // ReplacementID returns the raft id that this broker uses after losing its data.
 func (m *Layout) ReplacementID() uint64 {
-	return replacementBits | slot(m.number)<<replacementSlot | m.identity&identityMask
+	return replacementBits | slot(m.number)<<slotShift | m.identity&identityMask
 }
 
 // UseReplacementID makes the replacement id this broker's raft id. REQUIRES: nothing else uses the layout yet.
@@ -199,8 +199,8 @@ func (m *Layout) JoinedIncarnation(name string) uint64 {
 	return 0
 }
 
-// Members returns the cluster's members. Before format level 1 every broker computes the same
-// members locally, without addresses.
+// Members returns the cluster's members. The topology stores them from format level 1 on. Until it does, every
+// broker computes the same list locally, with Version 0 and without addresses.
 func (m *Layout) Members() *memberlist.Members { return m.at.Load().members }
 
 // Self is this broker's name.
@@ -248,7 +248,7 @@ func (m *Layout) Name(id uint64) string {
 	}
 	// The member list doesn't have this replacement id yet. The slot within the id identifies the broker.
 	for name, number := range v.number {
-		if slot(number) == (id&^replacementBits)>>replacementSlot {
+		if slot(number) == (id&^replacementBits)>>slotShift {
 			return name
 		}
 	}
@@ -321,12 +321,13 @@ func (m *Layout) Placement(g entry.GroupID) (p memberlist.Placement, rebalancing
 }
 
 // UniqueID turns the local sequence number n into an id that is unique in the cluster. A group's leader identifies
-// the channels and consumers of all brokers by these ids. The founders interleave their ids, and a broker that
-// joined later puts its number into the high bits.
+// the channels and consumers of all brokers by these ids. The founders interleave their ids: of three founders, the
+// first gets 0, 3, 6 and so on, and the second 1, 4, 7. A broker that joined later puts its number into the high
+// bits.
 func (m *Layout) UniqueID(n uint64) uint64 {
 	founders := uint64(len(m.Members().Founders))
 	if m.number > founders {
-		return m.number<<joinedNumber | n
+		return m.number<<brokerNumberShift | n
 	}
 	return n*founders + m.number - 1 // Must not collide with the ids that version 0.2.0 generates.
 }

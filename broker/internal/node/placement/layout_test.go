@@ -100,7 +100,7 @@ func TestAReplacementIDIdentifiesItsBroker(t *testing.T) {
 	if len(ids) != 9 {
 		t.Errorf("got %d distinct ids, want 9", len(ids))
 	}
-	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<replacementSlot) != "" {
+	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<slotShift) != "" {
 		t.Error("Name returned a name for the id of a broker that does not exist, want none")
 	}
 }

@@ -13,9 +13,9 @@ import (
 // brokers with the fewest replicas. Among those brokers, the one that leads the fewest groups becomes
 // the preferred leader.
 //
-// The group's log begins with the current raft ids of the group's brokers. The callback reports whether a broker is
-// reachable. An unreachable broker gets a replica only if there are too few reachable ones, and a draining broker
-// only if there are still too few.
+// The group's first voters (Placement.Founders) are its brokers, under their current raft ids. The callback reports
+// whether a broker is reachable. An unreachable broker gets a replica only if there are too few reachable ones, and
+// a draining broker only if there are still too few.
 func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) *memberlist.Members {
 	if groups < len(m.Groups) { // m.Groups also has the topology.
 		return nil
@@ -41,7 +41,7 @@ func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.
 	var taken []uint64
 	for range min(int(m.Replicas), len(all)) {
 		better := byZoneThenReplicas(m, taken)
-		best := slices.MinFunc(freeOf(all, taken), func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), better(a, b)) })
+		best := slices.MinFunc(sharesExcept(all, taken), func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), better(a, b)) })
 		chosen, taken = append(chosen, best), append(taken, best.number)
 	}
 	base.SortStable(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
@@ -70,8 +70,8 @@ type share struct {
 
 func byReplicas(a, b *share) int { return cmp.Compare(a.replicas, b.replicas) }
 
-// freeOf returns the shares of all but the given brokers.
-func freeOf(all []*share, brokers []uint64) []*share {
+// sharesExcept returns the shares of all but the given brokers.
+func sharesExcept(all []*share, brokers []uint64) []*share {
 	return slices.DeleteFunc(slices.Clone(all), func(s *share) bool { return slices.Contains(brokers, s.number) })
 }
 
@@ -242,8 +242,8 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 	} else if len(brokers) == int(m.Replicas) {
 		return nil
 	}
-	free := freeOf(active, brokers)                            // the active brokers without a replica of the group
-	taker := leastOf(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
+	free := sharesExcept(active, brokers)                            // the active brokers without a replica of the group
+	taker := bestReachable(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
 	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	wanted := slices.Clone(brokers)
 	switch {
@@ -317,8 +317,8 @@ func removeDrained(m *memberlist.Members, up func(uint64) bool) *memberlist.Memb
 	return nil
 }
 
-// leastOf returns the smallest share among the reachable brokers, or nil if there are none.
-func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *share {
+// bestReachable returns the share that compare puts first among the reachable brokers, or nil if there are none.
+func bestReachable(of []*share, up func(uint64) bool, compare func(a, b *share) int) *share {
 	reachable := slices.DeleteFunc(slices.Clone(of), func(s *share) bool { return !up(s.number) })
 	if len(reachable) == 0 {
 		return nil

@@ -86,7 +86,7 @@ func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) boo
 			continue
 		}
 		// Pick the best of the reachable brokers that have no replica of the group.
-		to := leastOf(freeOf(active, brokers), up, byZoneThenReplicas(m, withoutBroker(brokers, from.number)))
+		to := bestReachable(sharesExcept(active, brokers), up, byZoneThenReplicas(m, withoutBroker(brokers, from.number)))
 		if to != nil && zoneGain(m, brokers, from.number, to.number) >= sharedZoneCost {
 			return withReplicaReassigned(m, g, from, to)
 		}

@@ -43,7 +43,7 @@ func expectZonesSpread(t *rapid.T, m *memberlist.Members) {
 			replicas[zone]++
 			most = max(most, replicas[zone])
 		}
-		for _, s := range freeOf(active, p.Brokers) {
+		for _, s := range sharesExcept(active, p.Brokers) {
 			if replicas[m.Member(s.number).Zone]+1 < most {
 				t.Fatalf("group %d has the copies %v, want one on broker %d: %+v", g+1, replicas, s.number, m)
 			}

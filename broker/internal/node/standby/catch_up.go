@@ -21,9 +21,9 @@ var errOver = errors.New("this standby is changing its role")
 // bodies of that state. HasSaved implements queuegroup.Config.KeepsFormerState.
 func (s *Site) HasSaved(g entry.GroupID) bool { return slices.Contains(s.record.Load().Saved, g) }
 
-// BeginCatchUp prepares for a transfer to a group, and saves the group's state if the cut includes the group. It
-// returns the log index up to which interrupted transfers have already brought the bodies. It implements
-// snapshot.Standby.
+// BeginCatchUp prepares for a transfer to a group, and saves the group's state if the cut includes the group. A
+// transfer also copies message bodies into the local log, which is called refilling. BeginCatchUp returns the log
+// index up to which interrupted transfers have already done that. It implements snapshot.Standby.
 func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -33,7 +33,8 @@ func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint
 			return 0, err
 		}
 	}
-	// No cut is accepted while a transfer runs. Drop the pending cuts too, because the transfer may pass them.
+	// No cut is accepted while a transfer runs. Drop the pending cuts too, because the transfer may take the group
+	// beyond them.
 	s.transfers.Add(1)
 	s.forgetCuts()
 	return s.Log.LastRefilled(g), nil

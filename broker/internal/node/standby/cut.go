@@ -67,8 +67,8 @@ type cutter struct {
 	next  time.Time // the earliest start of the next attempt
 }
 
-// nameCut answers a standby's request with a cut whose readings begin after that request.
-func (s *Site) nameCut(ctx context.Context, asker string, r cutRequest) (a answer, err error) {
+// answerCutRequest answers a standby's request with a cut whose readings begin after that request.
+func (s *Site) answerCutRequest(ctx context.Context, asker string, r cutRequest) (a answer, err error) {
 	if err = s.checkLearner(ctx, asker); err == nil {
 		a.Cut, err = s.nextCut(ctx)
 	}

@@ -109,7 +109,7 @@ func TestOnlyALearnerGetsACut(t *testing.T) {
 		b.startReplica(entry.Topology)
 		b.answerReadings(func(reading, *answer) {})
 		for asker, isLearner := range map[string]bool{"s1": true, "b2": false, "stranger": false} {
-			if a, err := b.nameCut(t.Context(), asker, cutRequest{}); (a.Cut != nil) != isLearner {
+			if a, err := b.answerCutRequest(t.Context(), asker, cutRequest{}); (a.Cut != nil) != isLearner {
 				t.Errorf("%s gets %v and %v, want a cut only for a learner", asker, a.Cut, err)
 			}
 		}

@@ -28,6 +28,8 @@ const (
 
 // CommitLimit returns the highest index that a group may apply. It implements replicate.Config.CommitLimit.
 func (s *Site) CommitLimit(g entry.GroupID) uint64 {
+	// The groups have no limit on an active broker, and on a new standby until it has first caught up (see
+	// advance).
 	if !s.isLimited.Load() {
 		return math.MaxUint64
 	}
@@ -76,8 +78,9 @@ func (s *Site) askForCuts(ctx context.Context) {
 	}
 }
 
-// addPending adds a cut to the pending ones. The argument round is mu.round at the time of the request. The cut is
-// dropped if forgetCuts was called since, or if a checkpoint is being transferred.
+// addPending adds a cut to the pending ones. mu.round counts the calls of forgetCuts, and the argument round is its
+// value when the cut was requested. The cut is dropped if forgetCuts was called since, or if a checkpoint is being
+// transferred.
 func (s *Site) addPending(cut *entry.Cut, round uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +94,7 @@ func (s *Site) addPending(cut *entry.Cut, round uint64) {
 		s.mu.pending = s.mu.pending[:maxPending/2]
 	}
 	s.mu.pending = append(s.mu.pending, cut)
-	s.named.Notify()
+	s.cutAdded.Notify()
 }
 
 // forgetCuts drops the cuts that were asked for so far. REQUIRES: mu held.
@@ -103,10 +106,10 @@ func (s *Site) forgetCuts() {
 // completeCuts calls advance whenever a cut arrives or a replica makes progress, until ctx ends.
 func (s *Site) completeCuts(ctx context.Context) {
 	for {
-		named, progress := s.named.Next(), s.cluster.NextProgress()
+		cutAdded, progress := s.cutAdded.Next(), s.cluster.NextProgress()
 		s.advance(ctx)
 		select {
-		case <-named:
+		case <-cutAdded:
 		case <-progress:
 		case <-ctx.Done():
 			return

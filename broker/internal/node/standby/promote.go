@@ -75,8 +75,8 @@ func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*e
 
 // excludeRivals keeps two operators from promoting two standbys at once. Each standby marks itself before it asks
 // the others, so at least one of two rivals sees the other's mark, however long either is paused. The mark is
-// isPromoting, and a marked standby refuses the question Yield. A forced promotion skips the standbys that it can't
-// reach.
+// isPromoting, and a marked standby refuses when a rival asks for its consent (the question Yield). A forced
+// promotion skips the standbys that it can't reach.
 func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 	if !s.isPromoting.CompareAndSwap(false, true) {
 		return errOver

@@ -72,8 +72,9 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 		v = *last
 	}
 	v.Name, v.Running = name, isSelf || s.cluster.Trusted(name)
-	// A standby holds back the format level if the cluster is below this release's highest level, and the standby
-	// is not known to read that level. Only an active broker reports that.
+	// HoldsBackLevel points out a standby that may need an upgrade. It is true if the cluster has not reached this
+	// release's highest format level, and the standby is not known to read that level either. Only an active broker
+	// reports that.
 	v.HoldsBackLevel = !s.Layout.StandsBy() && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
 	if !v.CompleteUpTo.IsZero() {
 		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()

@@ -85,8 +85,8 @@ type Site struct {
 	isLimited atomic.Bool  // the groups apply nothing beyond the record's cut, and nothing at all without a cut
 	transfers atomic.Int32 // the number of checkpoints that are being received
 
-	named base.Signal // a cut was added to mu.pending
-	mu    struct {
+	cutAdded base.Signal // a cut was added to mu.pending
+	mu       struct {
 		longlock.Mutex
 		pending []*entry.Cut // the cuts whose entries are not all on disk yet, the oldest first
 		round   uint64       // rises whenever the cuts that were asked for so far become useless
@@ -182,7 +182,7 @@ func (s *Site) Answer(from string, request []byte) []byte {
 	switch {
 	case err != nil:
 	case q.Cut != nil:
-		a, err = s.nameCut(ctx, from, *q.Cut)
+		a, err = s.answerCutRequest(ctx, from, *q.Cut)
 	case q.Reading != nil:
 		a.Ends, err = s.readEnds(ctx, *q.Reading)
 	case q.Report != nil:

@@ -23,6 +23,7 @@ import (
 //
 // The standby's record supplies the cut, and the new cluster's member list (Promoted). It also lists the groups
 // that a leader's checkpoint has taken beyond the cut (Saved). Their states at the cut are saved in separate files.
+// Such a transfer of a checkpoint to a lagging replica is called a catch-up.
 type promotion struct {
 	data   datadir.Directory
 	log    *log.Log
@@ -88,7 +89,8 @@ func (p promotion) rewriteQueues(g entry.GroupID) error {
 	if err := p.replaceLog(g, at, state.Checkpoint); err != nil {
 		return err
 	}
-	// End any interrupted catch-up of the streams, so that the next start doesn't trust its files.
+	// An interrupted catch-up of the streams may have left a "target" file. Delete it, or the next start would
+	// trust the segments of that catch-up.
 	return streams.DropTarget()
 }
 
@@ -106,9 +108,9 @@ func (p promotion) rewriteTopology() error {
 	return p.replaceLog(entry.Topology, at, state.Checkpoint)
 }
 
-// replay applies the entries up to the cut. It then applies an empty entry, and returns that entry's position for
-// the new checkpoint. The position has a new term. Its index follows the log's last entry, and also the entries
-// that an interrupted catch-up has brought (LastRefilled).
+// replay applies the entries up to the cut. It then applies a made-up empty entry, so that the state's applied
+// index matches the new checkpoint, and returns that entry's position. The position has a new term. Its index
+// follows the log's last entry, and also the entries that an interrupted catch-up has brought (LastRefilled).
 func (p promotion) replay(g entry.GroupID, applied uint64, apply replicate.Apply) (entry.Position, error) {
 	_, last, _ := p.log.Bounds(g)
 	hard, _ := p.log.HardState(g)
@@ -119,8 +121,9 @@ func (p promotion) replay(g entry.GroupID, applied uint64, apply replicate.Apply
 	return at, apply(at.Term, at.Index, nil)
 }
 
-// replaceLog replaces a group's log by a checkpoint at the given position. The log then keeps only the message
-// bodies up to its commit index, so replaceLog first raises that index to the cut.
+// replaceLog replaces a group's log by a checkpoint at the given position. The old entries still hold the bodies of
+// queued messages, but the log discards those above its commit index at that moment. So replaceLog first raises
+// that index to the cut.
 func (p promotion) replaceLog(g entry.GroupID, at entry.Position, state func(io.Writer) error) error {
 	hard, _ := p.log.HardState(g)
 	hard = entry.HardState{Term: at.Term, Commit: max(hard.Commit, p.record.Cut.Of(g).Index)}

@@ -64,9 +64,9 @@ func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.
 	return streamfiles.OpenAlone(config, state.Streams(), state.Applied())
 }
 
-// forgetSegments removes the given number of oldest segments from each stream's state. The leader's retention had
-// ended these segments, so a catch-up with that leader has deleted their local files. If the state still listed the
-// segments, no other broker could copy the group.
+// forgetSegments removes the given number of oldest segments from each stream's state. A segment is one file of a
+// stream. These segments had already expired at the leader, so this broker deleted them when it began to copy the
+// leader's newer state. If the state still listed the segments, no other broker could copy the group.
 func forgetSegments(state *queue.Machine, dropped map[entry.QueueID]int) {
 	for q, n := range dropped {
 		state.ForgetSegments(q, n)

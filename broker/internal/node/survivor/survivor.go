@@ -186,8 +186,8 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q))
 			}
 		}
-		// If this broker has deleted an earlier replica of the group, it remembers that replica's last position.
-		// The new log starts there. Otherwise raft would wait until the log reaches that position.
+		// If this broker has deleted an earlier replica of the group, it remembers that replica's last position (a
+		// promise). A replica doesn't lead while its log is behind its promise, so the new log starts there.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
 		// Apply the ops as a made-up entry. Queues ignore the term, and session 0 needs no sequence number.
@@ -198,7 +198,8 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
 		return err
 	}
-	// End any interrupted catch-up of the streams, so that the next start doesn't trust its files.
+	// An interrupted transfer of streams from a former leader may have left a "target" file. Delete it, or the next
+	// start would trust the segments of that transfer.
 	return streams.DropTarget()
 }
 

@@ -105,8 +105,9 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 	for _, q := range queues {
 		locator, suits := queueargs.LeaderLocator(q), led
 		if q.IsStream() && locator != "client-local" {
-			// A drained broker has handed its groups to other leaders, and will get them back. The streams per
-			// broker would mislead meanwhile, so first keep only the groups with the fewest streams.
+			// While a broker is drained, other brokers lead its groups, but only until it is back. A count by
+			// broker alone would then judge those groups by their temporary leaders. So first narrow the candidates
+			// to the groups that have the fewest streams themselves.
 			if a.hasDrainedBroker() {
 				suits = emptiestOf(led, func(id entry.GroupID) int { return streams[id] })
 			}

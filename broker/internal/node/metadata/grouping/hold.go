@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	errTakenOver = fmt.Errorf("%w: another move of the queue has begun, or the other group still has messages from an earlier one", ErrNotNow)
-	errKept      = fmt.Errorf("%w: the queue is being deleted, or it deduplicates without a window and is not empty", ErrNotNow)
+	errNewGroupRefuses = fmt.Errorf("%w: another move of the queue has begun, or the other group still has messages from an earlier one", ErrNotNow)
+	errOldGroupRefuses = fmt.Errorf("%w: the queue is being deleted, or it deduplicates without a window and is not empty", ErrNotNow)
 )
 
 // hold is a set of queues whose publishers wait for a relocation. doc.go lists the steps.
@@ -55,11 +55,13 @@ func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to 
 	return nil, err
 }
 
-// hold takes step 1. The result has the queues that this call is known to hold.
+// hold takes step 1. The result lists the queues for which the topology has confirmed the hold. If that answer is
+// lost, further queues may be held, and the topology's leader releases them later.
 func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (h hold, err error) {
 	h = hold{from: from, to: to}
 	h.queues, h.epoch, err = r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
-		// The op must name the epoch of the queue's previous hold.
+		// Like every step, this op must name the queue's current epoch. That epoch comes from the previous hold, or
+		// is 0.
 		var last uint64
 		if q := r.Topology.QueueByID(id); q != nil {
 			last = q.Epoch
@@ -83,12 +85,12 @@ func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, erro
 	ops, missing, err := former.Requests.TakeOver(ctx, h.queues, h.epoch)
 	adopted := without(h.queues, missing)
 	if err != nil || len(adopted) == 0 {
-		return nil, cmp.Or(err, errKept)
+		return nil, cmp.Or(err, errOldGroupRefuses)
 	}
 	o, err := r.Gateways.Get(h.to).SubmitAndWait(ctx, append(raftgroup.TakeOps(), ops...))
 	// These ops have a result only if the new group refuses a queue.
 	if err != nil || len(o.Ops) > 0 {
-		return nil, cmp.Or(err, errTakenOver)
+		return nil, cmp.Or(err, errNewGroupRefuses)
 	}
 	relocated, _, err := r.step(ctx, adopted, h.epoch, h.home(), topology.Home{Group: h.to, Former: h.from})
 	return relocated, err

@@ -85,8 +85,8 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 	if len(selected) == 0 {
 		return nil, nil
 	}
-	// A relocation copies messages. So ask whether a message from the old group to the new group would use a
-	// resource that a broker is low on.
+	// A relocation copies messages. So describe a sample message from the old group to the new one, and ask whether
+	// a broker lacks the resources to take it.
 	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
 	if lacks := r.Room.Obstacle(&copied); lacks != figures.LacksNothing {
 		return nil, fmt.Errorf("%w: a broker of group %d is low on %s", ErrNotNow, to, lacks)

@@ -79,7 +79,8 @@ func (sp *Spreader) SpreadSome() bool {
 	return true
 }
 
-// endSpreading records that the queues are spread, unless the members have changed meanwhile.
+// endSpreading records that the queues are spread, by clearing the flag Spreading. The topology refuses the new
+// list if the members have changed meanwhile.
 func (sp *Spreader) endSpreading(ctx context.Context, known *memberlist.Members) error {
 	next := known.NextVersion()
 	next.Spreading = false
@@ -173,8 +174,9 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 	}
 }
 
-// staysInItsGroup reports whether spreading leaves a queue alone. A queue that is ordered by key (it has a
-// GroupHeader) delivers nothing during a relocation, until its slowest consumer has acked. A queue that
+// staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated,
+// and a "client-local" queue has asked for its leader. A queue that is ordered by key (GroupHeader names the header
+// with that key) would deliver nothing during a relocation, until its slowest consumer has acked. A queue that
 // deduplicates without a time window can move only while it is empty.
 func staysInItsGroup(q *topology.Queue) bool {
 	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {

@@ -24,9 +24,9 @@ const maxAbandoned = 4096
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
 // when the queue is deleted, or after autoDeleteTimeout.
 //
-// The method deletes only a queue in memory itself. A stored queue is deleted by its group, and the method only
-// unregisters it. A request to delete a stored queue could reach a later leader of the group, which may be keeping
-// the queue so that a consumer can reconnect.
+// If the queue is in memory, this method deletes it. A stored queue's group deletes the queue on its own, and this
+// method only unregisters it. It sends that group no request to delete, because the request could reach a later
+// leader, which may be keeping the queue so that a consumer can reconnect.
 func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := e.Spawn(func() {

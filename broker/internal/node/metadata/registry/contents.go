@@ -48,7 +48,7 @@ func (c *Contents) formerCounts(ctx context.Context, q *topology.Queue) (gateway
 	return c.formerCountsAs(ctx, q, gateway.Strict)
 }
 
-// formerCountsAs is like formerCounts, but r selects how the group's leader counts.
+// formerCountsAs is like formerCounts, but takes the argument r of QueueCounts.
 func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
@@ -61,8 +61,8 @@ func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gate
 }
 
 // QueueCounts returns the numbers of q's ready messages and consumers. The error is queue.ErrNoQueue if q's group
-// does not have the queue. The argument r selects how the group's leader counts; use gateway.Strict if the answer
-// may lead to a deletion.
+// does not have the queue. The argument r says how exact the counts must be. With gateway.Strict, the leader first
+// confirms its leadership and applies all earlier submissions. Use that if the answer may lead to a deletion.
 func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error) {
 	counts, err := c.countedAs(ctx, q, r)
 	return counts.Ready, counts.Consumers, err

@@ -35,9 +35,9 @@ type Declarer struct {
 // call has created it.
 //
 // The queue is created in its group before it is registered; otherwise an early publish would be dropped. A crash
-// in between leaves an unregistered queue in the group. Reconcile removes that queue when a standalone broker
-// starts. It also runs once a minute, and removes the queue once two of those runs have found it. If this broker
-// was only slow, a fence makes its registration fail after that removal, and the declare begins again.
+// in between leaves an unregistered queue in the group. Reconcile removes such a queue: at once when a standalone
+// broker starts, and otherwise when two of its periodic runs have found it. If this broker was only slow, a fence
+// makes its registration fail after that removal, and the declare begins again.
 func (d *Declarer) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	return d.DeclareQueueWithin(ctx, d.mqttLimits, wanted)
 }

@@ -31,7 +31,8 @@ func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, 
 		}
 	}
 	if err != nil {
-		// Step 1 may have deleted only some queues. unregisterLater keeps those that their groups still have.
+		// Step 1 may have deleted only some queues. unregisterLater asks each queue's group, and unregisters only
+		// the deleted ones.
 		queues, _ := d.queuesOnDisk(vhost)
 		for _, q := range queues {
 			d.removals.unregisterLater(q)
@@ -61,7 +62,7 @@ func (d *Deleter) tryDeleteVhost(ctx context.Context, vhost string) (existed boo
 }
 
 // forbidNewQueues sets the vhost's limit of queues to 0. Otherwise clients that keep declaring queues could make
-// every attempt of tryDeleteVhost fail.
+// every attempt of tryDeleteVhost fail. The limit stays in place if the deletion fails after all.
 func (d *Deleter) forbidNewQueues(ctx context.Context, vhost string) error {
 	_, err := d.topology.Change(ctx, topology.AppendPutLimit(raftgroup.TakeOps(), topology.LimitOf{Name: vhost}, topology.MaxQueues, 0))
 	return err

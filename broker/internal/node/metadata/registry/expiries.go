@@ -32,14 +32,15 @@ type Expiries struct {
 func (e *Expiries) Expired(id entry.QueueID) {
 	e.Spawn(func() {
 		q := e.topology.QueueByID(id)
-		if q == nil { // The queue's declare may still be registering it. Deleted looks again after a delay.
+		if q == nil { // The queue's declare may still be registering it. The method Deleted looks again later.
 			e.Deleted(id)
 			return
 		}
 		e.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
 		ctx, cancel := context.WithTimeout(because(e.Context, journal.ViaExpiry), removalTimeout)
 		defer cancel()
-		// Ask the group again: this broker may have been paused while the next leader recreated the queue.
+		// unregisterMissing first checks that the group still lacks the queue: this broker may have been paused
+		// while the next leader recreated the queue.
 		if err := e.removals.unregisterMissing(ctx, q); err != nil && e.Context.Err() == nil {
 			e.removals.unregisterLater(q)
 			e.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)

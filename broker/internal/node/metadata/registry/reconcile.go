@@ -67,7 +67,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			case q.Group:
 				registered[q.ID] = q
 			case q.Next, q.Former:
-				delete(infos, q.ID) // Leave it to its relocation: see isSettled below.
+				delete(infos, q.ID) // Leave it to its relocation: see isNotRelocating below.
 			default:
 				if infos[q.ID] != nil {
 					elsewhere[q.ID] = q
@@ -75,7 +75,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			}
 		}
 	})
-	var outdated []*topology.Queue // the queues whose settings an update (Configured) would change
+	var outdated []*topology.Queue // the queues that an update would change; Configured predicts its result
 	for _, id := range inGroup {
 		if q, info := registered[id], infos[id]; q != nil && !reflect.DeepEqual(info.Settings.Configured(r.defaults.Settings(q)), info.Settings) {
 			outdated = append(outdated, q)
@@ -86,11 +86,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)
 	for _, id := range inGroup {
-		switch info, isSettled := infos[id]; {
+		switch info, isNotRelocating := infos[id]; {
 		case registered[id] != nil:
 			ops = appendUnsealIfReleased(ops, registered[id], info)
 			delete(registered, id)
-		case !isSettled: // The queue is being relocated into or out of this group.
+		case !isNotRelocating: // The queue is being relocated into or out of this group.
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
 			ops = r.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:
@@ -119,8 +119,8 @@ func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue, now time.Time
 	return ops
 }
 
-// appendRemoveRemnant appends the op that removes a group's replica of a queue that lives in another group. If that
-// remnant still has messages, it only logs a warning.
+// appendRemoveRemnant appends the op that removes a remnant: the part of a queue that a relocation has left in
+// group g, although the queue lives in another group. If that remnant still has messages, it only logs a warning.
 func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
 	if n := remnant.Messages + remnant.Delayed; n > 0 {
 		r.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
@@ -138,6 +138,6 @@ func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []b
 	if !info.Sealed || !q.Home().IsSettled() {
 		return ops
 	}
-	// The next epoch makes the group refuse late steps of the forgotten relocation.
+	// A higher epoch makes the group refuse late steps of the forgotten relocation.
 	return queue.AppendUnseal(ops, q.ID, info.Epoch+1)
 }

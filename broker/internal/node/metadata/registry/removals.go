@@ -23,9 +23,9 @@ const (
 	// maxQueryTime limits the time spent asking a group which queues it still has. Queues that the
 	// group lacks must be unregistered soon afterwards, because its answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners limits how many closed connections wait for the deletion of their exclusive queues. The limit
-	// applies only to connections that own no queue in the local topology. Such a connection may still own a queue
-	// that was registered while this broker was partitioned.
+	// maxOwners limits how many closed connections wait for the deletion of their exclusive queues. A connection
+	// that owns a queue in the local topology is always added. The others are added only up to this limit, as a
+	// precaution: their queues may have been registered while this broker was partitioned.
 	maxOwners = 1 << 16
 )
 
@@ -45,8 +45,9 @@ type Removals struct {
 	contents *Contents
 
 	mu sync.Mutex
-	// The queues map cannot outgrow the queue registry. Each queue in the map was still registered
-	// when it was added, or during the last attempt that reached the topology's leader.
+	// queues holds the queues that may have been deleted in their group. It needs no limit, because it can't
+	// outgrow the registry: each attempt that reaches the topology's leader drops the queues that are no longer
+	// registered.
 	queues map[entry.QueueID]*topology.Queue
 	// owners holds the ids of the closed connections.
 	owners map[string]struct{}
