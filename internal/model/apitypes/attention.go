@@ -3,13 +3,13 @@ package apitypes
 // The reasons why a queue or an exchange may need an operator, most urgent first.
 const (
 	ReasonUnavailable    = "unavailable"
-	ReasonWaitsForRoom   = "waits_for_room"
-	ReasonDiscarding     = "discarding"
+	ReasonWaitsForRoom   = "waits_for_room" // the queue's dead letters or relocated messages can't go on
+	ReasonDiscarding     = "discarding"     // rejected, expired or surplus messages reach no dead-letter queue
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
-	ReasonNearLimit      = "near_limit"
-	ReasonUnroutable     = "unroutable" // the only reason that concerns exchanges
-	ReasonStuckConsumers = "stuck_consumers"
+	ReasonNearLimit      = "near_limit"      // the queue has reached 90 % of its limit on messages or bytes
+	ReasonUnroutable     = "unroutable"      // the only reason that concerns exchanges
+	ReasonStuckConsumers = "stuck_consumers" // a consumer holds messages, and has long settled none
 	ReasonRedeliveryLoop = "redelivery_loop"
 	ReasonGrowing        = "growing"
 	ReasonNoConsumers    = "no_consumers"
@@ -33,19 +33,20 @@ type Case struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue,omitempty"`
 	// Exchange and RoutingKey come from a recent unroutable message, or from a queue's dead-letter
-	// settings. Both may be empty strings.
+	// settings. They are pointers, because "" is a valid value for both.
 	Exchange   *string `json:"exchange,omitempty"`
 	RoutingKey *string `json:"routing_key,omitempty"`
-	// Channel belongs to the client that holds, returns or publishes the messages. ConsumerTag is empty
-	// if the client uses basic.get, or if the consumer was cancelled.
+	// Channel belongs to the client that holds, requeues or publishes the messages. ConsumerTag is empty if the
+	// client uses basic.get, or if the consumer was cancelled.
 	Channel     *ChannelDetails `json:"channel_details,omitempty"`
 	ConsumerTag string          `json:"consumer_tag,omitempty"`
-	// Messages counts the messages that the queue has or has lately discarded, that the consumer holds, or
+	// Messages depends on the reason. It normally counts the queue's messages. For ReasonDiscarding it counts the
+	// lately discarded ones, for ReasonStuckConsumers those that the consumer holds, and for ReasonUnroutable those
 	// that reached no queue.
 	Messages uint64 `json:"messages,omitempty"`
-	Returns  uint32 `json:"returns,omitempty"` // how often one message was returned to the queue
+	Returns  uint32 `json:"returns,omitempty"` // how often one message was requeued
 	Age      int64  `json:"age,omitempty"`     // for how long the broker has seen the case, in ms
-	// Cause says why messages are discarded, or why dead letters would be (a figures.Discard). For
+	// Cause says why the queue's dead messages reach no other queue, or would reach none (a figures.Discard). For
 	// ReasonWaitsForRoom, it says why the queue's messages can't go on to other queues (a figures.Shortage).
 	Cause       string `json:"cause,omitempty"`
 	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters

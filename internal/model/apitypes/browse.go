@@ -27,7 +27,8 @@ type BrowsedMessage struct {
 	Stored int64   `json:"stored_at,omitempty"`
 }
 
-// Moved is the result of moving one batch of messages. It is a MirrorMQ extension.
+// Moved is the result of moving one batch of messages to other queues. A long move takes several requests, each of
+// which continues after the message id Next. It is a MirrorMQ extension.
 type Moved struct {
 	Moved        int     `json:"moved"`
 	WithoutQueue int     `json:"without_queue"` // not moved: no target queue
@@ -37,9 +38,9 @@ type Moved struct {
 	Until        string  `json:"until"` // the last selected id; pass it with the next request
 }
 
-// DelayedRequest selects delayed messages to cancel, or to release before their time. It selects by ids, by a text
-// (Match), or all. One request handles one batch; After and Until come from the previous batch's DelaysEnded. It is
-// a MirrorMQ extension.
+// DelayedRequest selects delayed messages to cancel, or to release before their time. It selects the messages with
+// the given IDs, those that contain the text Match, or All. One request handles one batch; After and Until come from
+// the previous batch's DelaysEnded. It is a MirrorMQ extension.
 type DelayedRequest struct {
 	IDs   []string `json:"ids,omitempty"`
 	Match string   `json:"match,omitempty"`

@@ -9,12 +9,13 @@ import (
 type Cluster struct {
 	Name      string `json:"name"` // the responding broker's name
 	AckQuorum string `json:"ack_quorum"`
-	// Paused says that the responding broker keeps its clients away, because it is or was partitioned.
+	// Paused says that the responding broker keeps its clients away, because it is partitioned, or has not yet
+	// resumed after a partition.
 	Paused bool `json:"paused,omitempty"`
 
 	Brokers    []Broker       `json:"brokers"`
 	Groups     []ClusterGroup `json:"groups"`
-	Promotions []Promotion    `json:"promotions"` // newest first
+	Promotions []Promotion    `json:"promotions"` // changes of groups' leaders, newest first
 
 	// Replicas is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
 	Replicas int `json:"copies,omitempty"`
@@ -23,12 +24,12 @@ type Cluster struct {
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
 	QueuesRelocating int `json:"queues_moving"`
-	// QueuesToSpread counts the queues that must change groups to make the groups even. They move only while
-	// Spreading is set. While it is not set, the count is 0 if the groups are nearly even.
+	// QueuesToSpread counts the queues that must change groups to make the groups even. Spreading is set while the
+	// cluster relocates them. At other times, a small imbalance is reported as 0.
 	QueuesToSpread int  `json:"queues_to_spread,omitempty"`
 	Spreading      bool `json:"spreading,omitempty"`
-	// GroupsBy is "cluster" if the number of groups follows the brokers, and "operator" if it was chosen.
-	// It is absent if the cluster has recorded neither.
+	// GroupsBy is "cluster" if the number of groups grows with the number of brokers, and "operator" if an operator
+	// chose it. It is absent if the cluster has recorded neither.
 	GroupsBy string `json:"groups_by,omitempty"`
 	// ZoneRisks lists the zones whose loss would stop a group.
 	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
@@ -36,7 +37,7 @@ type Cluster struct {
 
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`
-	PromotionsUnclean uint64 `json:"promotions_unclean"` // see Promotion.Clean
+	PromotionsUnclean uint64 `json:"promotions_unclean"` // those that may have lost a confirmed message
 
 	ClusterName string `json:"-"`
 	ID          uint64 `json:"-"` // chosen at random when the cluster was created
@@ -57,7 +58,8 @@ type Broker struct {
 	State  string `json:"state,omitempty"`
 	// Zone is the broker's failure domain, if it has one.
 	Zone string `json:"zone,omitempty"`
-	// The Leaves flag is set if the broker will be removed once it is drained.
+	// The Leaves flag is set if the broker will be removed once it is drained, that is, once other brokers have
+	// taken its replicas and leaderships.
 	Leaves bool `json:"leaves,omitempty"`
 	// Replicas counts the queue groups that the broker has a replica of. ReplicasAhead is what that count will be
 	// after rebalancing. Leads counts the groups that the broker leads, including the topology.
@@ -80,7 +82,8 @@ type Broker struct {
 	Detour string `json:"detour,omitempty"`
 	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk".
 	Alarm Alarm `json:"alarm,omitempty"`
-	// AlarmKinds is Alarm.Kinds, for programs that read the JSON. Releases before 0.5.0 omit the field.
+	// AlarmKinds lists the causes in Alarm as fixed words, for programs that read the JSON. Releases before 0.5.0
+	// omit the field.
 	AlarmKinds []AlarmKind `json:"alarm_kinds,omitempty"`
 }
 
@@ -176,7 +179,7 @@ type Relocation struct {
 // Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
 // broker. The response repeats the request without the secret.
 type Opening struct {
-	Backbone string `json:"backbone"`
+	Backbone string `json:"backbone"` // this broker's address for other brokers
 	Secret   string `json:"cluster_secret,omitempty"`
 	Replicas int    `json:"copies,omitempty"`
 	Groups   int    `json:"groups,omitempty"`

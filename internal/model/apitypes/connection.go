@@ -5,7 +5,7 @@ import "github.com/mirrormq/mirrormq/internal/model/figures"
 // Connection is a client's connection.
 type Connection struct {
 	Name             string         `json:"name"`
-	UserName         string         `json:"user_provided_name,omitempty"` // the name that the client gave the connection
+	UserName         string         `json:"user_provided_name,omitempty"` // the client's name for the connection; not a user
 	Vhost            string         `json:"vhost"`
 	User             string         `json:"user"`
 	Node             string         `json:"node"`
@@ -65,5 +65,5 @@ type ConnectionDetails struct {
 	Name     string `json:"name"`
 	PeerHost string `json:"peer_host"`
 	PeerPort int    `json:"peer_port"`
-	UserName string `json:"user_provided_name,omitempty"` // MirrorMQ extension
+	UserName string `json:"user_provided_name,omitempty"` // the client's name for the connection; MirrorMQ extension
 }

@@ -7,7 +7,10 @@ import (
 
 // A migration brings definitions and messages from an old broker, such as RabbitMQ, to this cluster while clients
 // keep working. The old broker and this cluster are its two sides. Each queue exists on both sides, and is
-// "bridged": the migration carries its messages to the side that has consumers.
+// "bridged": the migration carries its messages to the side that has consumers. At the end, one side is "drained":
+// all its messages go to the other side, which stays in use. The drained side is the old broker, unless
+// Migration.Back is set. For its own work, the migration declares "helper objects", whose names begin with
+// "mirrormq.migration.".
 
 // MigrationSource names the old broker, and holds the options of a migration. It is a MirrorMQ
 // extension. It holds passwords, so no answer of the API contains it.
@@ -46,11 +49,12 @@ const (
 	StepCancel  = "cancel" // the helper objects are removed, and then the migration is forgotten
 )
 
-// The command migrate recognizes these words in the texts of a broker, which may be of another release. So
-// they must not change.
+// The command `mirrormq migrate` searches the API's texts for these phrases. The command and the broker may be of
+// different releases, so the phrases must not change.
 const (
-	// LinkObstacle says that a link of the old broker keeps the migration from finishing. Migration.Waiting then
-	// begins with these words, and the error for a request to finish contains them.
+	// LinkObstacle says that the migration can't finish, because a shovel or federation link of the old broker can't
+	// be brought to this cluster. Migration.Waiting then begins with these words, and the error for a request to
+	// finish contains them.
 	LinkObstacle = "the finish can't take over"
 	// ArrivesStopped occurs in an item of Migration.LeftOut that describes a link which was copied, but does not
 	// run.

@@ -7,7 +7,7 @@ import "slices"
 type MigrationReport struct {
 	OldBroker OldBroker       `json:"old_broker"`
 	Vhosts    []string        `json:"vhosts"`
-	Comes     MigrationTotals `json:"comes"`
+	Comes     MigrationTotals `json:"comes"` // the objects and messages that would come to this cluster
 	// Connections is the number of clients at the old broker, or -1 if that number is unknown.
 	Connections int `json:"connections"`
 	// Findings is sorted by level, in the order of the constants below.
@@ -26,8 +26,8 @@ type OldBroker struct {
 	Service     string `json:"service,omitempty"` // "Amazon MQ" or "CloudAMQP"
 	ClusterName string `json:"cluster_name,omitempty"`
 	Nodes       int    `json:"nodes,omitempty"` // 0 if unknown
-	URI         string `json:"uri,omitempty"`   // "" with the management API alone
-	API         string `json:"api,omitempty"`   // "" with AMQP alone
+	URI         string `json:"uri,omitempty"`   // the AMQP address; "" if only the management API is used
+	API         string `json:"api,omitempty"`   // the management API's URL; "" if only AMQP is used
 	// NodesDown names the nodes that are down, or partitioned from others.
 	NodesDown []string `json:"nodes_down,omitempty"`
 }

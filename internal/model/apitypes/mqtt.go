@@ -29,7 +29,7 @@ type MQTTSession struct {
 type MQTTSessionDetails struct {
 	MQTTSession
 	Connection string `json:"connection,omitempty"` // the name of the client's connection
-	// Filters and Will lack the topics that the viewer may not read.
+	// Filters and Will lack the topics that the viewer, the user who makes the request, may not read.
 	Filters          []MQTTFilter      `json:"filters"`
 	Will             *MQTTMessage      `json:"will,omitempty"`
 	WillDelaySeconds uint32            `json:"will_delay_seconds"`
@@ -127,7 +127,7 @@ type MQTTDeleted struct {
 type MQTTUsage struct {
 	Sessions int64       `json:"sessions"`
 	Retained int64       `json:"retained_messages"`
-	Limits   []MQTTLimit `json:"limits"` // empty while there is no such state
+	Limits   []MQTTLimit `json:"limits"` // empty while MQTT's state is empty
 }
 
 // MQTTLimit is a limit on MQTT's state, with its use.

@@ -34,18 +34,19 @@ type Node struct {
 	Started         time.Time  `json:"-"`
 	Listeners       []Listener `json:"-"`
 	CertificateEnds time.Time  `json:"-"` // the earliest expiry of the listeners' certificates; zero without TLS
-	// LoginBackendsDown says for each remote backend for logins whether its last request has failed.
+	// LoginBackendsDown has an entry for each remote service that checks logins, such as LDAP. The entry is true if
+	// the last request to that service has failed.
 	LoginBackendsDown map[string]bool `json:"-"`
 }
 
-// NodeBasics holds fields that RabbitMQ's tools require in a node. Only a broker itself knows its Plugins,
-// and whether an operator has stopped its clients (BeingDrained).
+// NodeBasics holds fields that RabbitMQ's tools require in a node. BeingDrained means that an operator has told the
+// broker to stop serving clients. A broker knows that field and Plugins only for itself, and not for a Peer.
 type NodeBasics struct {
 	RatesMode    string   `json:"rates_mode"`
 	Plugins      []string `json:"enabled_plugins"`
 	BeingDrained bool     `json:"being_drained"`
-	RunQueue     int      `json:"run_queue"` // always 0
-	Processes    int      `json:"proc_total"`
+	RunQueue     int      `json:"run_queue"`        // always 0
+	Processes    int      `json:"proc_total"`       // always 0
 	Compatible   string   `json:"rabbitmq_version"` // the version of RabbitMQ that the API imitates
 }
 
@@ -77,7 +78,7 @@ type LoginAttempts struct {
 // Log describes the write-ahead log.
 type Log struct {
 	DiskBytes   int64  `json:"disk_bytes"`
-	LiveBytes   int64  `json:"live_bytes"`
+	LiveBytes   int64  `json:"live_bytes"` // the part of DiskBytes that is still needed
 	Segments    int    `json:"segments"`
 	Compactions uint64 `json:"compactions"`
 	Fsyncs      uint64 `json:"fsyncs"`

@@ -33,7 +33,7 @@ type Queue struct {
 	ReadyDetails    *Details `json:"messages_ready_details"`
 	Unacked         uint64   `json:"messages_unacknowledged"`
 	UnackedDetails  *Details `json:"messages_unacknowledged_details"`
-	Delayed         uint64   `json:"messages_delayed"` // wait for their time or for a retry; neither ready nor unacked
+	Delayed         uint64   `json:"messages_delayed"` // waiting for a due time or a retry; neither ready nor unacked
 	DelayedDetails  *Details `json:"messages_delayed_details"`
 	NextDue         int64    `json:"next_delayed_at,omitempty"` // when the first delayed message is due, in ms since 1970
 	Bytes           uint64   `json:"message_bytes"`
@@ -74,7 +74,7 @@ type Queue struct {
 	// BrokenExchange is set if the queue's dead-letter exchange is missing or routes nowhere.
 	BrokenExchange  *Case `json:"-"`
 	GetsDeadLetters bool  `json:"-"`
-	// OverflowByPolicy is set if the overflow in Effective overrules the one in Arguments.
+	// OverflowByPolicy is set if the policy's key "overflow" (in Effective) overrules the queue's own x-overflow.
 	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`

@@ -9,8 +9,8 @@ type Sites struct {
 	StandbyRate int64 `json:"standby_rate,omitempty"`
 	// Switching lists the brokers that still have their old role while the active and the standby site swap roles.
 	Switching []string `json:"switching,omitempty"`
-	// Takeovers lists the promotions of standbys, the latest first. LinksStopped is set from a promotion until an
-	// operator starts the links.
+	// Takeovers lists the promotions of standbys, the latest first. A promotion stops all links, such as shovels,
+	// and LinksStopped is set until an operator starts them.
 	Takeovers    []Takeover `json:"takeovers,omitempty"`
 	LinksStopped bool       `json:"links_stopped,omitempty"`
 }
@@ -52,13 +52,13 @@ type Takeover struct {
 type PromoteRequest struct {
 	// DryRun only asks what the promotion would do.
 	DryRun bool `json:"dry_run"`
-	// Force promotes although another standby can't be asked.
+	// Force promotes this standby even if another broker of the standby site doesn't answer.
 	Force bool `json:"force"`
 }
 
 // StandbyLimit is the body of POST /api/cluster/standby-limit.
 type StandbyLimit struct {
-	Rate *int64 `json:"rate"`
+	Rate *int64 `json:"rate"` // the new Sites.StandbyRate; 0 for no limit
 }
 
 // LeastStandbyRate is the lowest limit, in bytes per second.

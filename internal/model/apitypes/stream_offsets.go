@@ -5,7 +5,7 @@ import "time"
 // StoredOffsets lists the offsets that a stream stores for named readers, and the sequence numbers that it stores
 // for named producers. Both lists are sorted by name.
 type StoredOffsets struct {
-	StreamID  string           `json:"stream_id"` // see OffsetRequest
+	StreamID  string           `json:"stream_id"` // changes if the stream is deleted and declared again
 	First     uint64           `json:"first_offset"`
 	Next      uint64           `json:"next_offset"`
 	Offsets   []StoredOffset   `json:"offsets"`
@@ -42,8 +42,8 @@ type StoredSequence struct {
 // (a cut).
 type OffsetRequest struct {
 	Offset *int64 `json:"offset"`
-	// Time may replace Offset for a reader, which then continues with the first message that is not older than
-	// Time.
+	// A request that stores a reader's offset may give Time instead of Offset. The reader then continues with the
+	// first message that is not older than Time.
 	Time time.Time `json:"time,omitzero"`
 	// StreamID, if set, comes from an earlier answer. The request is then refused if the stream has been deleted
 	// and declared again since.
@@ -52,7 +52,7 @@ type OffsetRequest struct {
 
 // StreamCut describes the removal of a stream's oldest messages, or its preview.
 type StreamCut struct {
-	StreamID string      `json:"stream_id"`    // see OffsetRequest
+	StreamID string      `json:"stream_id"`    // changes if the stream is deleted and declared again
 	First    uint64      `json:"first_offset"` // after the cut
 	Messages uint64      `json:"messages"`
 	Readers  []CutReader `json:"readers"`
@@ -63,6 +63,6 @@ type StreamCut struct {
 // CutReader is a reader that has not read all messages that a StreamCut removes. Loses counts the unread ones.
 type CutReader struct {
 	Name       string `json:"name"`
-	Connection string `json:"connection,omitempty"` // "" for a stored offset
+	Connection string `json:"connection,omitempty"` // "" if the reader is known only by its stored offset
 	Loses      uint64 `json:"loses"`
 }

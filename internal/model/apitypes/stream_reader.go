@@ -18,7 +18,7 @@ type StreamReader struct {
 	Name   string `json:"name"` // "" if the client has given none
 	State  string `json:"state"`
 
-	Offset       *uint64 `json:"offset"` // of the last message that the reader has got or skipped; nil before offset 0
+	Offset       *uint64 `json:"offset"` // of the last message that the reader has got or skipped; nil if there is none
 	StoredOffset *uint64 `json:"stored_offset"`
 	Lag          *uint64 `json:"lag"`     // the retained messages after Offset
 	LagAge       *int64  `json:"lag_age"` // the age of the oldest of them, in ms

@@ -8,7 +8,8 @@ import "time"
 // TraceFilter selects the messages that meet all its conditions. An empty field is no condition.
 type TraceFilter struct {
 	MessageID string `json:"message_id,omitempty"`
-	// AnyID lets MessageID also be a correlation id, a W3C trace id, or MQTT's client id or topic.
+	// With AnyID, a message also matches if MessageID equals its correlation id, its W3C trace id, or its MQTT
+	// client id or topic.
 	AnyID bool `json:"any_id,omitempty"`
 	// Header names a header that the message must have, and Value is that header as text.
 	Header string `json:"header,omitempty"`
@@ -20,7 +21,7 @@ type TraceFilter struct {
 // TraceRequest starts a trace. A number that is 0 selects its default.
 type TraceRequest struct {
 	TraceFilter
-	Bodies      bool  `json:"bodies"`
+	Bodies      bool  `json:"bodies"`          // the trace also keeps the start of each body
 	Spans       bool  `json:"spans,omitempty"` // the steps also go to the OpenTelemetry collector
 	ForSeconds  int64 `json:"for_seconds"`     // how long the trace records
 	KeepSeconds int64 `json:"keep_seconds"`    // how long it keeps each step
@@ -34,7 +35,7 @@ type Trace struct {
 	User  string `json:"user"`
 	TraceRequest
 	Running bool      `json:"running"`
-	Paused  bool      `json:"paused,omitempty"` // a broker is close to its disk alarm
+	Paused  bool      `json:"paused,omitempty"` // recording pauses, because a broker is close to its disk alarm
 	Started time.Time `json:"started"`
 	Ends    time.Time `json:"ends"` // when it will stop, or has stopped
 }
@@ -42,7 +43,7 @@ type Trace struct {
 // Stories is the result of a search in a trace. A position counts the trace's steps from 0 on.
 type Stories struct {
 	Stories []Story `json:"stories"` // newest first
-	// Before continues the search with older steps. It is nil if there are none.
+	// Before is the position to pass with the next request, to search the older steps. It is nil if there are none.
 	Before *uint64 `json:"before"`
 	// End is the position of the next step, where a client that follows the trace continues.
 	End     uint64 `json:"end"`
@@ -83,7 +84,8 @@ type Story struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// StoryStep is one thing that has happened to a message. Package traces describes the fields.
+// StoryStep is one thing that has happened to a message. Kind names it, such as a publish or a delivery, and Text
+// describes it for people. Package traces lists the kinds and their reasons.
 type StoryStep struct {
 	Position   uint64    `json:"position"`
 	Time       time.Time `json:"time"`

@@ -66,7 +66,7 @@ type Vhost struct {
 	Tags            []string          `json:"tags"`
 	QueueType       string            `json:"default_queue_type"`
 	Metadata        VhostMetadata     `json:"metadata"`
-	Tracing         bool              `json:"tracing"`
+	Tracing         bool              `json:"tracing"` // RabbitMQ's firehose is on
 	Messages        uint64            `json:"messages"`
 	Ready           uint64            `json:"messages_ready"`
 	Unacked         uint64            `json:"messages_unacknowledged"`
@@ -77,7 +77,7 @@ type Vhost struct {
 	DelayedDetails  Details           `json:"messages_delayed_details"`
 	MessageStats    MessageStats      `json:"message_stats"`
 	Protected       bool              `json:"protected_from_deletion"`
-	ClusterState    map[string]string `json:"cluster_state"`
+	ClusterState    map[string]string `json:"cluster_state"` // "running" for each running broker, by name
 }
 
 // VhostMetadata repeats a vhost's description and tags.

@@ -7,11 +7,12 @@ import (
 )
 
 // Two parts of a message's content are hidden from consumers: its BCC keys, and the data that only AMQP 1.0 has
-// (Content.Sections). If these parts stayed in the content, an older release would restore them and send them to
-// consumers. So each part goes into an optional section of the backup, which older releases skip.
+// (Content.Sections, which has nothing to do with a backup's sections). If these parts stayed in the content, an
+// older release would restore them and send them to consumers. So each part goes into an optional section of the
+// backup, which older releases skip.
 
-// hidden holds the hidden parts of a message, or the payloads of their sections. Index 0 is for the BCC keys, and
-// index 1 for AMQP 1.0.
+// hidden holds BCC keys at index 0, and AMQP 1.0 data at index 1. A variable named "parts" holds them for one
+// message. A variable named "sections" holds them for a series of messages, each part preceded by its length.
 type hidden [len(hiddenKinds)][]byte
 
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
@@ -19,7 +20,7 @@ var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 // cutHidden removes the hidden parts from the message's content, and returns them. The second result says whether
 // the content has changed. Two more fields are removed from the content:
 //   - Origin identifies a message across a relocation, which a restored message doesn't need.
-//   - IsInherited says that a lost site may have delivered the message. The redelivered flag replaces it.
+//   - IsInherited says that the message may have been delivered before a takeover. The redelivered flag replaces it.
 func (m *Message) cutHidden() (parts hidden, changed bool) {
 	c, err := entry.ParseContent(m.Content)
 	if err != nil {

@@ -15,10 +15,10 @@ type Message struct {
 	Content []byte // an encoded entry.Content
 }
 
-// Copy is a message's state in one queue.
+// Copy is a message's state in one queue. It is not a replica.
 type Copy struct {
 	Queue      entry.QueueID
-	Deliveries uint32 // how often the message was requeued
+	Deliveries uint32 // the delivery count: the requeues that count against a delivery limit
 	// Redelivered is true if the message may have been delivered before. Copy.Dropped is true if the
 	// message is waiting to be dead-lettered.
 	Redelivered, Dropped bool
@@ -26,11 +26,12 @@ type Copy struct {
 	Expires bool
 	Left    time.Duration
 	// Due is when a delayed message becomes ready, in Unix milliseconds, or 0. Copy.Retry is true if the message
-	// waits for a retry. Otherwise the message has not been ready yet, and Copy.Left starts at the due time.
+	// waits for a retry. If a delayed message waits for no retry, it has never been ready, and its TTL (Copy.Left)
+	// begins to run only at the due time.
 	Due   int64
 	Retry bool
-	// Acquired counts each time that the message came back to its queue, including the times that Deliveries omits.
-	// It is 0 unless the queue keeps that count, as it does for delayed retries.
+	// Acquired counts all requeues of the message, whether or not they count against a delivery limit. It is 0
+	// unless the queue keeps that count, as it does for delayed retries.
 	Acquired uint16
 }
 

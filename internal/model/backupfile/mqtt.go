@@ -16,10 +16,11 @@ type MQTTState struct {
 }
 
 // MQTTState writes the MQTT sessions and retained messages, by vhost. Call it before Messages. Each record has the
-// vhost and a flag: false for a session, and true for a retained message. A session is encoded as the change that
-// creates it, whose HolderPart carries the expiry.
+// vhost and a flag: false for a session, and true for a retained message. A session is encoded as the
+// mqttstate.Change that creates it, whose Parts select the encoded fields. HolderPart describes the session's
+// connection, and is needed here only because it includes the expiry.
 func (w *Writer) MQTTState(byVhost map[string]MQTTState) error {
-	pieces := &pieceWriter{sections: &w.sections, kind: kindMQTT}
+	pieces := &pieceWriter{sections: &w.sections, kind: kindMQTT} // It collects whole records into sections.
 	var record []byte
 	for _, vhost := range slices.Sorted(maps.Keys(byVhost)) {
 		for _, s := range byVhost[vhost].Sessions {

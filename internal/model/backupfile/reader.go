@@ -20,11 +20,11 @@ type Reader struct {
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
-	hidden   hidden // the unread messages' BCC keys and AMQP 1.0 data, which have sections of their own
-	atStream bool   // more sections of stream queues may follow: see NextStreamPart
-	stream   []byte // such a section, if NextStreamPart has yet to return it
-	counts   counts
-	err      error // once set, Next keeps returning this error
+	hidden   hidden // the unread messages' hidden parts: BCC keys and AMQP 1.0 data, from sections of their own
+	atStream bool   // the sections of stream queues, which precede all messages, have not ended yet
+	stream   []byte // a stream's section that was read, but that NextStreamPart has yet to return
+	counts   counts // the messages and bytes so far, to compare with the end section
+	err      error  // once set, Next keeps returning this error
 }
 
 // NewReader reads a backup up to its first message.
@@ -60,7 +60,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return b, nil
 }
 
-// Read returns the number of bytes read so far.
+// Read returns the number of bytes read so far. Unlike the method of an io.Reader, it reads nothing.
 func (r *Reader) Read() int64 { return r.sections.at }
 
 // Next reads the next message into m, which is valid until the next call. It returns io.EOF after

@@ -12,11 +12,12 @@ import (
 
 const (
 	backupMagic = "MQBACKUP"
-	// backupVersion is the newest version. Head.version chooses the version to write.
+	// backupVersion is the newest version. A backup is written in the oldest version that can hold it
+	// (Head.version).
 	backupVersion = 3
 	// sectionBytes is the target size of a section. A single message may exceed it.
 	sectionBytes = 512 << 10
-	// headBytes is the size of a section's head without its checksum.
+	// headBytes is the size of a section's head (its kind and size) without its checksum.
 	headBytes = 5
 	sumBytes  = 4
 )

@@ -12,9 +12,9 @@ import (
 // chunks of messages, or the stream's stored offsets and producers. A gap is a part that stands for messages which
 // no running replica had.
 
-// Parts and encoded messages travel between brokers in the same way. streamMark precedes a part, to tell the two
-// apart. Encoded messages never begin with these bytes, which would mean a message without copies and without
-// content.
+// While a backup is made, brokers send both parts and the encoded messages of other queues as plain bytes, which end
+// up in Writer.Messages. streamMark precedes a part, to tell the two apart, and is not written to the file. Encoded
+// messages never begin with these bytes, which would mean a message without copies and without content.
 const streamMark = "\x00\x00"
 
 // AppendStreamPart appends a part of a stream, for Writer.Messages. REQUIRES: dst is empty.
@@ -27,7 +27,8 @@ func IsStreamPart(encoded []byte) bool { return bytes.HasPrefix(encoded, []byte(
 
 // GapPart returns the part that AppendStreamPart has written, if it is a gap. Otherwise it returns nil.
 func GapPart(encoded []byte) *chunks.Part {
-	const maxGapBytes = 2 * chunks.HeaderSize // A larger part is no gap, and parsing it would verify all its chunks.
+	// A gap holds no messages, so it is small. Don't parse a larger part, because that would verify all its chunks.
+	const maxGapBytes = 2 * chunks.HeaderSize
 	if !IsStreamPart(encoded) || len(encoded) > maxGapBytes {
 		return nil
 	}

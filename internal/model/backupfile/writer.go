@@ -25,13 +25,14 @@ type Head struct {
 	// counts once for each queue that holds it.
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
-	// Delayed is how many of those messages have a due time. Head.Returned is how many have a count of their
-	// returns to the queue (Copy.Acquired).
+	// Delayed is how many of those messages have a due time. Head.Returned is how many carry a count of all their
+	// requeues (Copy.Acquired). Both kinds of messages need format version 2.
 	Delayed  uint64 `json:"delayed,omitempty"`
 	Returned uint64 `json:"returned,omitempty"`
 	// LeftOut is the number of queues that the backup omits: exclusive and other in-memory queues.
 	LeftOut int `json:"left_out,omitempty"`
-	// MQTTLimits are the limits of the broker that made the backup. Releases before 0.5.0 don't write them.
+	// MQTTLimits are the limits on the memory of MQTT's state at the broker that made the backup. Releases before
+	// 0.5.0 don't write them.
 	MQTTLimits mqttstate.Limits `json:"mqtt_limits,omitzero"`
 }
 
@@ -90,19 +91,19 @@ func (w *Writer) Messages(encoded []byte) error {
 	var m Message
 	// The hidden parts of messages, BCC keys and AMQP 1.0 data, go into sections of their own, before the messages.
 	// This loop only validates the messages, and counts them without those parts: cutHidden changes m, but not the
-	// encoded bytes. They are rewritten below, and only if a message needs that.
-	hasHidden := false
+	// encoded bytes. If it has changed any message, splitHidden encodes all of them again.
+	needsRewrite := false
 	for rest := encoded; len(rest) > 0; {
 		var err error
 		if rest, err = cutMessage(rest, &m); err != nil {
 			return fmt.Errorf("backup: %w", err)
 		}
-		_, found := m.cutHidden()
-		hasHidden = hasHidden || found
+		_, changed := m.cutHidden()
+		needsRewrite = needsRewrite || changed
 		w.counts.add(&m)
 	}
 	var parts hidden
-	if hasHidden {
+	if needsRewrite {
 		encoded, parts = splitHidden(encoded)
 	}
 	for i, payload := range parts {

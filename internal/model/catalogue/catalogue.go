@@ -43,7 +43,7 @@ const (
 // Use says what a queue type does with a setting. It is a cell of the table.
 type Use uint8
 
-// These are the uses. Their order matters: a queue type accepts the argument from Taken on.
+// These are the uses. Their order matters: use >= Taken means that the queue type accepts the argument.
 const (
 	Refused   Use = iota // A declaration with the argument fails. A policy with the key skips the queue.
 	Tolerated            // A declaration with the argument fails, but a policy with the key still applies to the queue.
@@ -90,10 +90,10 @@ type Argument struct {
 	Exchange                string `json:"-"` // the exchange type that takes it, anyType, or "" for none
 	Traits                  Traits `json:"-"`
 	Also                    string `json:"-"` // one more value of a Choice, which is accepted but not offered
-	Needs                   string `json:"-"` // another argument, without which this one is refused or has no effect
+	Needs                   string `json:"-"` // another argument; without it, this one has no effect, or fails if Dependent
 	Refusal                 string `json:"-"` // RabbitMQ's Erlang term for a value that is not allowed; %v is the value
-	PolicyRefusal           string `json:"-"` // RabbitMQ's text after a policy's invalid value; "" allows any value
-	NoEffect                string `json:"-"` // the reason in the warning that the policy's key has no effect
+	PolicyRefusal           string `json:"-"` // RabbitMQ's error text for a policy's invalid value; "" allows any value
+	NoEffect                string `json:"-"` // why the policy key has no effect, for a warning
 	Flag, Usage             string `json:"-"` // the command line's flag, and its help
 }
 
@@ -103,8 +103,8 @@ func (a *Argument) Has(trait Traits) bool { return a.Traits&trait != 0 }
 // In returns what a queue type does with the setting.
 func (a *Argument) In(queueType string) Use {
 	switch {
-	// Of lists Queue first, so in this case only exchanges take the setting. A policy with it still applies to
-	// queues.
+	// If any queue type took the setting, a.Of would begin with Queue. So only exchanges take it. A policy with its
+	// key still applies to queues.
 	case a.Of[0] == Exchange:
 		return Tolerated
 	case queueType == "quorum":

@@ -49,14 +49,16 @@ const (
 var (
 	// WarnedOf returns the arguments for which a redeclaration with another value gets a warning, and no error.
 	WarnedOf = ordered(warningOrder, func(a *Argument) bool { return a.Has(Warned) })
-	// WithFlags returns the settings that have a flag.
+	// WithFlags returns the settings that have a command-line flag.
 	WithFlags = ordered(flagOrder, func(a *Argument) bool { return a.Flag != "" })
 
 	comparedInClassic = ordered(classicOrder, func(a *Argument) bool { return a.Classic == Compared })
 	comparedInQuorum  = ordered(quorumOrder, func(a *Argument) bool { return a.Quorum == Compared })
 	comparedInStream  = ordered(streamOrder, func(a *Argument) bool { return a.Stream == Compared })
 
-	// These select the rows that are arguments of queues. Only streams check the rows with the trait Unchecked.
+	// These select the arguments of queues: a row without a Name is only a policy key, and Of begins with Queue if
+	// any queue type takes the row. The trait Unchecked exempts a row for classic and quorum queues, but not for
+	// streams.
 	checkedInQueue  = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue && !a.Has(Unchecked) })
 	checkedInStream = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue })
 )

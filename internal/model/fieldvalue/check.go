@@ -17,7 +17,7 @@ import (
 // may also have traits, which are special rules that Argument.Has tests for.
 
 // CheckArgument returns "" if a declaration may give the argument this value. Otherwise it returns the
-// Erlang term with which RabbitMQ's error text ends.
+// Erlang term with which RabbitMQ's error text ends. The table holds all arguments of the declaration.
 func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 	_, hasNeeded := arguments[a.Needs]
 	switch {
@@ -33,7 +33,7 @@ func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 		return CheckNumber(a, v)
 	case !hasType(a.Kind, v):
 		return Unacceptable(v)
-	case !isChoice(a, v), a.Has(catalogue.Dependent) && !hasNeeded: // A dependent argument requires the argument a.Needs.
+	case !allowsText(a, v), a.Has(catalogue.Dependent) && !hasNeeded: // A dependent argument requires the argument a.Needs.
 		return strings.Replace(a.Refusal, "%v", fmt.Sprint(v), 1)
 	}
 	return ""
@@ -52,7 +52,7 @@ func SuitsPolicy(a *catalogue.Argument, v any) bool {
 	case a.Kind.IsNumber():
 		return CheckNumber(a, v) == ""
 	}
-	return hasType(a.Kind, v) && isChoice(a, v)
+	return hasType(a.Kind, v) && allowsText(a, v)
 }
 
 // CheckNumber is like CheckArgument, for an argument whose value must be a number.
@@ -100,9 +100,10 @@ func hasType(kind catalogue.Kind, v any) bool {
 	return isText
 }
 
-// isChoice reports whether the argument allows the text v. An age, such as 7D, must be valid. An argument of the
-// kind Choice needs one of a.Choices, or a.Also, which is accepted but not offered. Other arguments allow any text.
-func isChoice(a *catalogue.Argument, v any) bool {
+// allowsText reports whether the argument allows the text v. An age, such as 7D, must be valid. An argument of the
+// kind Choice needs one of a.Choices, or a.Also, a further valid value that the list of choices doesn't show to
+// users. Other arguments allow any text.
+func allowsText(a *catalogue.Argument, v any) bool {
 	text, _ := v.(string)
 	if a.Has(catalogue.Age) {
 		_, valid := ParseAge(text)

@@ -52,8 +52,8 @@ func AppendComparable(dst []byte, v any) []byte {
 }
 
 // Encode encodes decimals, tables and arrays. The encoding includes the types of their fields,
-// because Erlang's comparison distinguishes those types. Encode returns a new slice, so that the
-// caller's buffer can stay on the stack.
+// because Erlang's comparison distinguishes those types. Encode doesn't append to the caller's buffer, because
+// passing that buffer to amqp.AppendTable would move it from the stack to the heap.
 func Encode(v any) []byte {
 	b, err := amqp.AppendTable(nil, amqp.Table{"": v})
 	if err != nil { // no parsed table has such a value
@@ -75,8 +75,8 @@ func appendFloat(dst []byte, f float64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, numberTag, '.'), math.Float64bits(f))
 }
 
-// SameArgument reports whether RabbitMQ considers two fields equal. Two integers or two floats are
-// compared regardless of width. Other values must be the same Erlang term.
+// SameArgument reports whether RabbitMQ considers two values of an argument equal in a redeclaration. The rule is
+// the same as for AppendComparable, except that a float never equals an integer: 1 and 1.0 differ.
 func SameArgument(a, b any) bool {
 	if fa, ok := float(a); ok {
 		fb, ok := float(b)

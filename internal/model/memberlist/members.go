@@ -15,8 +15,8 @@ type Members struct {
 	Version uint64 `json:"version"`
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
-	// Founders holds the sorted names of the brokers that created the cluster. The routes between
-	// brokers and the ids of clients are derived from these names.
+	// Founders holds the sorted names of the brokers that created the cluster. A founder's position in this list
+	// gives it a small number, on which the routes between brokers and the ids of clients depend.
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
@@ -68,9 +68,11 @@ type Member struct {
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
 	// Announced lists the latest backbone addresses that this broker has published for itself, oldest
-	// first. The list is written at format level 2 and higher. Another broker's command-line flags may
-	// give an address for this broker that differs from Backbone. The list shows whether such an
-	// address is outdated (it is in the list) or is a tunnel that an operator chose (it is not).
+	// first. The list is written at format level 2 and higher.
+	//
+	// It helps another broker whose command-line flags give an address for this broker that differs from Backbone.
+	// If that address is in the list, it is outdated. If not, an operator chose it on purpose, for example as a
+	// tunnel.
 	Announced []string `json:"announced,omitempty"`
 	// Zone is the broker's failure domain, or "" if it has none.
 	Zone string `json:"zone,omitempty"`

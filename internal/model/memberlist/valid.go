@@ -24,13 +24,15 @@ func (m *Members) Valid() bool {
 			takenIDs[id] = true
 		}
 	}
+	// m.Cluster is the cluster's id, and m.Next is the number for the next broker that joins.
 	hasNumbers := m.Version > 0 && m.Cluster != 0 && m.Next > lastNumber && m.Replicas > 0
 	hasLists := len(m.Founders) > 0 && len(m.Brokers) > 0 && len(m.Groups) > 0
 	return hasNumbers && hasLists && !slices.ContainsFunc(m.Groups, func(p Placement) bool { return !m.validPlacement(p) })
 }
 
-// validPlacement checks one group. Its present brokers, and those from before a rebalance, must belong to the
-// active site. Its founders must be known raft ids. No list may have a duplicate.
+// validPlacement checks one group. Its present brokers, and those from before a rebalance, must be neither removed
+// nor standbys (Serves). p.Founders, the raft ids of the group's first members, must belong to listed brokers. No
+// list may have a duplicate.
 func (m *Members) validPlacement(p Placement) bool {
 	for _, numbers := range [][]uint64{p.Brokers, p.Before} {
 		for i, number := range numbers {
@@ -47,8 +49,8 @@ func (m *Members) validPlacement(p Placement) bool {
 	return len(p.Brokers) > 0 && len(p.Founders) > 0
 }
 
-// Follows reports whether m is a valid successor of the given record. A successor must not reassign
-// a broker's number or a raft id, and must not drop a group.
+// Follows reports whether m is a valid successor of the given member list. A successor must not reassign a broker's
+// number or a raft id, and must not drop a group.
 func (m *Members) Follows(before *Members) bool {
 	if m.Cluster != before.Cluster || m.Next < before.Next || len(m.Groups) < len(before.Groups) {
 		return false

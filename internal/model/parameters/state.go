@@ -20,12 +20,13 @@ var (
 // State owns all parameters of a cluster.
 type State struct {
 	global    table
-	migration table // holds only the migration's record; nil unless a migration runs
+	migration table // holds one parameter, the record that defines a migration; nil unless one runs
 	vhosts    map[string]table
 }
 
 type table map[parameterKey]Stored
 
+// parameterKey identifies a parameter within its table. The component is the parameter's kind, such as "shovel".
 type parameterKey struct{ component, name string }
 
 func (p *Parameter) key() parameterKey { return parameterKey{p.Component, p.Name} }
@@ -49,8 +50,8 @@ func (s *State) DeleteVhost(name string) { delete(s.vhosts, name) }
 // tableOf returns the table that holds p, or nil if p's vhost does not exist. For the migration's record, it
 // returns nil unless a migration runs.
 func (s *State) tableOf(p *Parameter) table {
-	// The global table also holds the brokers' own records that have no vhost: the shovels from a broker's
-	// configuration, and their positions in streams.
+	// The global table also holds those of the brokers' own parameters (RecordComponent) that have no vhost. They
+	// describe the shovels from a broker's configuration, and how far each has read its source stream.
 	if p.IsGlobal() || (p.Vhost == "" && p.Component == RecordComponent) {
 		return s.global
 	}

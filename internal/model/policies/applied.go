@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// Applied describes the policies that apply to a queue or an exchange.
+// Applied describes the policies that apply to a queue or an exchange: at most one ordinary policy, and one operator
+// policy, with which an operator caps or overrides the ordinary one.
 type Applied struct {
 	Policy, Operator string     // the policies' names, "" for none
 	Definition       amqp.Table // both policies merged
@@ -37,8 +38,9 @@ func merge(of [2]*policy) *Applied {
 	}
 	for _, p := range of {
 		if p != nil && p.Definition["overflow"] != nil {
-			// A policy overrules the queue only if it follows RabbitMQ 4.2's rules (Revised), and not those of
-			// release 0.3.0. If both policies set overflow, the operator policy comes last, and decides.
+			// In RabbitMQ 4.2, a policy's overflow wins over a quorum queue's own. In MirrorMQ 0.3.0 it didn't. A
+			// policy from that release keeps the old rule until somebody changes it, which sets Revised. If both
+			// policies set overflow, the operator policy comes last, and decides.
 			a.overrules = p.Revised
 		}
 	}

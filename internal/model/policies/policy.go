@@ -22,7 +22,10 @@ type Policy struct {
 	ApplyTo    string // "all", "queues", "exchanges", "classic_queues", "quorum_queues" or "streams"
 	Priority   int64
 	Definition amqp.Table // keys are queue arguments without the "x-"
-	Revised    bool       // the policy follows RabbitMQ 4.2's rules, and not those of release 0.3.0: see revision.go
+	// For a few settings, MirrorMQ 0.3.0 and RabbitMQ 4.2 differ in the queues that a policy applies to, or in whose
+	// value wins. Revised selects RabbitMQ's rules. An old policy keeps the old rules until somebody changes it: see
+	// revision.go.
+	Revised bool
 }
 
 // Key identifies the policy.
@@ -35,7 +38,8 @@ type policy struct {
 	Policy
 	matcher *pattern.Matcher
 	literal string // a text that every matching name contains; see policyIndex
-	// These fields say whether the queue type supports all of the policy's settings.
+	// These fields say whether the queue type supports all of the policy's settings. If not, the whole policy skips
+	// the queues of that type.
 	classic, quorum, stream bool
 }
 

@@ -10,10 +10,11 @@ import (
 // Rules decide which queue types a policy applies to, and whether its values win over a queue's own arguments. A
 // new or changed policy follows RabbitMQ 4.2's rules, and is called revised.
 //
-// For a few settings, these rules differ from those of release 0.3.0. Applied to an old policy, the new rules could
-// drop messages: the policy could begin to apply to a full queue, give way to a stricter policy, or turn
-// reject-publish into drop-head. So each policy records its rules in Policy.Revised, and keeps them until somebody
-// changes the policy. Storing the same policy again is no change, because start scripts do that unattended.
+// For a few settings, these rules differ from those of MirrorMQ 0.3.0. Applied to an old policy, the new rules could
+// drop messages: its length limit could begin to apply to a long queue. Or the policy could stop applying, so that a
+// stricter one takes its place. Or its overflow drop-head could overrule a queue's own reject-publish. So each
+// policy records its rules in Policy.Revised, and keeps them until somebody changes the policy. Storing the same
+// policy again is no change, because start scripts do that unattended.
 
 // formerRules has the settings whose rules differ, with the queue types that took them in release 0.3.0.
 var formerRules = map[string][]string{

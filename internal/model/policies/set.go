@@ -68,8 +68,9 @@ func (ps *Set) remove(key policyKey) *policy {
 }
 
 // Of returns the policies that apply to a queue, or to an exchange if queueType is "". It returns nil if none
-// apply. The same policies always give the same pointer. To achieve that, Of writes to a cache in the set. So only
-// the set's one writer may call Of. A goroutine that holds only the topology's read lock must call Peek.
+// apply. The same policies always give the same pointer, so callers detect a change by comparing pointers. To
+// achieve that, Of writes to a cache in the set. So only the set's one writer may call Of. A goroutine that holds
+// only the topology's read lock must call Peek.
 func (ps *Set) Of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {

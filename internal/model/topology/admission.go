@@ -9,9 +9,10 @@ import (
 )
 
 // A broker with an outdated topology could route a publish past a new binding. Asking the leader before each publish
-// would be slow, so the rare change of the topology waits instead. The log admits brokers, and a change is answered
-// only once every admitted broker has applied it, or has lost its admission. An admitted broker may therefore route
-// at once. This file stores the admissions, and package freshness has the protocol.
+// would be slow, so the rare change of the topology waits instead. An op in the log admits a broker. The client that
+// asked for a change gets its answer only once every admitted broker has applied it, or has lost its admission. An
+// admitted broker may therefore route at once. This file stores the admissions, and package freshness has the
+// protocol.
 
 // setAdmission replaces a broker's admission. The token 0 ends it.
 type setAdmission struct {
@@ -25,8 +26,8 @@ func AppendAdmit(dst []byte, broker string, token uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opSetAdmission)), broker), token)
 }
 
-// AppendSkip ends a broker's admission, so that changes no longer wait for that broker. Only other ops on
-// admissions may precede this op in its submission.
+// AppendSkip ends a broker's admission, so that changes no longer wait for that broker. The submission must begin
+// with this op or with another op on admissions, so that ChangesAdmissions finds it.
 func AppendSkip(dst []byte, broker string) []byte { return AppendAdmit(dst, broker, 0) }
 
 func (o setAdmission) apply(s *State, _ *Effects) OpResult {

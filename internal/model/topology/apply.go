@@ -11,8 +11,11 @@ import (
 // op; ops.go encodes and describes them. An op also keeps these counters up to date:
 //
 //	State.access     rises when cached checks of permissions become invalid
-//	vhost.additions  rises with each new queue or exchange, which invalidates the cached routes that missed one
+//	vhost.additions  rises with each new queue or exchange, which invalidates the cached routes that found none
 //	vhost.size       estimates the vhost's memory; accountOf counts MQTT sessions' queues separately
+//
+// A publisher may cache a route: the queues that a routing key leads to. If that route looked for a queue or an
+// exchange and found none, a later declaration must invalidate it.
 //
 // An op lists the queues that it deletes in Effects. State.carryOut then removes them from the registry.
 
@@ -131,16 +134,17 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	// q.in will hold the bindings to the queue. q.stamp will tell cached routes of the queue's deletion.
 	q.in, q.stamp = new([]*binding), new(stamp)
 	q.policies = newPolicies(policiesOf(q, &h.policies))
-	h.federated.noteQueue(q, q.Policies())
+	h.federated.noteQueue(q, q.Policies()) // If a policy federates the queue, list it as federated.
 	h.queues[q.Name] = q
 	h.ownQueues += boolInt(q.IsInternal())
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
-	fx.noteIfTraceStream(q)
+	fx.noteIfTraceStream(q) // A trace's stream sets fx.TracesChanged.
 	// The declaring broker has already given the queue's settings to the queue's group. But that broker may not
-	// have seen all policies, or the current format level, which may affect a quorum queue's defaults. So report
-	// the queue, which makes its group compute the settings again.
+	// have seen all policies, or the current format level, which may affect a quorum queue's defaults. So list the
+	// queue in QueuesConfigured, which makes its group compute the settings again. s.hadPolicies is true once any
+	// policy has existed.
 	if s.hadPolicies || q.Type == "quorum" {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}

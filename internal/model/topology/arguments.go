@@ -52,11 +52,12 @@ func CheckNewQueue(q *Queue) *amqp.Error {
 	return checkArgumentsSize(what, arguments)
 }
 
-// WithoutOnceIgnored returns a copy of the arguments without those that release 0.2.0 ignored. That
-// release stored any value for them, so its exports may have invalid ones.
+// WithoutOnceIgnored returns a copy of the arguments without those that release 0.2.0 ignored. That release stored
+// any value for them, so its exports may have invalid ones. If an import finds an object invalid, it validates this
+// copy too, to learn whether only those arguments are at fault.
 func WithoutOnceIgnored(arguments amqp.Table) amqp.Table {
 	if checkArgumentsSize("", arguments) != nil {
-		return arguments // Every release refuses arguments of this size, so don't shrink them to a valid one.
+		return arguments // They are too large for every release, and a smaller copy would hide that fault.
 	}
 	rest := maps.Clone(arguments)
 	for _, a := range catalogue.All() {

@@ -27,9 +27,9 @@ func stampsItsChanges(o op) bool {
 	return false
 }
 
-// Basis records the parts of the topology from which a route was computed: see Message.Basis. It
-// covers the route's queues with their groups and policies, the user's rights, the members and the
-// format level. One goroutine owns it.
+// Basis records the parts of the topology from which a route was computed. The publisher passes it in Message.Basis,
+// and routing fills it. Every route depends on State.stamp. So a Basis also notices a change of the queues' groups
+// and policies, the user's rights, the members or the format level. One goroutine owns it.
 type Basis struct {
 	readings []reading // nil until a route is recorded; such a Basis never holds
 	version  uint64    // the last version at which the readings were current
@@ -52,8 +52,9 @@ func (b *Basis) note(s *stamp) {
 	b.readings = append(b.readings, reading{s, s.Load()})
 }
 
-// Holds reports whether the route is still right. It needs no lock. It costs one comparison if the
-// version equals the last one passed, and otherwise one load for each exchange on the route.
+// Holds reports whether the route is still right. It needs no lock. The parameter is the caller's version of the
+// whole topology, and is only a shortcut. If it is the same as at the last successful call, nothing has changed, and
+// Holds costs one comparison. Otherwise Holds loads each recorded stamp.
 // REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after State.Replace.
 func (b *Basis) Holds(version uint64) bool {
 	if version != b.version {
@@ -65,7 +66,8 @@ func (b *Basis) Holds(version uint64) bool {
 	return b.readings != nil
 }
 
-// IsCurrent is like Holds, but always reads the stamps. Any goroutine may call it.
+// IsCurrent is like Holds, but always reads the stamps. It doesn't write to b, so goroutines other than the owner
+// may call it too.
 func (b *Basis) IsCurrent() bool {
 	for _, r := range b.readings {
 		if r.stamp.Load() != r.value {

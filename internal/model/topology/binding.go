@@ -76,6 +76,7 @@ func (b *binding) removeIncoming() {
 	*in = (*in)[:last]
 }
 
+// view returns the binding in its exported form.
 func (b *binding) view() Binding {
 	return Binding{
 		Vhost: b.source.Vhost, Source: b.source.Name, ToExchange: b.exchange != nil,

@@ -111,6 +111,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	checkpointLinks(w, s.links)
 	s.migration.checkpoint(w, s.parameters)
 	s.recorder.checkpoint(w)
+	// Store the last sequence number of each sender of submissions, so that duplicates are still recognized.
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
 		w.record(binary.AppendUvarint(b, s.sessions[id]))
@@ -123,7 +124,8 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 		w.record(AppendRaiseFormatLevel(w.op, s.formatLevel))
 	}
 	if s.restarts > 0 {
-		// This op sets the number of restarts to its argument plus one.
+		// s.restarts counts the restarts of the whole cluster. The op for such a restart sets that count to its
+		// argument plus one. It also deletes the non-durable exchanges, but Restore has created none at this point.
 		w.record(AppendForgetTransient(w.op, s.restarts-1))
 	}
 	if s.repairEpoch > 0 {
@@ -135,13 +137,13 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	for _, broker := range s.Admitted() {
 		w.record(AppendAdmit(w.op, broker, s.admissions[broker]))
 	}
-	if s.definitions != "" {
+	if s.definitions != "" { // the hash of the definitions file that was last applied at a start
 		w.record(AppendNoteDefinitions(w.op, s.definitions))
 	}
 	if s.mqtt.topicKeys != (TopicKeys{}) {
 		w.record(AppendSetTopicKeys(w.op, s.mqtt.topicKeys))
 	}
-	if key := s.users.SessionKey(); key != "" {
+	if key := s.users.SessionKey(); key != "" { // the key that signs the cookies of web sessions
 		w.record(AppendKeepSessionKey(w.op, key))
 	}
 }
@@ -150,7 +152,7 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 func checkpointUsers(w *checkpointWriter, s *users.State) {
 	for _, u := range s.All() {
 		w.record(AppendPutUser(w.op, *u))
-		if epoch := s.SessionEpoch(u.Name); epoch > 0 {
+		if epoch := s.SessionEpoch(u.Name); epoch > 0 { // The user's web sessions are valid only with this number.
 			w.record(AppendRaiseSessionEpoch(w.op, u.Name, epoch))
 		}
 	}
@@ -173,7 +175,7 @@ func (t *LimitTable) checkpoint(w *checkpointWriter) {
 
 func checkpointParameters(w *checkpointWriter, s *parameters.State) {
 	for _, p := range s.All() {
-		if p.Owner == "" {
+		if p.Owner == "" { // The owner is the user with whose rights the parameter's link runs.
 			w.record(AppendPutParameter(w.op, p))
 		} else {
 			w.record(appendOwnedParameter(w.op, &p, s.Revision(p)))
@@ -182,8 +184,8 @@ func checkpointParameters(w *checkpointWriter, s *parameters.State) {
 }
 
 // checkpointBindings writes bindings grouped by destination, with queues in the order of their
-// declaration. A leaf of a routing index (see leaf.go) lists its queues in the same order. So
-// Restore only has to append each queue to the leaf's list, which is cheap.
+// declaration. An exchange lists the queues for each routing key in the same order (leaf.go). So Restore only has to
+// append each queue to such a list, which is cheap.
 func (vs vhosts) checkpointBindings(w *checkpointWriter, names []string, queues []*Queue) {
 	write := func(in []*binding) {
 		for _, b := range slices.SortedFunc(slices.Values(in), compareBindings) {

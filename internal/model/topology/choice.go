@@ -63,9 +63,9 @@ func (x *exchange) choose(w *walk) {
 
 // rendezvous returns the binding with the highest score for a hash (Schindelhauer and Schomaker, "Weighted
 // distributed hash tables", 2005). A score depends on no other binding, so a new destination takes some keys from
-// the old destinations, but no key moves from one old destination to another. Of several bindings to one
-// destination, only the one with the largest weight can win. A hash ring would be faster for thousands of bindings,
-// but needs memory for each unit of weight. O(n).
+// the old destinations, but no key moves from one old destination to another. Several bindings to one destination
+// have the same seed, so only the one with the largest weight can win. A hash ring would be faster for thousands of
+// bindings, but needs memory for each unit of weight. O(n).
 func (c choices) rendezvous(hash uint64) (best *binding) {
 	highest := 0.0
 	for _, one := range c {
@@ -96,8 +96,9 @@ func (c choices) preferLocal(w *walk) *binding {
 	return chosen
 }
 
-// draw returns the next of the pseudo-random numbers that follow from Message.Chance (SplitMix64). It sets
-// w.varies, which says that the route depends on more than the routing keys, and must not be cached.
+// draw returns the next of the pseudo-random numbers of SplitMix64, whose seed the caller of RouteMessage gives in
+// Message.Chance. It sets w.varies, which says that the route depends on more than the routing keys, and must not be
+// cached.
 func (w *walk) draw() uint64 {
 	w.varies = true
 	w.Chance += 0x9e3779b97f4a7c15

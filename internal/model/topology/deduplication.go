@@ -17,19 +17,20 @@ const (
 	deduplicationArgument = "x-message-deduplication"
 	cacheSizeArgument     = "x-cache-size"
 	cacheTTLArgument      = "x-cache-ttl"
-	// keyHeaderArgument names the header that holds the key. Its name is also its default value.
+	// keyHeaderArgument names the header that holds the key. Without this argument, the key is in the header
+	// "x-deduplication-header".
 	keyHeaderArgument = "x-deduplication-header"
 )
 
 // Deduplication holds the deduplication arguments of a queue or an exchange.
 type Deduplication struct {
 	Header    string // "" if deduplication is off
-	Size, TTL int64  // a number of keys, and milliseconds; 0 if the argument is absent
+	Size, TTL int64  // how many keys are remembered, and for how many milliseconds; 0 if the argument is absent
 }
 
 // parseDeduplication reads the arguments of an object that deduplicates. If one of them is invalid, it returns the
-// zero value with the name and the fault of that argument. An earlier release may have stored such an object, which
-// then works without deduplication.
+// zero value with the name and the fault of that argument. A new object is refused for that. But an earlier release
+// may have stored an object with an invalid argument, and that object works without deduplication.
 func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
 	d.Header = keyHeaderArgument
 	if v := argument(keyHeaderArgument); v != nil {
@@ -61,8 +62,8 @@ func integerOrDigits(v any) int64 {
 	return n
 }
 
-// checkDeduplication validates the arguments of a new queue or exchange. The flag byType says that
-// the object deduplicates even without the argument that turns deduplication on.
+// checkDeduplication validates the arguments of a new queue or exchange. The flag byType is set for an exchange of
+// the type DeduplicationKind, which deduplicates even without the argument that turns deduplication on.
 func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Error {
 	on, found := arguments[deduplicationArgument]
 	if found && !fieldvalue.IsBool(on) {
@@ -109,8 +110,8 @@ type Deduplicated struct {
 }
 
 // visitDeduplicating finishes routing a message. RouteMessage has skipped the given deduplicating exchanges, so
-// w.dst holds the queues that the message reaches without deduplication. The result lists the further queues that
-// each skipped exchange adds.
+// w.dst, the queues found so far, holds just those that the message reaches without deduplication. The result lists
+// the further queues that each skipped exchange adds.
 func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Deduplicated) {
 	reached := make(map[*Queue]bool)
 	for _, q := range w.dst {

@@ -145,9 +145,9 @@ func parameterEvent(p parameters.Parameter) []Event {
 	return event("parameter.set", p.Vhost, p.Name, p)
 }
 
-// watchVhostEnd runs before a vhost is deleted. It adds an event to fx for each permission, policy, parameter and
-// binding that is deleted with the vhost.
-func (d *describer) watchVhostEnd(name string, fx *Effects) {
+// reportVhostContents runs before a vhost is deleted. It adds an event to fx for each permission, policy, parameter
+// and binding that is deleted with the vhost.
+func (d *describer) reportVhostContents(name string, fx *Effects) {
 	h := d.vhosts[name]
 	if h == nil {
 		return
@@ -166,7 +166,7 @@ func (d *describer) watchVhostEnd(name string, fx *Effects) {
 	}
 	for _, x := range h.exchanges {
 		for _, b := range x.out {
-			fx.unbound(b)
+			fx.unbound(b) // This adds the event binding.deleted.
 		}
 	}
 }

@@ -34,8 +34,8 @@ const (
 	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
-	// Full: the vhost has reached its queue limit, or the op would exceed the limits of its submission
-	// (AppendMQTTLimits). The result's Name holds the error text for the client.
+	// Full: the vhost has reached its queue limit, or the op would exceed the limits on the memory of MQTT's state,
+	// which its submission carries (AppendMQTTLimits). The result's Name holds the error text for the client.
 	Full
 	// Fenced: a condition of the submission (a Fence) no longer holds, so the rest of the submission was skipped.
 	Fenced
@@ -54,12 +54,12 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
-	// Journaled is set if the journal, the history of changes, has recorded this op as a changed setting or as a
-	// removal. Other entries, such as declarations, don't count, because they may be mere side effects of a
-	// request.
+	// Journaled tells the sender that the journal, the history of changes, now says what the sender's request has
+	// done. It is set if this op was recorded as a changed setting or as a removal. A recorded declaration doesn't
+	// count, because it may be a mere side effect of the request.
 	Journaled bool
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
-	// Other brokers receive only Code and Name.
+	// If a result is sent to another broker, only Code and Name travel.
 	Name string
 	// Queue is the queue that the op created, found already declared, or deleted. The field Exchange
 	// is set in the same way by ops on exchanges.
@@ -102,8 +102,8 @@ type Result struct {
 
 // Effects collects the results of State.Apply. It may be reused: Effects.Reset keeps the slices' capacity.
 type Effects struct {
-	// The caller sets Audited to a session, or to 0 for none. Journaled then gets the entries that this session's
-	// submissions add to the journal.
+	// Audited is an input: a broker sets it to the session of its own submissions, or to 0 for none.
+	// Effects.Journaled then gets the entries that those submissions add to the journal, for the broker's audit log.
 	Audited    entry.SessionID
 	Journaled  []journal.Entry
 	isAuditing bool // the current submission belongs to the session Audited
@@ -118,7 +118,8 @@ type Effects struct {
 	// HistoriesBound has an element for each new binding from an x-recent-history exchange: the queue that keeps
 	// the exchange's latest messages. Reset doesn't reuse this slice, so the caller may keep it.
 	HistoriesBound []*Queue
-	// QueuesConfigured lists the queues whose effective policies may have changed. See policy.go.
+	// QueuesConfigured lists the queues whose groups must compute the queues' settings again, for example because a
+	// policy has changed. See policy.go.
 	QueuesConfigured []*Queue
 	// ExchangesDeleted includes auto-delete exchanges that have lost their last
 	// binding.
@@ -129,7 +130,8 @@ type Effects struct {
 	UsersDeleted []string
 	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
-	// TracesChanged is set if the parameter or the stream of a trace may have changed.
+	// TracesChanged is set if a trace may have changed: the parameter that defines it, or the stream that holds its
+	// steps.
 	TracesChanged bool
 	// MQTTChanged is set if an MQTT session or a retained message has changed. FormerHolders lists the ids of the
 	// holders, normally connections, that no longer own their MQTT sessions.
@@ -138,8 +140,8 @@ type Effects struct {
 	// Changed is set if anything has changed, except MQTT's state, the journal, admissions and sequence numbers.
 	Changed bool
 
-	// The caller sets Watched to a session, or to 0 for none. Events then gets the changes that this session's
-	// submissions make.
+	// Watched is an input like Audited, but serves the event exchange. Events gets the changes that the submissions
+	// of the session Watched make, so that each broker publishes only its own changes.
 	Events     []Event
 	Watched    entry.SessionID
 	isWatching bool // the current submission is watched

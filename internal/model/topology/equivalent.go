@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// IgnoredArguments returns the arguments that a valid redeclaration of a queue or an exchange tries to add or
-// change. The existing object keeps its own arguments, so the caller should warn of these. Refusing the
-// redeclaration would break programs that work with RabbitMQ or with release 0.2.0.
+// IgnoredArguments returns the arguments that a redeclaration tries in vain to add or change, so that the caller can
+// warn of them. It looks only at catalogue.WarnedOf: arguments such as x-consumer-timeout, which the checks below
+// don't compare. If one of these differs, the redeclaration succeeds, and the queue or exchange keeps its old value.
+// An error would break programs that work with RabbitMQ or with release 0.2.0.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {
 	for _, a := range catalogue.WarnedOf() {
 		if v := wanted[a.Name]; v != nil && !fieldvalue.SameArgument(existing[a.Name], v) {
@@ -91,9 +92,9 @@ func checkField(name, what string, existing, wanted bool) *amqp.Error {
 	return inequivalent(name, what, quoted(strconv.FormatBool(wanted)), quoted(strconv.FormatBool(existing)))
 }
 
-// CheckArgument compares an argument as rabbit_misc:assert_args_equivalence does. If both tables
-// have the argument, the error shows the two values. If only one has it, the error shows the value
-// and its type.
+// CheckArgument compares an argument as RabbitMQ's function rabbit_misc:assert_args_equivalence does. "what" names
+// the queue or exchange for the error text. If both tables have the argument, the error shows the two values. If
+// only one has it, the error shows the value and its type.
 func CheckArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 	current, has := existing[name]
 	received, asks := wanted[name]

@@ -12,8 +12,8 @@ import (
 // EventExchange is the name of the exchange for events. A broker declares it if events are turned on.
 const EventExchange = "amq.rabbitmq.event"
 
-// Only the kinds of events that code compares with have constants. An event's kind is its routing key in RabbitMQ's
-// event exchange.
+// An event's kind is its routing key in RabbitMQ's event exchange. There are more kinds than these, but no code
+// tests for the others, so they have no constants.
 const (
 	QueueCreated    = "queue.created"
 	QueueDeleted    = "queue.deleted"
@@ -47,10 +47,12 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	if !sub.hasAuthor() && !fx.isWatching {
 		return s.carryOut(o, fx)
 	}
+	// Describe the op before it overwrites anything. These events lack the deleted queues and exchanges, which are
+	// known only afterwards.
 	events := s.describer.expectedEvents(o)
 	// Report the vhost's permissions, policies, parameters and bindings while they still exist.
 	if gone, is := o.(deleteVhost); is && fx.isWatching {
-		s.describer.watchVhostEnd(gone.name, fx)
+		s.describer.reportVhostContents(gone.name, fx)
 	}
 	// fx also holds the deletions of earlier ops. This op's deletions will begin at these indexes.
 	queues, exchanges := len(fx.QueuesDeleted), len(fx.ExchangesDeleted)
@@ -65,7 +67,7 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	for _, x := range fx.ExchangesDeleted[exchanges:] {
 		deleted = append(deleted, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
-	recordsEach := sub.hasAuthor()
+	recordsEach := sub.hasAuthor() // Each event gets a journal entry of its own.
 	// From the format level ObservationLevel on, a deleted vhost gets only one entry in the journal, which counts
 	// its queues and exchanges.
 	if gone, is := o.(deleteVhost); is && recordsEach && s.formatLevel >= ObservationLevel {
@@ -74,6 +76,8 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		r.Journaled = s.recorder.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, s.now, fx)
 		recordsEach = false
 	}
+	// record returns true for a changed setting or a removal. r.Journaled then tells the sender that the journal
+	// says what its request has done.
 	for _, e := range append(deleted, events...) {
 		e.By = sub.author
 		if recordsEach && s.recorder.record(&e, s.now, fx) {

@@ -9,7 +9,8 @@ import (
 // Exchange is an exchange as it was declared.
 type Exchange struct {
 	Vhost, Name string
-	// Kind is the declared type: one of ExchangeKinds, or UpstreamExchangeKind. See also EffectiveKind.
+	// Kind is the declared type: one of ExchangeKinds, or UpstreamExchangeKind. A delayed exchange routes like
+	// another type, which EffectiveKind returns.
 	Kind                          string
 	Durable, AutoDelete, Internal bool
 	Arguments                     amqp.Table
@@ -22,15 +23,16 @@ type Exchange struct {
 // exchange is an Exchange with its bindings.
 type exchange struct {
 	Exchange
-	kind  kind
+	kind  kind   // the way of routing; several declared types may share one
 	stamp *stamp // counts the changes that invalidate cached routes; see basis.go
 	// x.out holds the bindings from this exchange, and x.in holds the bindings to it. The outgoing
 	// bindings are also in the routing index for the exchange's kind.
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// x.policies holds the current policies. x.alternate is the effective alternate exchange:
-	// Exchange.Alternate if that field is set, and otherwise the value from a policy.
+	// x.policies holds the current policies. x.alternate is the effective alternate exchange, which gets the
+	// messages that match no binding. It is Exchange.Alternate if that field is set, and otherwise the value from a
+	// policy.
 	policies  *policies.Applied
 	alternate string
 

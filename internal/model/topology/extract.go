@@ -81,17 +81,18 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		}
 	}
 	if selected.Queue == "" {
-		s.extractRules(to, do)
+		s.extractLimitsAndParameters(to, do)
 	}
 	return to, leftOut
 }
 
-// extractRules copies the limits and parameters of the extracted vhosts and users. It copies global parameters only
-// if all vhosts are selected, which is the only case in which the new state has users. It omits hidden parameters,
-// such as moves, and the switch of the firehose. It also omits each parameter's owner, the user with whose rights
-// the parameter's link runs. Without an owner, a restored link stays stopped. That is intended, because the
-// original link may still be running.
-func (s *State) extractRules(to *State, do func(op)) {
+// extractLimitsAndParameters copies the limits and parameters of the extracted vhosts and users. It omits the
+// parameters that the brokers keep for their own work (IsHidden), such as moves. It also omits the parameter that
+// turns on the firehose (IsTracing), RabbitMQ's feed of copies of a vhost's messages.
+//
+// Each copied parameter loses its owner, the user with whose rights the parameter's link runs. Without an owner, a
+// restored link stays stopped. That is intended, because the original link may still be running.
+func (s *State) extractLimitsAndParameters(to *State, do func(op)) {
 	// The loops try all vhosts and users. An op fails, as intended, if its vhost or user was not extracted.
 	for _, of := range s.limits.Limited() {
 		for name, most := range s.limits.Of(of) {
@@ -99,7 +100,7 @@ func (s *State) extractRules(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.parameters.All() {
-		// IsTracing finds the switch of the firehose, RabbitMQ's feed of copies of a vhost's messages.
+		// Global parameters are copied only if all vhosts are selected. Only then does the new state have users.
 		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || to.users.Len() > 0) {
 			do(putParameter{p}) // This op doesn't store p.Owner.
 		}

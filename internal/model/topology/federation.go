@@ -15,8 +15,8 @@ const UpstreamExchangeKind = "x-federation-upstream"
 const ReceivedFromHeader = "x-received-from"
 
 // DownstreamIDArgument holds the downstream cluster's id in an exchange of UpstreamExchangeKind. It is
-// a MirrorMQ extension. A redeclaration must give the same id, so a link can detect that another
-// cluster has the same name as its own.
+// a MirrorMQ extension. A redeclaration must give the same id. So if two downstream clusters have the same name, and
+// their links therefore declare the same exchange, the second link gets an error.
 const DownstreamIDArgument = "x-downstream-id"
 
 // Site is a vhost of a cluster, as federation names it.
@@ -26,8 +26,8 @@ type Site struct {
 	ClusterID string
 }
 
-// SiteOf reads the site from one table in the header x-received-from or x-bound-from. Any client can
-// write these headers, so a field that is not a string counts as absent.
+// SiteOf reads the site from one table in x-received-from, or in x-bound-from, the similar list of the sites that a
+// binding has passed. Any client can write these lists, so a field that is not a string counts as absent.
 func SiteOf(hop map[string]any) (site Site) {
 	site.Cluster, _ = hop["cluster-name"].(string)
 	site.Vhost, _ = hop["vhost"].(string)

@@ -14,9 +14,11 @@ var ErrFenced = errors.New("another broker has taken over")
 
 // Fence names the epoch in which a broker has decided on a change. A broker may be paused for any time between its
 // decision and the write. So it writes the fence before its ops, and the state machine skips those ops if the epoch
-// is over. The zero Fence always holds. The kind of the fence says what an epoch is: a raft term, a link's
-// assignment, the time between two repairs, or the time in which a vhost keeps the same queues. A fence has this
-// encoding:
+// is over. The zero Fence always holds.
+//
+// The kind of the fence says what an epoch is: a raft term, one assignment of a link to a broker, the time between
+// two repairs of half-created or half-deleted queues, or the time in which a vhost keeps the same queues on disk. A
+// fence has this encoding:
 //
 //	opFence | kind (1 byte) | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker | for queues: vhost
 type Fence struct {
@@ -40,9 +42,10 @@ const (
 // TermFence holds in the entries of one raft term. It fences the decisions of the topology's leader.
 func TermFence(term uint64) Fence { return Fence{kind: termFence, epoch: term} }
 
-// LinkFence holds while a link is assigned to the broker under the given number. Revoking the assignment changes
-// that number, but the fence still holds until the broker has given the link back, so that the link can store its
-// last state.
+// LinkFence holds while a link is assigned to the broker under the given number. That number is the index of the log
+// entry that made the assignment. To stop a link, the leader marks the assignment as revoked, which changes the
+// number. The fence then still holds until the broker deletes the assignment, so that the stopping link can store
+// its last state.
 func LinkFence(id linkstate.LinkID, number uint64, broker string) Fence {
 	return Fence{kind: linkFence, epoch: number, link: id, broker: broker}
 }
@@ -115,7 +118,7 @@ func (f Fence) apply(s *State, _ *Effects) OpResult {
 }
 
 // carryOutAll applies the ops of a submission up to the first fence that does not hold, or the first op that
-// would exceed the submission's limits.
+// would exceed the submission's limits on MQTT's state.
 func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
 	results := make([]OpResult, 0, len(sub.ops))
 	for _, o := range sub.ops {
@@ -133,8 +136,8 @@ func (s *State) carryOutAll(sub *submission, fx *Effects) []OpResult {
 	return results
 }
 
-// raiseRepairEpoch sets the repair epoch. In the log its field is 0, which selects the entry's index. In a checkpoint
-// the field holds the epoch.
+// raiseRepairEpoch sets the repair epoch. In the log its field is 0, and the index of the op's log entry becomes the
+// epoch. In a checkpoint the field holds the epoch.
 type raiseRepairEpoch struct{ epoch uint64 }
 
 func (o raiseRepairEpoch) apply(s *State, _ *Effects) OpResult {

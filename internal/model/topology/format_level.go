@@ -14,8 +14,10 @@ import (
 // read the next level. It never falls. This lets brokers of consecutive releases work together.
 //
 // When you add a format, raise FormatLevel (once per release). Write the new format only once the cluster has
-// reached the new level, but read it at every level. The list below is an index for looking up when a format came.
-// The named code describes each format.
+// reached the new level, but read it at every level.
+//
+// The list below only records the level at which each format came. The code in this file depends on none of its
+// items. Each format is described where it is implemented.
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:
@@ -107,17 +109,19 @@ const FormatLevel = 7
 //
 // A broker raises its cluster to this level before it serves clients, so code that serves clients may use the
 // formats up to this level without a check. Only the code that applies entries still checks for those levels,
-// because an old entry must keep its meaning.
+// because it may replay an entry that was written at a lower level, and that entry must keep its meaning.
 const LowestLevel = 6
 
 // HoldEpochLevel is the format level from which every step of a queue's relocation names the log entry that began
 // that relocation: see Home.
 const HoldEpochLevel = 5
 
-// ObservationLevel is the format level from which the journal has only one entry for a deleted vhost.
+// ObservationLevel is the format level from which the journal, the history of changes, has only one entry for a
+// deleted vhost, and none for the vhost's queues and exchanges.
 const ObservationLevel = 6
 
-// DependentAcksLevel is the format level from which a transaction may use the op queue.SettleIfStored.
+// DependentAcksLevel is the format level from which a transaction may make its acks depend on its publishes being
+// stored (the op queue.SettleIfStored).
 const DependentAcksLevel = 7
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
@@ -144,7 +148,7 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Exists}
 	}
 	s.formatLevel = o.level
-	// Raise LinksVersion, so that the brokers plan their links again.
+	// The brokers watch this counter through LinksVersion. When it rises, they work out again which links must run.
 	s.linkDefinitions++
 	fx.QueuesConfigured = append(fx.QueuesConfigured, s.registry.All()...) // Some settings depend on the level.
 	return OpResult{}

@@ -12,8 +12,8 @@ import (
 // An exchange of RecentHistoryKind keeps its latest messages, so that a new binding gets them too. It routes as a
 // fanout exchange, and also to its history queue, which holds those messages. The history queue is an ordinary
 // durable queue with a length limit, so it is replicated, relocated and backed up like any other. But no client can
-// reach it by name, and no policy applies to it. The broker that declares the exchange declares the queue next.
-// Deleting the exchange deletes the queue.
+// reach it by name, and no policy applies to it. The op that declares the exchange doesn't create the queue: the
+// declaring broker does that in a second step. Deleting the exchange deletes the queue.
 const (
 	historyPrefix         = "amq.history." // Clients can't declare names that begin with "amq.".
 	historyOfArgument     = "x-history-of" // the history queue's argument that names the exchange
@@ -79,11 +79,12 @@ func (h *vhost) visibleQueue(name []byte) *Queue {
 }
 
 // visitHistory adds the history queue of x to the message's destinations, unless the message asks not to be stored.
+// The walk w is the state of routing that message.
 func (h *vhost) visitHistory(x *exchange, w *walk) {
 	q := h.queues[x.history]
-	w.Basis.noteQueue(h, q) // A cached route must end when this queue is declared or deleted.
+	w.Basis.noteQueue(h, q) // If the publisher caches this route, declaring or deleting q invalidates it.
 	if q != nil && w.parsedHeaders()[noStoreHeader] != true {
-		w.leaves++ // The walk counts its sources of queues, and sorts w.dst if there are several.
+		w.leaves++ // If this count exceeds 1, RouteMessage sorts the destinations and removes duplicates.
 		w.dst = append(w.dst, q)
 	}
 }

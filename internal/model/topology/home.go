@@ -34,7 +34,7 @@ func (h Home) IsSettled() bool { return h == settledIn(h.Group) }
 // Home returns the groups that hold the queue's messages.
 func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 
-// Has reports whether group g may hold messages of the queue.
+// Has reports whether group g may hold messages of the queue. The group Next has none yet.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || (g == q.Former && q.Former != 0) }
 
 // Place is a queue's group, with the index of the entry that brought the queue there.
@@ -43,8 +43,9 @@ type Place struct {
 	Arrival uint64
 }
 
-// PlaceBeforeEpochs returns the queue's place after its last relocation without an epoch. Relocations have no epoch
-// below the format level HoldEpochLevel, and the new group may then reuse message ids.
+// PlaceBeforeEpochs returns a value that changes whenever the queue's message ids may begin to repeat. That can
+// happen only in a relocation below the format level HoldEpochLevel, which has no epoch. So the result is the place
+// that the queue had before its first relocation with an epoch, or its present place if there was none.
 //
 // That matters to a job that passes messages on to another queue. The target detects duplicates by the job's
 // producer name and the message's id, so it would drop a new message with a reused id. Such a job therefore puts
@@ -113,7 +114,9 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 	s.registry.replace(old, q)
 	s.vhosts[q.Vhost].replaceQueue(q)
 	fx.QueuesRelocated = append(fx.QueuesRelocated, RelocatedQueue{old, q})
-	if s.hadPolicies { // The new group may have missed a policy change.
+	// If a policy has ever existed, the new group may have missed a change of it. So let that group compute the
+	// queue's settings again.
+	if s.hadPolicies {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}
@@ -123,8 +126,8 @@ func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
 // readers may still use it. O(bindings to the queue).
 func (h *vhost) replaceQueue(q *Queue) {
 	h.queues[q.Name] = q
-	// A leaf of the routing index holds one *Queue for all its bindings to that queue. So detach all bindings
-	// before attaching any.
+	// q.in holds the bindings to the queue. In an exchange's routing index, several of them may share one *Queue,
+	// which stays until the last of them is detached. So detach all bindings before attaching any.
 	for _, b := range *q.in {
 		b.source.detach(b)
 	}

@@ -41,7 +41,8 @@ type recorder struct {
 	vhosts  vhosts // only read, to find the queue of a binding
 }
 
-// addEntry adds an entry to the journal, and to fx if the caller of Apply has asked for this session's entries.
+// addEntry adds an entry to the journal, and also to fx if this broker has sent the submission and wants the entry
+// for its audit log.
 func (r *recorder) addEntry(e journal.Entry, now int64, fx *Effects) {
 	r.journal.Add(e, now)
 	if fx.isAuditing {
@@ -63,16 +64,17 @@ func (r *recorder) checkpoint(w *checkpointWriter) {
 func (s *State) Journal() journal.Journal { return s.recorder.journal.Clone() }
 
 // ShelfOf returns the journal's shelf for a change of a queue, or false if the journal leaves the change out. The
-// parameter lasting is the shelf that the change gets if the queue is long-lived. Short-lived queues get other
-// shelves, so that their many entries can't push the important ones out.
-func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf, bool) {
+// parameter "usual" is the shelf that the change gets if the queue is long-lived: RemovalsShelf for a deletion or a
+// purge, and DeclarationsShelf for a declaration or a binding. Short-lived queues get other shelves, so that their
+// many entries can't push the important ones out.
+func ShelfOf(q *Queue, usual journal.Shelf, by journal.Author) (journal.Shelf, bool) {
 	switch {
 	case q.IsInternal():
 		return 0, false
 	case isSessionQueue(q.Name): // For the queue of an MQTT session, only removals are recorded.
-		return journal.TemporaryShelf, lasting == journal.RemovalsShelf
-	case by.Via == journal.ViaHTTP && lasting == journal.RemovalsShelf: // An operator's removal always matters.
-		return lasting, true
+		return journal.TemporaryShelf, usual == journal.RemovalsShelf
+	case by.Via == journal.ViaHTTP && usual == journal.RemovalsShelf: // An operator's removal always matters.
+		return usual, true
 	case q.Exclusive: // It comes and goes with its connection.
 		return 0, false
 	case !q.Durable || q.AutoDelete || strings.HasPrefix(q.Name, reservedPrefix): // The prefix marks a server-named queue.
@@ -82,33 +84,33 @@ func ShelfOf(q *Queue, lasting journal.Shelf, by journal.Author) (journal.Shelf,
 	case q.Arguments["x-expires"] != nil:
 		return journal.TemporaryShelf, true
 	}
-	return lasting, true
+	return usual, true
 }
 
 func (r *recorder) shelfOf(e *Event) (journal.Shelf, bool) {
-	lasting := journal.DeclarationsShelf
+	usual := journal.DeclarationsShelf
 	if e.Kind == QueueDeleted || e.Kind == ExchangeDeleted {
-		lasting = journal.RemovalsShelf
+		usual = journal.RemovalsShelf
 	}
 	switch o := e.Object.(type) {
 	case *Queue:
-		return ShelfOf(o, lasting, e.By)
+		return ShelfOf(o, usual, e.By)
 	case *Exchange:
 		if !o.Durable || o.AutoDelete {
 			return journal.TemporaryShelf, true
 		}
-		return lasting, true
+		return usual, true
 	case Binding:
 		if q := r.vhosts.queue(o.Vhost, o.Destination); q != nil && !o.ToExchange {
-			return ShelfOf(q, lasting, e.By)
+			return ShelfOf(q, usual, e.By)
 		}
-		return lasting, true
+		return usual, true
 	}
 	return journal.SettingsShelf, true
 }
 
-// record enters an event into the journal. It reports whether the entry is a setting or a removal: see
-// OpResult.Journaled.
+// record enters an event into the journal. It reports whether the new entry says what the author's request has done.
+// That holds for a changed setting and for a removal. A declaration may be a mere side effect of a request.
 func (r *recorder) record(e *Event, now int64, fx *Effects) bool {
 	shelf, kept := r.shelfOf(e)
 	if kept {

@@ -26,7 +26,7 @@ func (s *State) LinksVersion() uint64 { return s.linkDefinitions + s.access }
 type assignLink struct {
 	id       linkstate.LinkID
 	replaces uint64
-	next     linkstate.Assignment // Number is set only in checkpoints; 0 selects the entry's index
+	next     linkstate.Assignment // Number is 0 in the log, where apply fills it in; a checkpoint stores it
 }
 
 func (o assignLink) apply(s *State, _ *Effects) OpResult {
@@ -41,9 +41,9 @@ func (o assignLink) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendAssignLink gives a link a new assignment with a new number. If broker is "", it deletes the assignment
-// instead. The flag revoked tells the broker to stop the link and give it back. The parameter "replaces" is the
-// number of the current assignment, or 0 for none. If that number is outdated, nothing changes, and the result is
-// Exists.
+// instead. The flag revoked tells the broker to stop the link, and then to delete the assignment. A late decision
+// must not overwrite a newer one, so the parameter "replaces" must be the number of the current assignment, or 0 for
+// none. If that number is outdated, nothing changes, and the result is Exists.
 func AppendAssignLink(dst []byte, id linkstate.LinkID, replaces uint64, broker string, revoked bool) []byte {
 	return assignLink{id, replaces, linkstate.Assignment{Broker: broker, Revoked: revoked}}.append(dst)
 }

@@ -17,13 +17,14 @@ import (
 //   - Its fence is a random id. Each op names the fence, so a late op of one migration can't change the next one.
 type Migration struct {
 	progress migrationstate.State
-	registry *Registry // only read, by twins.go, to check whether a queue was deleted
+	registry *Registry // only read, to check whether a queue was deleted (twins.go)
 }
 
 // Migration returns the progress of the migration, which is empty if none runs.
 func (s *State) Migration() *Migration { return &s.migration }
 
-// Fence returns the migration's fence, or "" if there is no migration.
+// Fence returns the migration's random id, or "" if there is no migration. It has nothing to do with this package's
+// type Fence.
 func (m *Migration) Fence() migrationstate.Fence { return m.progress.Fence }
 
 // Value returns the migration's value of that name, or "".
@@ -75,7 +76,7 @@ func (o putMigrationValue) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case !s.migration.progress.Admits(o.fence):
 		return OpResult{Code: Missing, Name: o.name}
-	case migrationstate.IsReserved(o.name) || !objects.ValidName(o.name):
+	case migrationstate.IsReserved(o.name) || !objects.ValidName(o.name): // "record" and "fence" are reserved.
 		return OpResult{Code: Invalid, Name: o.name}
 	}
 	s.migration.progress.Put(o.name, o.value)
@@ -95,7 +96,8 @@ func (m *Migration) checkpoint(w *checkpointWriter, all *parameters.State) {
 	}
 	record, fence, values := all.MigrationRecord(), m.Fence(), m.Values()
 	w.record(AppendSwapMigration(w.op, fence, "", record.Value, ""))
-	// A second op stores the owner, because only that op can also restore the record's revision number.
+	// A record with an owner also has a revision: the index of the log entry that stored the owner. The op above
+	// can't carry that number, so a second op stores both the owner and the revision.
 	if record.Owner != "" {
 		w.record(appendOwnedParameter(w.op, &record, all.Revision(record)))
 	}

@@ -11,7 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// MQTT owns the MQTT sessions and retained messages of all vhosts, and the form of their routing keys.
+// MQTT owns the MQTT sessions and retained messages of all vhosts, and the rule by which topics become routing keys.
+//
+// A session's holder is an id, normally of the connection that owns the session. Each change of a session names the
+// holder that it expects (IfHolder), so a late change from a replaced connection fails.
 type MQTT struct {
 	byVhost   map[string]*mqttstate.State // Invariant: it has exactly the keys of vhosts.
 	topicKeys TopicKeys
@@ -71,9 +74,9 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 		o.session = &c
 		o.change = func(d *mqttstate.State, fx *Effects) bool {
 			applied := d.Apply(&c)
-			// c.IfHolder is the session's holder before the change: normally the id of the connection that owned
-			// it. Report that holder if it has lost the session.
-			after := d.Session(c.Client) // A session's ID is the id of its holder.
+			// If the change was applied, c.IfHolder was the session's holder. Report that holder if it has lost the
+			// session.
+			after := d.Session(c.Client) // after.ID is the present holder, and not an id of the session.
 			if applied && c.IfHolder != 0 && (after == nil || after.ID != c.IfHolder) {
 				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
 			}
@@ -108,12 +111,13 @@ func AppendChangeSession(dst []byte, vhost string, c *mqttstate.Change) []byte {
 	return c.Append(varint.AppendBytes(append(dst, byte(opChangeSession)), vhost))
 }
 
-// AppendRetain replaces or deletes a retained message.
+// AppendRetain replaces the retained message of m's key, or deletes it if m is empty.
 func AppendRetain(dst []byte, vhost string, m *mqttstate.Retained) []byte {
 	return m.Append(varint.AppendBytes(append(dst, byte(opRetain)), vhost))
 }
 
-// AppendDeleteRetained deletes a retained message. The result is InUse unless the key has a message of that version.
+// AppendDeleteRetained deletes a retained message. The version is a hash of the message that the caller has seen. If
+// the key has another message by now, or none, the result is InUse.
 func AppendDeleteRetained(dst []byte, vhost, key string, version uint64) []byte {
 	return binary.AppendUvarint(varint.AppendTexts(append(dst, byte(opDeleteRetained)), vhost, key), version)
 }

@@ -62,7 +62,8 @@ func (m *MQTT) CheckRetainedLimit(growth int64, l mqttstate.Limits) OpResult {
 	return checkFits("retained messages", m.Usage().RetainedBytes, growth, l.Retained)
 }
 
-// CheckSessionLimit returns Full unless the persistent or the clean sessions may grow by the given bytes. O(vhosts).
+// CheckSessionLimit returns Full unless the sessions of one kind, persistent or clean, may grow by the given bytes.
+// Each kind is counted separately against l.Sessions. O(vhosts).
 func (m *MQTT) CheckSessionLimit(persistent bool, growth int64, l mqttstate.Limits) OpResult {
 	what := "clean MQTT sessions"
 	if persistent {
@@ -101,7 +102,8 @@ func (o changeMQTT) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	return OpResult{}
 }
 
-// checkLimits checks the wrapped op, which is applied only if the op's sender still holds the session.
+// checkLimits checks o.then, the op that ifHolder wraps. That op is applied only if the connection o.holder still
+// owns the MQTT session. session.ID is the id of the owning connection.
 func (o ifHolder) checkLimits(s *State, l mqttstate.Limits) OpResult {
 	if session := s.mqtt.Of(o.vhost).Session(o.client); session != nil && session.ID == o.holder {
 		return s.checkLimits(o.then, l)

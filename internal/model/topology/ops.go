@@ -54,26 +54,26 @@ const (
 	opAssignLink         opCode = 40
 	opWithdrawBroker     opCode = 41
 	opSwapRecord         opCode = 42
-	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
+	opArrival            opCode = 43 // only in checkpoints: the index of the entry that last changed a queue's group
 	opSwapMigration      opCode = 44
 	opPutMigrationValue  opCode = 45
 	opChangeSession      opCode = 46
 	opRetain             opCode = 47
 	opExpireRetained     opCode = 48
 	opDeleteSharedQueue  opCode = 49
-	opIfHolder           opCode = 50
+	opIfHolder           opCode = 50 // applies the next op only if a given connection still owns its MQTT session
 	opFence              opCode = 51
 	opRaiseRepairEpoch   opCode = 52
 	opRelocationStep     opCode = 53
-	opRelocation         opCode = 54 // only in checkpoints: a queue's id, Queue.Epoch, Queue.Stepped and Queue.PlaceBeforeEpochs
-	opMQTTLimits         opCode = 55 // belongs to its whole submission: see AppendMQTTLimits
+	opRelocation         opCode = 54 // only in checkpoints: when a queue's latest relocation began, and more (checkpointHome)
+	opMQTTLimits         opCode = 55 // sets the limits on MQTT's state for the whole submission
 	opBeginTicket        opCode = 56 // only after opIfHolder, like the next two
 	opEndTicket          opCode = 57
 	opWithdrawRetained   opCode = 58
 	opSetTopicKeys       opCode = 59
 	opRebindSessions     opCode = 60
 	opDeleteRetained     opCode = 61
-	opAuthor             opCode = 64 // belongs to its whole submission: see AppendAuthor
+	opAuthor             opCode = 64 // names the author of the whole submission, for the journal
 	opJournal            opCode = 65
 	opSetAdmission       opCode = 66
 )
@@ -287,12 +287,12 @@ func AppendDeleteOwned(dst []byte, owner string) []byte {
 }
 
 // AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when
-// the whole cluster restarts. O(exchanges). If several brokers may submit the op, use
-// AppendForgetTransient instead.
+// the whole cluster restarts. O(exchanges). If several brokers may submit the op, a late one could delete exchanges
+// that clients have declared since. Use AppendForgetTransient then, which takes effect only once for each restart.
 func AppendDeleteTransient(dst []byte) []byte { return append(dst, byte(opDeleteTransient)) }
 
-// appendTable appends the table to d, which holds an unfinished op. On an error it returns the
-// original dst.
+// appendTable appends the table to d, which is dst followed by an unfinished op. On an error it returns dst, and so
+// drops that op.
 func appendTable(dst, d []byte, t amqp.Table) ([]byte, error) {
 	d, err := amqp.AppendTable(d, t)
 	if err != nil {

@@ -19,11 +19,13 @@ func (s *State) Parameters() *parameters.State { return s.parameters }
 type putParameter struct{ parameter parameters.Parameter }
 
 func (o putParameter) apply(s *State, fx *Effects) OpResult {
-	fx.noteIfTraceParameter(&o.parameter)
+	fx.noteIfTraceParameter(&o.parameter) // A parameter that defines a trace sets fx.TracesChanged.
 	return s.storeParameter(&o.parameter, parameters.Stored{Value: o.parameter.Value})
 }
 
-// storeParameter stores or deletes a parameter, and raises LinksVersion, because the parameter may define a link.
+// storeParameter puts "stored" under p's vhost, component and name. An empty stored.Value deletes the parameter. The
+// parameter may define a link, so the function raises s.linkDefinitions, which tells the brokers to read the links'
+// definitions again.
 func (s *State) storeParameter(p *parameters.Parameter, stored parameters.Stored) OpResult {
 	switch err := s.parameters.Put(p, stored); {
 	case errors.Is(err, parameters.ErrNoVhost):

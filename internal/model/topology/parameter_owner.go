@@ -16,7 +16,7 @@ import (
 
 type putOwnedParameter struct {
 	parameter parameters.Parameter
-	revision  uint64 // only in checkpoints; 0 selects the entry's index
+	revision  uint64 // set in checkpoints; 0 in the log, where the entry's index becomes the revision
 }
 
 func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
@@ -59,8 +59,8 @@ func (o adoptParameter) apply(s *State, fx *Effects) OpResult {
 	return putOwnedParameter{parameter: *p}.apply(s, fx)
 }
 
-// AppendAdoptParameter makes p.Owner the owner of a parameter. The result is Missing if the parameter
-// no longer has the value p.Value, and Exists if it has an owner.
+// AppendAdoptParameter makes p.Owner the owner of a parameter that has none, so that its link can run. The result is
+// Missing if the parameter no longer has the value p.Value, and Exists if it has an owner.
 func AppendAdoptParameter(dst []byte, p parameters.Parameter) []byte {
 	return varint.AppendBytes(appendParameter(dst, opAdoptParameter, &p), p.Owner)
 }

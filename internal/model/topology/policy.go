@@ -29,14 +29,14 @@ func (q *Queue) Policies() *policies.Applied {
 	return q.policies.Load()
 }
 
-// Argument returns the effective value of an argument such as "x-max-length", or nil. It merges the declared value
-// with the policies' value: see policies.Applied.Argument.
+// Argument returns the effective value of an argument such as "x-max-length", or nil. If both the declaration and a
+// policy set it, the smaller number wins, or else the declared value. policies.Applied.Argument has the exceptions.
 func (q *Queue) Argument(name string) any {
 	return q.Policies().Argument(q.Type, name, q.Arguments[name])
 }
 
-// OverflowByPolicy reports whether a policy overrules the queue's own x-overflow. As in RabbitMQ, only
-// a quorum queue allows that.
+// OverflowByPolicy reports whether a policy overrules the queue's own x-overflow. As in RabbitMQ, only a quorum
+// queue allows that.
 func (q *Queue) OverflowByPolicy() bool {
 	own, has := q.Arguments["x-overflow"].(string)
 	return has && q.Argument("x-overflow") != own
@@ -45,7 +45,7 @@ func (q *Queue) OverflowByPolicy() bool {
 // updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
 func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	applied := policiesOf(q, &h.policies)
-	h.federated.noteQueue(q, applied)
+	h.federated.noteQueue(q, applied) // h.federated lists the objects that a policy federates.
 	// Comparing pointers is enough, because the same policies always give the same pointer.
 	return q.policies.Swap(applied) != applied
 }
@@ -61,8 +61,9 @@ func (h *vhost) updateExchangePolicies(x *exchange) {
 	}
 }
 
-// followPolicies updates the queues and exchanges whose names match a changed policy. It runs once
-// after a series of ops, so that an import of many policies visits each name only once.
+// followPolicies updates the queues and exchanges whose names match a changed policy. s.changedPolicies names the
+// vhosts that have such a policy. It runs once after a series of ops, so that an import of many policies visits each
+// name only once.
 func (s *State) followPolicies(fx *Effects) {
 	before := len(fx.QueuesConfigured)
 	for vhost := range s.changedPolicies {
@@ -79,7 +80,7 @@ func (h *vhost) followPolicies(fx *Effects) {
 	affects := h.policies.TakeChanges()
 	for _, q := range h.queues {
 		if affects(q.Type, q.Name) && h.updateQueuePolicies(q) {
-			fx.policyApplied(q)
+			fx.policyApplied(q) // Report an event.
 			fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 		}
 	}
@@ -103,7 +104,7 @@ func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 	if err := h.policies.Put(o.policy); err != nil {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
-	s.hadPolicies = true
+	s.hadPolicies = true // From now on, each new or relocated queue goes through steps 3 and 4 too.
 	base.Put(&s.changedPolicies, h.Name, true)
 	return OpResult{}
 }
@@ -131,8 +132,8 @@ func parsePolicy(r *varint.Reader) policies.Policy {
 	return p
 }
 
-// AppendPutPolicy appends an op that creates or replaces a policy. It
-// returns the same errors as AppendDeclareExchange.
+// AppendPutPolicy appends an op that creates or replaces a policy. If the definition can't be encoded, it returns
+// dst unchanged and an error.
 func AppendPutPolicy(dst []byte, p *policies.Policy) ([]byte, error) {
 	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator, p.Revised)
 	d = binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
@@ -160,8 +161,8 @@ func (s *State) ExchangePolicies(vhost, name string) *policies.Applied {
 	return nil
 }
 
-// WithPolicies attaches the matching policies to a queue that is not declared yet. It only reads the State, so it
-// uses Set.Peek, which fills no cache.
+// WithPolicies attaches the matching policies to a queue that is not declared yet. It changes q, but must not change
+// the State. So it calls Peek, and not Of, which would cache its result in the State.
 func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && h.policies.Len() > 0 {
 		var applied *policies.Applied

@@ -14,7 +14,8 @@ import (
 type Queue struct {
 	ID    entry.QueueID
 	Group entry.GroupID
-	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
+	// During a relocation, Next is the group that the queue is about to enter, and Former is the group that it has
+	// left, which still forwards its messages. Each is 0 otherwise. See Queue.Home.
 	Next, Former entry.GroupID
 	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its group
 	// since the cluster reached the format level arrivalLevel.
@@ -24,14 +25,17 @@ type Queue struct {
 	// HoldEpochLevel leave both at 0.
 	Epoch   uint64
 	Stepped int64
-	// The field before keeps Group and Arrival as they were when Epoch was first set: see Queue.PlaceBeforeEpochs.
+	// The field before keeps Group and Arrival as they were when Epoch was first set. Jobs that pass the queue's
+	// messages on build their producer names from these two values, and later relocations must not change those
+	// names. See Queue.PlaceBeforeEpochs.
 	before      Place
 	Vhost, Name string
 	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
 	// does the same.
 	Durable, Exclusive, AutoDelete bool
-	// Mirroring lets a declaration choose whether a non-durable queue is stored on disk. The registry doesn't keep
-	// it.
+	// Mirroring lets a declaration choose whether a non-durable queue is replicated on disk, or lives in one
+	// broker's memory. The declaring broker uses the field to choose Group. No op encodes it, so it is zero in the
+	// registry.
 	Mirroring Mirroring
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
@@ -45,12 +49,13 @@ type Queue struct {
 	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
 	AckQuorum string
 
-	// This pointer is shared by all Queue records of the same queue: see Policies.
+	// This pointer holds the policies that apply now. Each step of a relocation makes a new Queue record. All
+	// records of one queue share the pointer, so that an old record also sees a change of the policies.
 	policies *atomic.Pointer[policies.Applied]
 	// ordinal increases with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
-	// that a Queue can be copied without the lock.
+	// This list holds the bindings to this queue. It lies behind a pointer, so a new binding doesn't write to the
+	// Queue itself, which readers may copy without the State's lock.
 	in    *[]*binding
 	stamp *stamp // rises when the queue is deleted, to invalidate cached routes
 }
@@ -61,10 +66,9 @@ func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
 	return p
 }
 
-// Volatile reports whether the op deleteVolatile, which only old logs have, may delete this queue. Each broker has
-// a group for its in-memory queues, but that op covers only the group of broker number 1, entry.Volatile. This rule
-// must not change, because old logs must replay identically. To ask whether a queue is in memory at any broker, use
-// InMemory.
+// Volatile reports whether the queue is in the memory of broker number 1, whose group for such queues is
+// entry.Volatile. Despite its name, it is false for the other brokers' in-memory queues: use InMemory to find them
+// all. The op deleteVolatile in old logs selects its queues by this narrow test, and must replay identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
 // QueueType returns the vhost's default queue type. If the vhost has none, the broker's default applies, which the
@@ -81,6 +85,7 @@ func (q *Queue) TakeDefaultType(defaultType string, existing *Queue) {
 	if given || defaultType == "classic" {
 		return
 	}
+	// neverStream finds the queues from which the broker itself must remove messages, such as MQTT sessions' queues.
 	needsClassic := !q.Durable || q.Exclusive || q.AutoDelete || (defaultType == "stream" && neverStream(q.Name))
 	if needsClassic || (existing != nil && QueueType(existing.Arguments) == "classic") {
 		return

@@ -62,8 +62,9 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	// The index had to stay 0 while the records were applied. The op putUser takes it as the user's session epoch,
-	// and a changed epoch would sign the user out of the web page.
+	// Set s.applied only now. Each user has a session epoch, a number whose change signs the user out of the web
+	// page. The op putUser sets that epoch to s.applied, and the next record can only raise it to the stored value.
+	// So s.applied had to be 0 while the records were applied.
 	s.applied = applied
 	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil
@@ -121,9 +122,10 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 // invalidates those caches. A caller may also still hold a *Queue from the old state. From now on, that *Queue
 // reports the policies in s.
 func (s *State) Replace(old *State) {
+	// Access checks are cached under s.access, so it must exceed the old value.
 	s.access += old.access + 1
 	old.stamp.Add(1) // No route of the old state stays valid.
-	// The version of links is the sum of this counter and s.access, so it needs no + 1 of its own.
+	// Plans of links are cached under s.linkDefinitions + s.access. The + 1 above already makes that sum rise.
 	s.linkDefinitions += old.linkDefinitions
 	s.links.Replace(old.links)
 	s.hadPolicies = s.hadPolicies || old.hadPolicies

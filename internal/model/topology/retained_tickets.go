@@ -11,12 +11,14 @@ import (
 // An MQTT connection first stores a retained message in the topology, and then routes it to the queues. If two
 // connections write one topic, the queues must get the messages in the order in which they were stored. So a writer
 // begins a ticket, stores its messages, waits until its ticket is the first in line, routes the messages, and ends
-// the ticket: see mqttstate.Tickets.
+// the ticket. Storing a message is the step that puts the ticket into that topic's line. mqttstate.Tickets holds the
+// lines.
 //
-// Each op in this file must follow AppendIfHolder. That op names the holder: the writer's connection, which must
-// still own its MQTT session.
+// Each op in this file must directly follow AppendIfHolder in its submission. AppendIfHolder names the holder: the
+// writer's connection, which must still own its MQTT session.
 
-// AppendBeginTicket begins a ticket. The messages that the holder retains from now on belong to this ticket.
+// AppendBeginTicket begins a ticket, whose number the caller takes from a rising counter. The messages that the
+// holder retains from now on belong to this ticket.
 func AppendBeginTicket(dst []byte, number uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opBeginTicket)), number)
 }
@@ -53,6 +55,7 @@ func parseTicket(code opCode, vhost string, holder uint64, r *varint.Reader) op 
 
 func parseWithdrawRetained(vhost string, r *varint.Reader) op {
 	digest, former := r.Text(), mqttstate.ParseRetained(r)
+	// The field retained makes the former message count against the limit on the memory of retained messages.
 	return changeMQTT{vhost: vhost, retained: former, change: func(d *mqttstate.State, _ *Effects) bool {
 		d.Withdraw(func(m *mqttstate.Retained) bool { return m != nil && digestOf(m) == digest }, former)
 		return true

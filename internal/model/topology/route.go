@@ -17,8 +17,8 @@ type Message struct {
 	// them. A nil function means no headers.
 	Headers    func() amqp.Table
 	Properties amqp.RawProperties
-	// Chance decides all random choices. A caller that may route one message twice passes the same
-	// number, so that the second attempt reaches the queue that can recognize the duplicate.
+	// Chance is the seed for the exchanges that choose a random binding. A caller that may route one message twice
+	// passes the same number, so that the second attempt reaches the queue that can recognize the duplicate.
 	Chance uint64
 	// IsLocal reports whether this broker leads a queue. A nil function means that no queue is local.
 	IsLocal func(*Queue) bool
@@ -79,7 +79,8 @@ func (s *State) Route(vhost string, name, key []byte, headers func() amqp.Table,
 // RouteMessage appends to dst the queues that get a message published to the named exchange. Each queue
 // appears once, in declaration order. RouteMessage follows bindings between exchanges. If an exchange has
 // no matching binding, RouteMessage follows its alternate exchange. The only errors are NoSuchVhost and
-// NoSuchExchange. For a publish, also call CheckPublish.
+// NoSuchExchange. RouteMessage accepts an internal exchange, so for a client's publish also call CheckPublish, which
+// refuses one.
 //
 // The result "varies" is true if another message with the same keys may reach other queues. Such a
 // route must not be cached.

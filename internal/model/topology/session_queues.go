@@ -25,9 +25,11 @@ func (m *MQTT) SessionQueues(vhost, client string) (names [2]string, ok bool) {
 }
 
 // borrowerOf returns the id of the session that uses the given client's queues, or "". Such a session dates from
-// release 0.4.0, and its id differs from the client's only by CR or LF (a lookalike). No record names the borrower,
-// so it is inferred: the client's queues exist without the client's session, and a lookalike has a subscription
-// that needs queues, but has none under its own id.
+// release 0.4.0, and its id differs from the client's only by CR or LF (a lookalike).
+//
+// No record names the borrower, so it is inferred. For example, the queues of "ab" exist, but "ab" has no session.
+// The lookalike "a\nb" has a subscription that is not shared, so it must have queues. If no queues are named after
+// "a\nb", it must be using those of "ab".
 func (m *MQTT) borrowerOf(vhost, client string) string {
 	hasQueues := func(client string) bool { return len(m.QueuesNamed(vhost, mqttstate.SessionQueues(client))) > 0 }
 	d := m.Of(vhost)
@@ -58,6 +60,7 @@ func (m *MQTT) HasSession(q *Queue) bool { return m.Of(q.Vhost).HasQueue(q.Name)
 type deleteSharedQueue struct{ deleteQueue }
 
 func (o deleteSharedQueue) apply(s *State, fx *Effects) OpResult {
+	// HasQueue is true while any session has the shared subscription.
 	if s.mqtt.Of(o.vhost).HasQueue(o.name) {
 		return OpResult{Code: InUse, Name: o.name}
 	}

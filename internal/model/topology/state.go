@@ -22,7 +22,8 @@ type State struct {
 	term     uint64                     // the raft term of that entry; in no checkpoint
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
-	// These are the parts. Some point to others, so none is ever replaced.
+	// These are the parts that the package comment lists. Some keep pointers to others (see empty), so never assign
+	// a new value to one of these fields.
 	vhosts     vhosts
 	registry   Registry
 	users      users.State
@@ -31,12 +32,12 @@ type State struct {
 	links      *linkstate.State
 	migration  Migration
 	mqtt       MQTT
-	describer  describer
-	recorder   recorder
+	describer  describer // turns ops into events
+	recorder   recorder  // writes events to the journal
 
 	// These fields describe the whole cluster.
 	members     *memberlist.Members
-	admissions  map[string]uint64 // the token of each admitted broker; see admission.go
+	admissions  map[string]uint64 // the id of each broker's admission, by the broker's name
 	formatLevel uint64
 	restarts    uint64 // counts the restarts of the whole cluster; see Restarts
 	repairEpoch uint64 // rises when a leader undoes a half-finished change of a queue; see RepairFence
@@ -46,7 +47,7 @@ type State struct {
 	access          uint64          // invalidates cached checks of permissions; see AccessVersion
 	linkDefinitions uint64          // rises when a link's definition may have changed; see LinksVersion
 	stamp           *stamp          // invalidates all cached routes; see basis.go
-	hadPolicies     bool            // set by the first policy, and never cleared
+	hadPolicies     bool            // set once any policy has existed; until then, no queue can have missed one
 	changedPolicies map[string]bool // the vhosts whose policies have changed since followPolicies last ran
 }
 
@@ -147,8 +148,8 @@ func (s *State) submit(sub *submission, fx *Effects) {
 		return
 	}
 	s.sessions[sub.session] = sub.sequence
-	// The caller of Apply may ask for one session's events (Watched), and for one session's journal entries
-	// (Audited).
+	// Every broker applies every submission, but reports only its own. It names its session in fx.Watched to get
+	// events for the event exchange, and in fx.Audited to get journal entries for its audit log.
 	fx.isWatching = fx.Watched != 0 && fx.Watched == sub.session
 	fx.isAuditing = fx.Audited != 0 && fx.Audited == sub.session
 	earlier := len(fx.Events)
@@ -184,7 +185,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[queues:] {
 		s.registry.forget(q)
-		fx.noteIfTraceStream(q)
+		fx.noteIfTraceStream(q) // A trace's stream sets fx.TracesChanged.
 	}
 	// An op counts as a change if it succeeded. Whatever its result, it also counts if it has deleted or added
 	// objects, or has touched users, permissions or vhosts.

@@ -20,9 +20,9 @@ import (
 // different forms, one broker's messages would not match another broker's bindings.
 type TopicKeys struct {
 	Form     mqttstate.KeyForm
-	Exchange string // MQTT's exchange, whose topic permissions follow the form
-	// Changed is the time of the last change or restore, in Unix milliseconds; 0 for never. Messages that were
-	// queued before that time may have keys of another form.
+	Exchange string // the exchange to which MQTT publishes; its topic permissions depend on Form
+	// Changed is when the form was last set, or sessions were last restored from a backup, in Unix milliseconds; 0
+	// for never. Messages that were queued before that time may have keys of another form.
 	Changed int64
 }
 
@@ -35,16 +35,18 @@ func (k *TopicKeys) hasLiteralDots(exchange string) bool {
 func (m *MQTT) TopicKeys() TopicKeys { return m.topicKeys }
 
 // AppendSetTopicKeys changes the form, and converts all retained messages and the bindings of all subscriptions. It
-// also takes each session from its holder, the connection that owns it. That connection's late ops, which may have
-// keys of the old form, are then refused. The op does all that at once, so no message is routed in between.
-// O(sessions + retained messages).
+// also takes each session from its holder, the connection that owns it. Ops of that connection may still be on their
+// way with keys of the old form, and are then refused. This op does all that at once, so no message is routed in
+// between. O(sessions + retained messages).
 //
-// The result is Refused, with a topic as its name, if a retained message or a subscription would be lost.
+// The result is Refused, with a topic as its name, if that topic's new key would be too long, or if two retained
+// topics would get the same key.
 func AppendSetTopicKeys(dst []byte, k TopicKeys) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opSetTopicKeys), byte(k.Form)), k.Exchange), uint64(k.Changed))
 }
 
-// AppendRebindSessions converts the bindings of restored sessions to the cluster's form. now is in Unix milliseconds.
+// AppendRebindSessions converts the bindings of sessions that were restored from a backup to the cluster's form. now
+// is in Unix milliseconds.
 func AppendRebindSessions(dst []byte, now int64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opRebindSessions)), uint64(now))
 }
@@ -121,14 +123,16 @@ func (m *MQTT) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle
 	return plans, ""
 }
 
-// planSession plans the bindings of one session. First it computes each filter's key in the new form, and notes that
-// key as the successor of the filter's keys in the other forms. Then it replaces each binding that has a successor.
+// planSession plans the bindings of one session. A binding's key doesn't tell which filter it came from, so the
+// function starts from the filters. For example, the filter a/b.c needs the key a.b/c in the form LiteralDots, and
+// has the key a.b.c in the default form. For a change to LiteralDots, the first loop notes a.b/c as the successor of
+// a.b.c. The second loop replaces each binding that has a successor.
 func (p *rekeying) planSession(m *MQTT, session *mqttstate.Session, form mqttstate.KeyForm) (obstacle string) {
 	type route struct{ queue, key string }
-	needed := map[route]bool{}         // the bindings that the session needs in the new form
-	successors := map[route][]string{} // for a binding in another form, the keys that replace it
-	queues := map[string]bool{}        // the queues that may have such a binding
-	own, _ := m.SessionQueues(p.vhost, session.Client)
+	needed := map[route]bool{}                         // the bindings that the session needs in the new form
+	successors := map[route][]string{}                 // for a binding in another form, the keys that replace it
+	queues := map[string]bool{}                        // the queues that may have such a binding
+	own, _ := m.SessionQueues(p.vhost, session.Client) // the names of the session's queues, without shared ones
 	for queue, filter := range session.BoundFilters(own) {
 		key := form.Key(filter)
 		if len(key) > mqttstate.MaxKey {
@@ -186,7 +190,8 @@ func (p *rekeying) rekeyRetained() {
 	}
 }
 
-// disconnect gives each connected session a new holder's id, so that the late ops of its connection are refused.
+// disconnect takes each connected session from its connection. Session.ID is the id of the holder, and a
+// connection's ops apply only while they name that id. So disconnect replaces it with an id that no connection has.
 func (p *rekeying) disconnect(now int64, fx *Effects) {
 	for _, old := range p.sessions {
 		if old.Broker == "" { // The session has no connection.

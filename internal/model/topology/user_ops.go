@@ -13,7 +13,8 @@ import (
 type putUser struct{ user users.User }
 
 func (o putUser) apply(s *State, _ *Effects) OpResult {
-	// A new or changed user gets this entry's index as its session epoch, which ends its earlier web sessions.
+	// A user's logins to the web page are valid only while a number, the session epoch, stays the same. A new or
+	// changed user gets this entry's index as that number, and is thereby signed out.
 	var sessionEpoch uint64
 	if s.formatLevel >= SessionEpochLevel {
 		sessionEpoch = s.applied

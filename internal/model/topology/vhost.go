@@ -20,7 +20,7 @@ type vhost struct {
 	Vhost
 	exchanges map[string]*exchange
 	queues    map[string]*Queue
-	ownQueues int // how many of the queues are the broker's own
+	ownQueues int // the number of internal queues
 	policies  policies.Set
 	federated federated // the queues and exchanges that a policy federates
 	additions *stamp    // counts new queues and exchanges, to invalidate cached routes; see basis.go
@@ -43,7 +43,8 @@ func (s *State) addVhost(v Vhost) {
 	for _, e := range predeclared(v.Name) {
 		h.exchanges[e.Name] = newExchange(e)
 	}
-	// A change of the federated objects must make the brokers plan their links again.
+	// Federated queues and exchanges need links. So h.federated counts its changes in s.linkDefinitions, which the
+	// brokers watch to learn that the links may have changed.
 	h.federated.changes = &s.linkDefinitions
 	h.additions = new(stamp)
 	s.vhosts[v.Name] = h
@@ -86,8 +87,8 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 			continue
 		}
 		delete(h.exchanges, x.Name)
-		x.stamp.Add(1) // Invalidate the cached routes through x.
-		h.federated.noteExchange(x, nil)
+		x.stamp.Add(1)                   // Invalidate the cached routes through x.
+		h.federated.noteExchange(x, nil) // Without policies, x is no longer listed as federated.
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
 		if q := h.queues[x.history]; q != nil {

@@ -67,6 +67,7 @@ func CheckPermission(p *Permission) string {
 			return "invalid_regexp: " + field.name + ": " + err.Error()
 		}
 	}
+	// CheckPattern has checked the syntax and the complexity. Compiling also checks the length.
 	if _, err := newPermission(*p); err != nil {
 		return "invalid_regexp: " + err.Error()
 	}
@@ -111,8 +112,9 @@ func (s *State) Permissions() []Permission {
 	return list
 }
 
-// MayOpen reports whether a user may connect to a vhost. Operator, the owner of the links that no user made, has no
-// user record, and has all rights here and in Permits.
+// MayOpen reports whether a user may connect to a vhost. A link runs with the rights of the user who made it. A link
+// that no user made, such as one from the definitions loaded at a start, runs under the reserved name Operator. That
+// name has no user record, and has all rights here and in Permits.
 func (s *State) MayOpen(user, vhost string) bool {
 	if u := s.users[user]; u != nil {
 		return u.permissions[vhost] != nil

@@ -17,7 +17,8 @@ var ErrInvalid = errors.New("users: invalid name or password hash")
 // ErrLastAdministrator is returned for a change after which no user could manage users.
 var ErrLastAdministrator = errors.New("users: the last administrator must stay")
 
-// State owns a cluster's users with their permissions, and the key of their web sessions. The zero value has no users.
+// State owns a cluster's users with their permissions, and the key that signs the cookies of their web sessions. The
+// zero value has no users.
 type State struct {
 	users      map[string]*user
 	sessionKey string
@@ -28,7 +29,7 @@ type user struct {
 	User
 	permissions  map[string]*permission // by vhost
 	topics       map[topicKey]*topicPermission
-	sessionEpoch uint64 // see State.SessionEpoch
+	sessionEpoch uint64 // a change of this number signs the user out of the web page
 }
 
 // Named returns the named user, or nil.

@@ -67,9 +67,10 @@ func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 // {username} and {vhost}, and without a value for {client_id}. The result lists the variables that need another
 // value for this access. If there are any, the caller must compile the permission again.
 //
-// With LiteralDots, the plain names are unsafe. MQTT's topic ann/lee belongs to the user "ann", and has the routing
-// key ann.lee. For a user named "ann.lee", {username} would match that key. To prevent that, dots and slashes are
-// swapped in each name, as they are in a topic. This holds for the clients of all protocols.
+// With LiteralDots, the plain names are unsafe. Suppose that each user may use the keys that begin with {username}.
+// MQTT's topic ann/lee is then meant for the user "ann". But its routing key is ann.lee, which a user named
+// "ann.lee" could use too. To prevent that, dots and slashes are swapped in each name, as they are in a topic. This
+// holds for the clients of all protocols.
 func (a *TopicAccess) variablesFor(p *TopicPermission) (pairs []string) {
 	add := func(variable, value string) {
 		if strings.Contains(p.Write, variable) || strings.Contains(p.Read, variable) {
@@ -82,7 +83,7 @@ func (a *TopicAccess) variablesFor(p *TopicPermission) (pairs []string) {
 		if user := swapDots(p.User); user != p.User {
 			add("{username}", user)
 		}
-		if strings.Contains(p.Vhost, ".") { // The vhost "/" keeps its name.
+		if strings.Contains(p.Vhost, ".") { // Only a name with a dot is swapped, so "/" doesn't become ".".
 			add("{vhost}", swapDots(p.Vhost))
 		}
 	}
