@@ -136,8 +136,8 @@ func (names declaredQueues) declareQueue(at *pumps.End, d *declaration) error {
 	return err
 }
 
-// ownDeclaration returns the declaration of a source's queue, or nil. A source that names no queue
-// uses the last declared one.
+// ownDeclaration returns the last queue.declare for the queue that a source consumes, or nil if the shovel has none.
+// A source that names no queue uses the last declared one.
 func (e *shovelEnd) ownDeclaration() (own *declaration) {
 	for _, d := range e.declarations {
 		if d.method == queueDeclare && (e.queue == "" || e.queue == d.queue) {

@@ -23,9 +23,9 @@ import (
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A shovel that reads a stream stores its position in the topology, and its next attempt goes on there,
-// on any broker. The position follows the confirms with a delay. So a failure can repeat messages, but
-// can't skip any.
+// A shovel that reads a stream stores its position in the topology, and its next attempt goes on there, on any
+// broker. The stored position passes a message only some time after the destination has confirmed that message. So a
+// failure can repeat messages, but can't skip any.
 
 const (
 	// PositionPrefix begins the names of the positions, which the topology stores as hidden parameters.
@@ -43,10 +43,10 @@ type position struct {
 	// Stream names the vhost, the stream and the shovel's x-stream-offset. The position is valid only while all
 	// three stay the same.
 	Stream string `json:"stream"`
-	// Revision is the revision of the shovel's parameter.
+	// Revision is the number that the topology gave the shovel's definition when it stored that definition.
 	Revision uint64 `json:"revision"`
-	// Since, in Unix seconds, stands in for Offset until the first delivery. AMQP offers no way to ask a stream
-	// which offset its next message will get.
+	// Offset names the next message to read. Until the first delivery, the shovel goes on at the time Since instead,
+	// in Unix seconds, because AMQP offers no way to ask a stream which offset its next message will get.
 	Since  int64 `json:"since,omitempty"`
 	Offset int64 `json:"offset"`
 	// Before is the checksum of the message before Offset, or 0. It tells the stream from a new one of the same name.
@@ -143,14 +143,15 @@ type bookmark struct {
 	run     *shovelRun
 	attempt *link.Attempt
 	from    *pumps.End
-	stream  string // see position.Stream
+	stream  string // the vhost, the stream and the x-stream-offset, as in position.Stream
 	// isStream is set if the source is known to be a stream. AMQP has no way to ask for a queue's type.
 	isStream bool
 	cursor   *pumps.StreamCursor // follows the offsets that the pump receives and acks
 
 	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
 	mu longlock.Mutex
-	// beforeFirst is the position at which the attempt begins. It is stored until the cursor knows a position.
+	// beforeFirst is the position at which the attempt begins. store commits it for as long as the cursor has no
+	// position of its own.
 	beforeFirst position
 }
 
@@ -192,7 +193,8 @@ func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error 
 		err = transfer()
 		stop()
 	}
-	// The source is a queue. Drop the position, or the queue would refuse each further attempt's offset too.
+	// ErrNoStream says that the source is an ordinary queue. Drop the position, or the queue would refuse each
+	// further attempt's offset too.
 	if errors.Is(err, pumps.ErrNoStream) {
 		b.beforeFirst = position{}
 	}
@@ -256,7 +258,7 @@ func (b *bookmark) peek(ch *pumps.WatchedChannel, offset any) (<-chan amqp091.De
 	return deliveries, ch.Explain(err)
 }
 
-// close ignores a failure, because the next call on the end reports it.
+// close closes a channel at the source. It ignores a failure, because the next request to the source reports it.
 func (b *bookmark) close(ch *pumps.WatchedChannel) {
 	_ = b.from.CloseChannel(ch.Channel, pumps.LastAckTimeout)
 }
@@ -264,9 +266,10 @@ func (b *bookmark) close(ch *pumps.WatchedChannel) {
 // load returns the position that earlier attempts have left, if it still holds.
 func (b *bookmark) load() position {
 	p := b.run.lastPosition(b.attempt)
-	// Two kinds of shovels ignore their position. One whose parameter has a new revision may be a new shovel of the
-	// same name, which wants all messages. One that deletes itself counts its messages from its start again. Both do
-	// so only with a fixed start, because beginning anew at a start such as "next" would skip messages.
+	// A shovel ignores its position in two cases. If its definition has a new revision, it may be a new shovel of
+	// the same name, which wants all messages. If it deletes itself after a number of messages, it counts them from
+	// its x-stream-offset again. Both cases apply only with a fixed start, because beginning anew at a start such as
+	// "next" would skip messages.
 	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
 	if p.Stream != b.stream || (beginsAgain && b.run.hasFixedStart()) {
 		return position{}

@@ -23,8 +23,8 @@ func Plan(s *topology.State) (specs []link.Spec) {
 		if p.Component != parameters.ShovelComponent {
 			continue
 		}
-		// Parse as for an administrator. Dial checks later whether the owner may use URIs that name
-		// files, since the owner's tags may change.
+		// Only an administrator may use URIs that name files. The argument true accepts them here. Dial checks the
+		// rights of the shovel's owner at each attempt, since those rights may change.
 		parsed, problem := parseShovel(p.Value, true)
 		parsed.revision = s.Parameters().Revision(p)
 		specs = append(specs, parsed.spec(p, problem))
@@ -58,7 +58,7 @@ type shovelRun struct {
 	// deleteNever, or deleteQueueLength while the queue's messages have not been counted yet.
 	left        int
 	began       time.Time
-	movesUserID bool     // an AMQP 1.0 destination gets another user's user_id in a header, because it would refuse the property
+	movesUserID bool     // an AMQP 1.0 destination refuses other users' user_id, so that id goes into a header
 	position    position // in a stream, as the last attempt has left it
 
 	atSource, atDestination declaredQueues
@@ -96,9 +96,9 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	}
 	defer func() { to.Disconnect() }() // Redial, below, may replace "to".
 	isTemporary := s.from.isTemporary()
-	// A temporary queue misses messages while the shovel is down, so the link is inexact. With any other queue the
-	// pump is cautious: if requeues count against a delivery limit, it takes only one message until the destination
-	// has stored one.
+	// A temporary source queue collects messages only while the shovel runs. So Inexact keeps the link's status from
+	// claiming exactly-once. Any other queue may have a delivery limit, which the requeues of failed attempts could
+	// use up. If so, Cautious makes the pump take only one message until the destination has stored one.
 	p.Inexact, p.Cautious = isTemporary, !isTemporary
 	// If the definition names no destination queue or exchange, each message keeps its own exchange.
 	p.OneExchange = s.to.queue != "" || s.to.exchange != nil
@@ -169,8 +169,8 @@ func (s *shovelRun) openDestination(ctx context.Context, a *link.Attempt, p *pum
 	return to, err
 }
 
-// ensureQueue returns the number of ready messages in the end's queue. It declares a missing queue as
-// durable, unless the end is predeclared. An existing queue keeps its own arguments.
+// ensureQueue returns the number of ready messages in the end's queue. It declares a missing queue as durable,
+// unless the definition says that others declare it ("predeclared"). An existing queue keeps its own arguments.
 func (e *shovelEnd) ensureQueue(a *link.Attempt, at *pumps.End) (messages int, declared bool, err error) {
 	q, err := at.Channel.QueueDeclarePassive(e.queue, true, false, false, false, nil)
 	// A refusal closes the channel. If err is the refusal NotFound, ReopenAfter opens a new channel, and returns that
@@ -255,8 +255,9 @@ func (s *shovelRun) declareSource(a *link.Attempt, p *pumps.Pump) (err error) {
 		p.Check = func() error { return pumps.AtSource(p.From.CheckRead(topology.ExchangeKind, *s.from.exchange)) }
 	}
 	if err == nil && s.deleteAfter == deleteQueueLength {
-		// After a reconnect, either number may be too low: length if the broker has not yet requeued the
-		// last attempt's messages, and s.left if the last attempt's acks were lost.
+		// The shovel must pass as many messages as the queue has. After a reconnect, either count may be too low.
+		// length lacks the last attempt's messages that the source has not requeued yet. s.left lacks the messages
+		// whose acks were lost, and which come again.
 		s.left = max(s.left, length)
 	}
 	return err
@@ -293,7 +294,7 @@ func bindTemporaryQueue(e *pumps.End, exchange, key string) (string, error) {
 // dest-* settings.
 func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoing) bool {
 	if s.to.protocol == protocol10 {
-		return nil // See rewriter10.
+		return nil // rewriter10 changes the messages for such a destination.
 	}
 	hop := s.hop(a)
 	isTemporary := s.from.isTemporary()
@@ -308,8 +309,9 @@ func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoi
 				out.Key = *s.to.key
 			}
 		}
-		// A message from a queue has been promised delivery, so it waits until a destination queue takes
-		// it. If the source is an exchange, it is normal that nobody has subscribed to a message.
+		// Mandatory makes a message wait until a destination queue takes it, because a message from a lasting queue
+		// must not be lost. With a temporary source, such as an exchange, it is normal that nobody has subscribed to
+		// a message.
 		out.Mandatory = !isTemporary
 		for _, overwrite := range s.overwrites {
 			overwrite(&out.Publishing)

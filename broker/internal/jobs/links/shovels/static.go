@@ -20,12 +20,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-// A static shovel comes from a broker's configuration, and belongs to no vhost. Each broker keeps a record
-// of each of its static shovels in the topology. The cluster runs one link for each name, by the newest record.
+// A static shovel comes from a broker's configuration, and belongs to no vhost. Each broker keeps a record of each
+// of its static shovels in the topology. The cluster runs one link for each shovel's name, with the definition in
+// that name's newest record.
 //
-// Planning from the configuration alone would fail while the brokers' files differ, as in every rolling
-// restart: the leader would assign a link that its broker does not know. With one record for all brokers,
-// a broker without the file would delete the shovel.
+// Planning from the configuration alone would fail while the brokers' files differ, as in every rolling restart: the
+// leader would assign a link that its broker does not know. If all brokers shared one record, a broker whose
+// configuration lacks the shovel would delete it for all.
 
 const (
 	// staticPrefix begins the names of the records, which the topology stores as hidden parameters.
@@ -38,7 +39,7 @@ const (
 type staticRecord struct {
 	Broker string `json:"broker"`
 	Name   string `json:"name"`
-	// Value holds the shovel's keys, in JSON.
+	// Value is the shovel's definition, a JSON object.
 	Value string `json:"value"`
 }
 
@@ -111,12 +112,12 @@ func forgetStaticPosition(ctx context.Context, a *link.Attempt) error {
 // Configured holds the static shovels of this broker.
 type Configured struct {
 	Broker string
-	Values map[string]string // by name
+	Values map[string]string // each shovel's definition in JSON, by the shovel's name
 }
 
 // Updates returns the ops that make this broker's records equal to its configuration, and that delete the records of
-// former members. The ops may safely be applied late: if a late op deletes a member's record, that member stores the
-// record again.
+// former members. A member is a broker of the cluster. The ops may safely be applied late: if they delete a record
+// that a member needs by then, that member's next call of Updates stores it again.
 func (c Configured) Updates(s *topology.State) (ops []byte) {
 	if !isMember(s, c.Broker) {
 		return nil
