@@ -28,7 +28,7 @@ const (
 	// maxRunning bounds the running traces of the whole cluster, because each needs memory. maxPerVhost bounds the
 	// traces of one vhost, including the ended ones.
 	maxRunning, maxPerVhost = 16, 32
-	// maxText bounds a name, a condition and a recorded header value, in bytes.
+	// maxText bounds a trace's name, each text in its filter, and a recorded header value, in bytes.
 	maxText = 255
 )
 
@@ -157,8 +157,8 @@ func (s *Service) Start(ctx context.Context, vhost, name, user string, r apitype
 	if _, _, err := s.Metadata.Declarer.DeclareQueue(ctx, d.queue()); err != nil {
 		return fmt.Errorf("the trace has no stream yet, and may start later: %w", err)
 	}
-	// If the topology's leader has declared the stream first, our declare has not waited for the other brokers. An
-	// empty change waits for them.
+	// The topology's leader declares missing streams too. If it was first, the call above has returned without
+	// waiting until the other brokers know the stream. Change waits for them, even without ops.
 	_, err = s.Metadata.Change(ctx, nil)
 	return err
 }

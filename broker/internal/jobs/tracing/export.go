@@ -12,8 +12,8 @@ import (
 )
 
 // The topology's leader turns a trace's steps into OpenTelemetry spans, and sends them to a collector. It reads the
-// steps from the stream, so no message waits for the collector, and it can pair the steps of different brokers. The
-// next leader continues at a stored offset.
+// steps from the stream, so no message waits for the collector, and it can pair the steps of different brokers. It
+// stores the offset of the last exported step in the stream, and the next leader continues after that offset.
 
 const (
 	exportReader = "otlp"      // the name under which the stream stores that offset
@@ -63,11 +63,12 @@ func (s *Service) export(d definition) {
 type exporter struct {
 	*Service
 	maker *spans.Maker
-	next  uint64 // the first position that the maker lacks
+	next  uint64 // the position of the next step to read
 }
 
-// round reads up to exportSteps, and sends the finished spans. The maker may hold this round's steps back until the next
-// round. So the stored offset covers only the earlier rounds, and the next leader misses no span.
+// round reads up to exportSteps, and sends the finished spans. The maker may return the spans for this round's steps
+// only in the next round. So round stores the offset of the last step of the earlier rounds, and the next leader
+// misses no span. isBehind says that the stream has further steps.
 func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	ctx, cancel := context.WithTimeout(e.Context, streamTime)
 	defer cancel()

@@ -22,9 +22,10 @@ const (
 	maxGaps = 500
 	// maxStoryGaps bounds the gaps that one story lists.
 	maxStoryGaps = 5
-	// An unreachable broker can't report its own gap. So the topology's leader writes a mark for it. That mark has
-	// the kind leadLost, which otherwise reports a lost lead of queues, and has this constant as its Detail. A
-	// record has no field for a second broker, so the field User carries the absent broker's name.
+	// An unreachable broker can't report its own gap. So the topology's leader writes a mark for it. That mark
+	// borrows the kind leadLost, which usually says that a broker has stopped leading a group. This constant in the
+	// field Detail tells the two uses apart. A record has no field for a second broker, so the field User carries
+	// the absent broker's name.
 	unreachable = "unreachable"
 )
 
@@ -61,8 +62,9 @@ func absenceOf(broker string) apitypes.TraceGap {
 	return apitypes.TraceGap{Broker: broker, Text: fmt.Sprintf("Broker %s became unreachable, so its last steps may be missing.", broker)}
 }
 
-// extendOrAdd returns the gap for a report. Reports with the same broker and cause extend one gap if they are less than
-// gapReach apart. Each start of a broker is a gap of its own, up to maxGaps.
+// extendOrAdd returns the gap for a report. Reports with the same broker and cause extend one gap if they are less
+// than gapReach apart. Two starts of a broker stay separate gaps, however close they are, unless the list has
+// reached maxGaps.
 func (all *gaps) extendOrAdd(r *record, cause traces.Kind) *gap {
 	for i, g := range slices.Backward(*all) {
 		continues := cause != brokerStarted && r.Time.Sub(g.Time) < gapReach
@@ -124,9 +126,10 @@ func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 // isComplete reports whether a path shows no sign of a missing step:
 //
 //   - It begins with a publish, and the message has left all its queues.
-//   - An answer follows each delivery, and a delivery precedes each answer.
+//   - An answer (an ack, a reject or a requeue) follows each delivery, and a delivery precedes each answer.
 //   - A requeue precedes each redelivery.
 func (p *path) isComplete() bool {
+	// Both lists name queues that may still hold the message.
 	if len(p.open)+len(p.doubtful) > 0 || p.steps[0].Queue != "" {
 		return false
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// hop holds the steps of one message in one queue: its deliveries, their outcomes, and its removal. A message that
-// enters the queue again gets a new number there, and so a new hop.
+// hop holds the steps of one message in one queue: its deliveries, their outcomes, and its removal. A queue numbers
+// the messages that it stores. A message that enters the queue again gets a new number there, and so a new hop.
 type hop struct {
 	queue  string
 	number uint64
@@ -23,8 +23,9 @@ func (h *hop) precedes(other *hop) bool {
 	return h.wasStored() && (h.number < other.number || !other.wasStored())
 }
 
-// wasStored reports whether the step's queue has stored the message. A queue that turns a message away reports a removal
-// with the number 0. The number alone doesn't tell, because a stream's first message has the number 0 too.
+// wasStored reports whether the step's queue has stored the message. A queue that turns a message away reports a
+// step with the number 0, for which isRemoval holds. Both conditions are needed, because a queue of the type stream
+// gives its first stored message the number 0 too.
 func (r *record) wasStored() bool { return r.Number != 0 || !r.isRemoval() }
 
 // isRemoval reports whether the queue has ended the hop with this step.
@@ -33,8 +34,8 @@ func (r *record) isRemoval() bool {
 }
 
 // isDone reports whether the step acks the message, so that no removal by the queue follows. A step of the kind
-// Withheld says that the broker has kept a delivery from its client. It is an ack if it has no reason, and otherwise
-// a rejection.
+// Withheld says that the broker has kept a delivery from its client. The broker has then settled the delivery
+// itself: by an ack if the field Reason is empty, and otherwise by a rejection.
 func (r *record) isDone() bool {
 	return r.Kind == traces.Acked || (r.Kind == traces.Withheld && r.Reason == "")
 }
@@ -51,7 +52,7 @@ func (t attempt) rank() int {
 	switch last := t[len(t)-1]; {
 	case last.isRemoval():
 		return 4
-	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // Even if it was acked, because a failure can lose an ack.
+	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // First even if acked: after a lost ack, redeliveries follow.
 		return 0
 	case last.Kind == traces.Acked || last.Kind == traces.Rejected || last.Kind == traces.Withheld:
 		return 3
@@ -64,7 +65,7 @@ func (t attempt) rank() int {
 // inOrder returns the hop's steps in causal order. Only the times within one connection can be compared, so it:
 //
 //  1. pairs each delivery with the next outcome on the same connection,
-//  2. pairs each loss of a consumer's broker, which names no connection, with a delivery that is still open,
+//  2. pairs each requeue for a lost broker (BrokerLost), which names no connection, with a delivery that is still open,
 //  3. sorts these attempts by rank, and then by their positions in the stream.
 func (h *hop) inOrder() []*record {
 	base.SortStable(h.steps, func(a, b *record) int { return a.Time.Compare(b.Time) })
@@ -78,7 +79,7 @@ func (h *hop) inOrder() []*record {
 		}
 	}
 	byRank := func(a, b attempt) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a[0].position, b[0].position)) }
-	base.Sort(attempts, byRank) // This order decides which open delivery each loss gets.
+	base.Sort(attempts, byRank) // This order decides which open delivery each BrokerLost gets.
 	for _, r := range h.steps {
 		if r.Reason != traces.BrokerLost {
 			continue

@@ -18,7 +18,7 @@ import (
 
 // path holds the steps of one message, in causal order.
 type path struct {
-	group    *group // all steps that the search has found with the message's fingerprint
+	bundle   *bundle // all steps that the search has found with the message's fingerprint
 	steps    []*record
 	open     []string // the queues that the message has entered, but not left
 	doubtful []string // the queues that may have stored it, although its publish has failed
@@ -26,21 +26,21 @@ type path struct {
 	match    uint64   // the position of its newest step that the query matches
 }
 
-// assembler holds the hops that belong to no path yet, in the order in which they begin in the stream.
+// assembler holds the hops that belong to no path yet, in the order of their first steps in the trace's stream.
 type assembler struct{ hops []*hop }
 
-// assemblePaths returns one path for each message of a group. A group has several messages if they are equal, for
-// example after a publisher's retry.
-func assemblePaths(g *group) (paths []*path) {
+// assemblePaths returns one path for each message of a bundle. A bundle holds the steps with one fingerprint, so it
+// can cover several equal messages, for example after a publisher's retry.
+func assemblePaths(b *bundle) (paths []*path) {
 	var asm assembler
-	for _, r := range g.steps {
+	for _, r := range b.steps {
 		// A step's Queue is where it has happened. Its Queues are the targets of a publish, a dead letter or a move.
 		if r.Queue != "" { // Only a publish and its refusal have no queue.
 			asm.add(r)
 		} else if p := pathRefusedBy(r, paths); p != nil {
 			p.steps = append(p.steps, r)
 		} else {
-			paths = append(paths, &path{group: g, steps: []*record{r}})
+			paths = append(paths, &path{bundle: b, steps: []*record{r}})
 		}
 	}
 	// If a publish was refused and then repeated, a hop most likely belongs to the repeat. So the accepted publishes,
@@ -58,7 +58,7 @@ func assemblePaths(g *group) (paths []*path) {
 			asm.enter(paths[i], []string{asm.firstQueue()})
 			continue
 		}
-		p := &path{group: g}
+		p := &path{bundle: b}
 		asm.enter(p, []string{asm.firstQueue()})
 		paths = append(paths, p)
 	}
@@ -68,8 +68,8 @@ func assemblePaths(g *group) (paths []*path) {
 	return paths
 }
 
-// isInHistory reports whether an exchange's recent history keeps the message. Such a message also reaches queues that
-// are bound later, which its publish doesn't name.
+// isInHistory reports whether a recent-history exchange has kept the message. Such an exchange also passes it to
+// queues that are bound later, which the publish doesn't name.
 func (p *path) isInHistory() bool { return p.steps[0].Reason == traces.InHistory }
 
 // markDoubtfulQueues corrects the path of a refused publish. A queue without any step may or may not have stored the
@@ -100,8 +100,8 @@ func pathRefusedBy(r *record, paths []*path) *path {
 	return nil
 }
 
-// add puts a step into the hop with the same queue and number. If the queue has not stored the message, the step has no
-// number, and gets a hop of its own.
+// add puts a step into its hop. A queue numbers the messages that it stores, so the queue's name and that number
+// identify the hop. If the queue has not stored the message, the step has no number, and gets a hop of its own.
 func (asm *assembler) add(r *record) {
 	i := slices.IndexFunc(asm.hops, func(h *hop) bool { return h.queue == r.Queue && h.number == r.Number && h.wasStored() })
 	if i < 0 || !r.wasStored() {
@@ -111,9 +111,11 @@ func (asm *assembler) add(r *record) {
 	asm.hops[i].steps = append(asm.hops[i].steps, r)
 }
 
-// firstQueue guesses where a path without a publish begins. It returns a queue that has more hops than the other hops'
-// dead letters and moves explain. If the hops form a cycle, it returns the queue of the oldest hop.
+// firstQueue guesses where a path without a publish begins. It looks for a hop to which no dead letter or move
+// leads. For example, with hops in A and B, and a dead letter from A to B, it returns A. If B also dead-letters to
+// A, there is no such hop, and it returns the queue of the oldest hop.
 func (asm *assembler) firstQueue() string {
+	// For each queue: its hops, minus the dead letters and moves into it.
 	unexplained := map[string]int{}
 	for _, h := range asm.hops {
 		unexplained[h.queue]++
@@ -145,6 +147,7 @@ func (asm *assembler) enter(p *path, queues []string) {
 		hops[i] = asm.take(queue)
 	}
 	for i, h := range hops {
+		// The message was routed to this queue, but may have no step there yet.
 		if h == nil {
 			p.open = append(p.open, queues[i])
 			continue

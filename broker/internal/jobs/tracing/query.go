@@ -20,7 +20,8 @@ type Query struct {
 	Since, Until time.Time
 	// From and Before select the steps at these positions: From <= position < Before.
 	From, Before uint64
-	// Recent selects only the last recentSteps, so that the search is quick.
+	// Recent searches only the stream's newest steps, as many as the constant recentSteps says, so that the search
+	// is quick.
 	Recent bool
 	Count  int // the most stories to return
 }

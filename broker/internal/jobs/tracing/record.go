@@ -20,7 +20,7 @@ import (
 // A record is the body of one message in a trace's stream. Numbers are uvarints, and texts begin with their length.
 //
 //	fingerprint    8 bytes; 0 in a mark
-//	numbers        time in Unix nanoseconds, size, number, more queues
+//	numbers        time in Unix nanoseconds, the message's size, its id in its queue, the count of unlisted queues
 //	flags          redelivered
 //	texts          those of textsOf
 //	three lists    exchanges, queues and exclusive queues: a count, and texts
@@ -47,9 +47,10 @@ type record struct {
 	traces.Step
 	headers  []byte
 	position uint64
-	bytes    int // the encoded size up to the body
+	bytes    int // the size of the encoded fields before the body
 }
 
+// textsOf lists a step's text fields in their stored order.
 func textsOf(s *traces.Step) [13]*string {
 	return [...]*string{
 		(*string)(&s.Kind), (*string)(&s.Reason), &s.Detail, &s.Broker, &s.MessageID, &s.Exchange, &s.RoutingKey, &s.Queue,
@@ -154,6 +155,7 @@ func (r *record) parse(position uint64, encoded []byte) error {
 
 func (r *record) isMark() bool { return r.Kind == gapReport || r.isInterruption() }
 
+// isInterruption reports whether the record is a mark that can't say how many steps are missing.
 func (r *record) isInterruption() bool { return r.Kind == brokerStarted || r.Kind == leadLost }
 
 // allHeaders yields the names and values of the headers.

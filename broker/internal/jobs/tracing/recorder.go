@@ -34,7 +34,7 @@ func newRecorder(broker string, d *definition, c emit.Config) *recorder {
 	return r
 }
 
-// Take implements traces.Sink.
+// Take publishes a step to the stream. It drops the step if the trace is paused, or if too many steps wait.
 func (r *recorder) Take(step traces.Step) {
 	var scratch [512]byte
 	// The size of scratch also serves as an estimate of a record without its body.
@@ -45,10 +45,10 @@ func (r *recorder) Take(step traces.Step) {
 	}
 }
 
-// Missed implements traces.Sink.
+// Missed counts n steps as dropped.
 func (r *recorder) Missed(n uint64) { r.publisher.Skip(r.to, n) }
 
-// LostLead implements traces.Sink.
+// LostLead writes a mark, because this broker has stopped leading a group whose last steps may be missing.
 func (r *recorder) LostLead() { r.mark(leadLost) }
 
 // reportGap writes a mark if steps were dropped. The publisher attaches the number of dropped steps to its next
@@ -63,8 +63,9 @@ func (r *recorder) mark(kind traces.Kind) {
 	r.markWith(traces.Step{Kind: kind})
 }
 
-// markAbsent records a gap on behalf of an unreachable broker, which may never come back to report it. A record has
-// no field for a second broker, so User carries the absent broker's name.
+// markAbsent records a gap on behalf of an unreachable broker, which may never come back to report it. The mark
+// borrows the kind leadLost, and differs from that kind's usual marks by its Detail. A record has no field for a
+// second broker, so User carries the absent broker's name.
 func (r *recorder) markAbsent(broker string) {
 	r.markWith(traces.Step{Kind: leadLost, Detail: unreachable, User: broker})
 }

@@ -53,6 +53,8 @@ func (v *rights) mayReadQueue(name string) bool {
 	return name != "" && v.mayRead(login.Question{Kind: topology.QueueKind, Name: name})
 }
 
+// mayBind reports whether the viewer could bind a queue to the exchange with this key. That needs the read
+// permission for the exchange, and the topic permission for the key.
 func (v *rights) mayBind(exchange, key string) bool {
 	return exchange != "" && v.mayRead(login.Question{Kind: topology.ExchangeKind, Name: exchange}) &&
 		v.mayRead(login.Question{Kind: topology.ExchangeKind, Name: exchange, Topic: true, Key: key})
@@ -79,9 +81,10 @@ func (v *rights) maySee(r *record) bool {
 	return r.anyQueue(v.mayReadQueue)
 }
 
-// maySeeBody reports whether the viewer could also get the body by consuming, from one of the step's queues or from the
-// firehose. Exclusive queues don't count. Users have the permission for all generated queue names, and could otherwise
-// read each other's replies.
+// maySeeBody reports whether the viewer could also get the body by consuming, from one of the step's queues or from
+// the firehose. Exclusive queues don't count. Such queues often hold replies, under names that the broker generates.
+// A user who uses them needs the read permission for all generated names, and could otherwise see the replies to
+// other users.
 func (v *rights) maySeeBody(r *record) bool {
 	mayConsume := func(name string) bool { return !slices.Contains(r.Exclusive, name) && v.mayReadQueue(name) }
 	return r.anyQueue(mayConsume) || v.mayUseFirehose(r)

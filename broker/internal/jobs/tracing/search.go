@@ -16,8 +16,8 @@ const (
 	recentSteps = 20_000
 	// stride is how many steps findMatches reads at a time.
 	stride = 10_000
-	// maxSteps and maxGroupBytes bound the steps that a search keeps for one fingerprint: see group.
-	maxSteps, maxGroupBytes = 400, 128 << 10
+	// maxSteps and maxBundleBytes bound the steps that a search keeps for one fingerprint, in count and in bytes.
+	maxSteps, maxBundleBytes = 400, 128 << 10
 )
 
 // search reads a stream twice. First it goes backwards until it has matches for enough fingerprints. Then it goes
@@ -25,20 +25,21 @@ const (
 // of each step more expensive.
 type search struct {
 	Query
-	rights rights
-	scan   scanner
-	exists func(queue string) bool
-	groups map[uint64]*group // by fingerprint
-	gaps   gaps
-	// known holds the gaps that have no record in the stream: see Service.knownGaps.
+	rights  rights
+	scan    scanner
+	exists  func(queue string) bool
+	bundles map[uint64]*bundle // by fingerprint
+	gaps    gaps
+	// known holds the gaps that have no record in the stream: unreachable brokers, and a pause for lack of disk
+	// space.
 	known []apitypes.TraceGap
-	// selectedID is the id that the trace follows, if the trace was started with AnyID. It may then be an id of a
-	// message or of an MQTT client.
+	// selectedID is the id in the trace's filter, if the option AnyID lets it match an MQTT client's id as well as a
+	// message's ids. Otherwise it is "".
 	selectedID string
 }
 
-// group holds the steps around the newest match of one fingerprint. They belong to one message, or to equal ones.
-type group struct {
+// bundle holds the steps around the newest match of one fingerprint. They belong to one message, or to equal ones.
+type bundle struct {
 	match   uint64 // the position of that newest match
 	steps   []*record
 	bytes   int
@@ -54,13 +55,13 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	}
 	s.From = min(max(s.From, first), end)
 	s.Before = min(cmp.Or(s.Before, end), end)
-	s.groups, s.gaps = map[uint64]*group{}, gaps{}
+	s.bundles, s.gaps = map[uint64]*bundle{}, gaps{}
 	searched, err := s.findMatches()
 	if err != nil {
 		return found, err
 	}
 	from := s.From
-	if len(s.groups) > 0 { // The stories of the matches may begin before From.
+	if len(s.bundles) > 0 { // The stories of the matches may begin before From.
 		from -= min(from-first, recentSteps)
 	}
 	if err := s.scan(from, end, nil, s.collect); err != nil {
@@ -68,7 +69,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	}
 	s.gaps.finish(s.known)
 	paths := s.matchingPaths(searched)
-	if len(paths) > s.Count { // A group of equal messages gives several paths.
+	if len(paths) > s.Count { // A bundle of equal messages gives several paths.
 		paths = paths[:s.Count]
 		searched = paths[s.Count-1].match
 	}
@@ -107,8 +108,9 @@ func (s *search) parse(r *record, position uint64, encoded []byte) error {
 	return err
 }
 
-// findMatches is the first pass. It reads backwards, and creates a group for each matching fingerprint, up to
-// Query.Count groups. It returns the position down to which every match has its group.
+// findMatches is the first pass. It reads backwards, and creates a bundle for each matching fingerprint, up to
+// Query.Count bundles. It returns how far back it has got: each match from that position up to Query.Before has a
+// bundle.
 func (s *search) findMatches() (uint64, error) {
 	type match struct{ position, fingerprint uint64 }
 	var matches []match
@@ -127,25 +129,25 @@ func (s *search) findMatches() (uint64, error) {
 			return 0, err
 		}
 		for _, m := range slices.Backward(matches) {
-			if s.groups[m.fingerprint] != nil {
+			if s.bundles[m.fingerprint] != nil {
 				continue
 			}
-			if len(s.groups) == s.Count {
+			if len(s.bundles) == s.Count {
 				return m.position + 1, nil
 			}
-			s.groups[m.fingerprint] = &group{match: m.position}
+			s.bundles[m.fingerprint] = &bundle{match: m.position}
 		}
 		before = from
 	}
 	return s.From, nil
 }
 
-// collect is the second pass. It notes the gaps that a record reports, and adds the record to its group if the viewer
+// collect is the second pass. It notes the gaps that a record reports, and adds the record to its bundle if the viewer
 // may see it. A viewer who may see a publish may also see its refusal.
 func (s *search) collect(position uint64, encoded []byte, dropped uint64) error {
 	fingerprint := fingerprintOf(encoded)
-	g := s.groups[fingerprint]
-	if g == nil && fingerprint != 0 && dropped == 0 { // A mark has the fingerprint 0.
+	b := s.bundles[fingerprint]
+	if b == nil && fingerprint != 0 && dropped == 0 { // A mark has the fingerprint 0.
 		return nil
 	}
 	r := new(record)
@@ -156,39 +158,39 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if position >= s.From && (dropped > 0 || r.isInterruption()) {
 		s.gaps.note(r, dropped)
 	}
-	if g == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(g.steps, r.refuses)) {
+	if b == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(b.steps, r.refuses)) {
 		return s.rights.err // nil unless a permission check has got no answer
 	}
-	if g.body == "" && s.rights.maySeeBody(r) {
-		g.body = string(r.Body)
+	if b.body == "" && s.rights.maySeeBody(r) {
+		b.body = string(r.Body)
 	}
 	// Both fields point into the scanner's buffer, which the next read overwrites.
 	r.Body, r.headers = nil, bytes.Clone(r.headers)
-	g.add(r)
+	b.add(r)
 	return nil
 }
 
-// add appends a step. A full group should keep the steps on both sides of its match. So it drops its oldest steps until
+// add appends a step. A full bundle should keep the steps on both sides of its match. So it drops its oldest steps until
 // the match is in the middle, and from then on omits the new steps.
-func (g *group) add(r *record) {
-	for len(g.steps) >= maxSteps || g.bytes > maxGroupBytes {
-		g.omitted++
-		if g.steps[len(g.steps)/2].position >= g.match {
+func (b *bundle) add(r *record) {
+	for len(b.steps) >= maxSteps || b.bytes > maxBundleBytes {
+		b.omitted++
+		if b.steps[len(b.steps)/2].position >= b.match {
 			return
 		}
-		g.bytes -= g.steps[0].bytes
-		g.steps[0] = nil
-		g.steps = g.steps[1:]
+		b.bytes -= b.steps[0].bytes
+		b.steps[0] = nil
+		b.steps = b.steps[1:]
 	}
-	g.steps = append(g.steps, r)
-	g.bytes += r.bytes
+	b.steps = append(b.steps, r)
+	b.bytes += r.bytes
 }
 
 // matchingPaths returns the paths whose newest match lies between the position "searched" and Query.Before, newest
 // first. A path with matches on several pages of results thus appears on only one.
 func (s *search) matchingPaths(searched uint64) (paths []*path) {
-	for _, g := range s.groups {
-		for _, p := range assemblePaths(g) {
+	for _, b := range s.bundles {
+		for _, p := range assemblePaths(b) {
 			matches := false
 			for _, r := range p.steps {
 				if s.matches(r) {

@@ -11,8 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// The broker withholds a message from a client by rejecting it, and the queue records an ordinary rejection. A story
-// shows the reason wasWithheld instead, so that it doesn't blame the client.
+// The broker may withhold a message from a client, for example one that is too large for an MQTT client. It then
+// rejects the message itself, and the queue records an ordinary rejection. A story shows the reason wasWithheld
+// instead, so that it doesn't blame the client.
 const wasWithheld traces.Reason = "withheld"
 
 // tell turns a path into its story. All names in sentences are quoted, so they hold no control characters.
@@ -21,7 +22,7 @@ func tell(p *path, viewer *rights, exists func(queue string) bool) apitypes.Stor
 	story := apitypes.Story{
 		MessageID: first.MessageID, Exchange: first.Exchange, RoutingKey: first.RoutingKey, Size: first.Size,
 		CorrelationID: first.CorrelationID, TraceID: string(traces.TraceID([]byte(first.Parent))),
-		Headers: map[string]string{}, Payload: p.group.body, Notes: notesOf(p, viewer, exists),
+		Headers: map[string]string{}, Payload: p.bundle.body, Notes: notesOf(p, viewer, exists),
 	}
 	for name, value := range first.allHeaders() {
 		story.Headers[string(name)] = string(value)
@@ -77,8 +78,8 @@ func notesOf(p *path, viewer *rights, exists func(queue string) bool) (notes []s
 	if p.hasEqual {
 		notes = append(notes, "Other messages are equal to this one, so their steps may be mixed up. They are copies from retries, or lack unique message ids.")
 	}
-	if p.group.omitted > 0 {
-		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", p.group.omitted))
+	if p.bundle.omitted > 0 {
+		notes = append(notes, fmt.Sprintf("This message and equal ones have more steps: %d are left out. Search by time to see them.", p.bundle.omitted))
 	}
 	return notes
 }

@@ -47,8 +47,8 @@ type Service struct {
 		streams   []*topology.Queue
 		recorders map[string]*recorder // by stream; those of ended traces may still have a gap to report
 		watches   []traces.Watch
-		absent    []string        // the brokers whose absence is marked
-		exports   map[string]bool // by stream: see export.go
+		absent    []string        // the unreachable brokers at the last call of markAbsent
+		exports   map[string]bool // by stream: a goroutine sends the trace's spans
 		ticking   bool            // the goroutine of Service.run exists
 	}
 }
@@ -68,7 +68,8 @@ func (s *Service) Begin() {
 }
 
 // follow reads the definitions again, gives each running trace a recorder once its stream exists, and tells the tap
-// which steps each recorder wants. After Begin it runs on the topology's loop.
+// which steps each recorder wants. Begin calls it once. Later, the goroutine that applies the topology's changes
+// calls it.
 func (s *Service) follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +128,8 @@ func (s *Service) run() {
 	}
 }
 
-// tick reports the gaps, and returns the traces and streams. If there are none, the goroutine must end.
+// tick lets each recorder write a mark if it has dropped steps. It returns the traces and streams. If there are
+// none, the goroutine must end.
 func (s *Service) tick() ([]definition, []*topology.Queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,7 +39,7 @@ type diskWatch struct {
 	shortAt time.Time
 }
 
-// guardDisk takes the steps above, once in each tick.
+// guardDisk pauses, trims and resumes traces as described above. The service calls it in each tick, every 250 ms.
 func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()
@@ -90,6 +90,7 @@ func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topolog
 	// The cut removes the steps before this offset. It frees only whole segments, so cutting half of a short stream
 	// might free nothing.
 	offset := info.Next
+	// MaxBytes/segments is the size of one segment.
 	if int64(info.Bytes) > 2*d.MaxBytes/segments {
 		offset -= (info.Next - info.First) / 2
 	}

@@ -44,7 +44,8 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
 	job.exists = func(queue string) bool { return s.Metadata.Queue(vhost, queue) != nil }
 	job.known = s.knownGaps(d)
-	// The id of such a trace may be an MQTT client's. The search needs it to add a note to that client's stories.
+	// With AnyID, the filter's MessageID also matches an MQTT client's id. The stories of such a match lack the
+	// steps of other clients, and the search needs the id to warn of that.
 	if d.AnyID {
 		job.selectedID = d.MessageID
 	}
