@@ -16,8 +16,9 @@ type answer struct {
 	reason   mqtt.Reason
 }
 
-// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has retained that message
-// before a queue refused it, so the connection must first withdraw it from the topology.
+// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has stored that message as
+// its topic's retained message before a queue refused it. The connection must undo that, or withdraw the message,
+// before it sends the answer.
 func (a answer) needsWithdrawal() bool { return a.retained > 0 && a.reason == errNotStored.Reason }
 
 // answers holds each answer until its message has a confirm, and all earlier messages have their answers.
@@ -27,15 +28,16 @@ type answers struct {
 
 	// The lock of due guards these fields.
 	stored []uint64 // the sequence numbers that were answered since the last call of takeStored
-	broken bool     // a message is not stored and can't be refused, so the connection is about to end
+	broken bool     // a message is not stored, and MQTT can't tell the client so: the connection is about to end
 	// The refusal of a retained message waits until that message is withdrawn, and so do all later answers.
 	held []answer
 }
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
-// appendAnswers notes a confirm or a nack, and appends the answers that are no longer held up. TakeInOrder passes
-// each of them to the callback, oldest first, with the result of its own message.
+// appendAnswers notes that the queues have confirmed the publish with this tag (isStored), or have nacked it. With
+// "multiple", that holds for all earlier publishes too. It appends the answers that are no longer held up.
+// TakeInOrder passes each of them to the callback, oldest first, with the result of its own message.
 func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
 	if c.State() != messaging.Running {
 		return dst
@@ -61,7 +63,7 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 			s.held = append(s.held, a)
 		}
 		// The session's next save notes these messages as stored. maxOldInbound, the most messages of QoS 2 that any
-		// client may leave unreleased, bounds the list.
+		// client may leave without a PUBREL, bounds the list.
 		if a.sequence > 0 && len(s.stored) < maxOldInbound {
 			s.stored = append(s.stored, a.sequence)
 		}
@@ -73,9 +75,10 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 // mayRefuse reports whether an answer may say that its message is not stored. Otherwise the connection must end, so
 // that the client sends the message again.
 //
-// Only a PUBACK of MQTT 5 may refuse: older versions have no refusal, and a message of QoS 2 must keep its packet
-// id. No client repeats a refused message, and the Paho libraries even report it as a success. So only a full queue
-// justifies a refusal. A failure of the cluster, which HasFailedPublish reports, doesn't.
+// Only a PUBACK of MQTT 5 may refuse: older versions have no refusal, and a refusal at QoS 2 would free the packet
+// id by which the broker recognizes a repeat. No client repeats a refused message, and the Paho libraries even
+// report it as a success. So only a full queue justifies a refusal. A failure of the cluster, which HasFailedPublish
+// reports, doesn't.
 func (c *connection) mayRefuse(ch *channel, a answer) bool {
 	return c.version == mqtt.V5 && a.kind == mqtt.KindPubAck && !ch.HasFailedPublish()
 }

@@ -14,15 +14,15 @@ type batch struct {
 	ticket      *ticket         // nil without retained messages
 	ticketBytes int64           // the size of the new retained messages, plus those that they replace
 	subscribed  int64           // by how many bytes the new subscriptions grow the session
-	messages    uint64          // the publishes that wait for the commit
+	messages    uint64          // how many publishes wait for the commit
 	catchesUp   bool            // commit even without a change, to bring this broker's topology up to date
-	then        []func() error  // the work that must follow the commit, in order; it may point into the input
+	then        []func() error  // the work that must follow the commit, in order; it may use the read buffer
 }
 
 // pendingRetain is a retained message in a batch.
 type pendingRetain struct {
 	*mqttstate.Retained
-	then   int    // how much of batch.then belongs to earlier packets
+	then   int    // the length of batch.then before this message's packet
 	number uint32 // matches the message with its PUBACK or PUBREC: see answer.retained
 	id     uint16 // the packet id at QoS 2, and otherwise 0
 }
@@ -38,8 +38,9 @@ func (b *batch) inOrder(f func() error) error {
 	return nil
 }
 
-// limits picks the limits for the batch. Only new retained messages and new subscriptions are limited. Other changes
-// must not fail: the state of QoS 2, and the subscriptions that a session takes from the bindings of its queues.
+// limits returns those of the cluster's size limits that the batch's commit must obey. A limit of 0 means none. Only
+// new retained messages and new subscriptions are limited. Other changes must not fail: the state of QoS 2, and the
+// subscriptions that a session rebuilds from the bindings of imported or restored queues.
 func (b *batch) limits(all mqttstate.Limits) (limits mqttstate.Limits) {
 	if len(b.retains) > 0 {
 		limits.Retained = all.Retained
@@ -51,8 +52,8 @@ func (b *batch) limits(all mqttstate.Limits) (limits mqttstate.Limits) {
 }
 
 // dropRefused trims a batch after a limit has refused a part of it. It keeps the first "accepted" retained messages,
-// and returns the others. It drops the waiting work from the first refused message on. If the batch has new
-// subscriptions, it no longer saves the subscriptions.
+// and returns the others. It drops the waiting work from the first refused message on. New subscriptions count as
+// refused too, so the batch then leaves the session's stored subscriptions as they are.
 func (b *batch) dropRefused(accepted int) (refused []pendingRetain) {
 	if b.subscribed > 0 {
 		b.parts &^= mqttstate.SubscriptionsPart

@@ -16,6 +16,8 @@ import (
 // A CONNECT claims the session of its client id. It first gives the present holder a moment to leave, and checks the
 // user's rights on the session's queues (claimCheck). Then it replaces the holder (takeover.go).
 
+// Release 0.4.0 left CR and LF out of the names of a session's queues. So a session that it has stored for the id
+// "a\n" has the queues that the id "a" needs.
 var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 	"a session of release 0.4.0 has this id's queues, because its id differs only by CR or LF: end that session with a clean start")
 
@@ -24,7 +26,7 @@ type predecessor struct {
 	mqttstate.Session                   // its ID is 0 if there is no session
 	names             [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
 	newNames          [2]string         // of a new session's queues; equal to names, unless release 0.4.0 stored an id with CR or LF
-	own, shared       []*topology.Queue // the queues that exist
+	own, shared       []*topology.Queue // the session's own queues and those of its shared subscriptions, if they exist
 }
 
 // claim makes the connection the holder of its session, and reports whether the former session goes on. It returns
@@ -71,6 +73,7 @@ func (c *claimCheck) admit(ctx context.Context) (old predecessor, err error) {
 	if err != nil {
 		return old, err
 	}
+	// Broker names the holder's broker. It is empty while the session waits for its client.
 	if old.Broker != "" && c.claimant.hasGivenUp() { // A client that has hung up must not displace a connected one.
 		return old, errGivenUp
 	}
@@ -100,7 +103,7 @@ func (p *predecessor) timeToLeave(alarm messaging.BlockState) time.Duration {
 	switch {
 	case p.Tidying: // The steward is publishing the will, or ending the session.
 		return tidyTime
-	case p.Broker != "" && alarm != messaging.NoAlarm: // Broker is empty unless the session has a holder at work.
+	case p.Broker != "" && alarm != messaging.NoAlarm: // A connection holds the session, and an alarm slows it.
 		return blockedLeaveTime
 	case p.Broker != "":
 		return leaveTime
@@ -126,7 +129,7 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 }
 
 // mayTake checks the rights on all queues of a session. A clean start needs them because it deletes queues. Any
-// other CONNECT needs them too, because it sets the session's expiry.
+// other CONNECT needs them too, because it sets the session's expiry, at which the queues are deleted.
 func (c *claimCheck) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
 		if err := c.claimant.Access().May(q.Name, users.Configure, users.Read); err != nil {

@@ -28,11 +28,11 @@ type connection struct {
 	holder          uint64    // the connection's id as its session's holder
 	origin          uint64    // the hash of the client id, which marks the client's own messages for No Local
 	mechanism       string    // of the login: PLAIN or EXTERNAL
-	willUser        string    // whose rights are checked when the will is due; "" unless the topology has them
+	willUser        string    // the user whose rights are checked when the will is due; "" if a backend has the rights
 	form            mqttstate.KeyForm
 	hasOldKeys      bool // the session's queues may hold routing keys of an earlier form
 	hasDisconnected bool // the client has sent DISCONNECT
-	isBridge        bool // the client is another broker's bridge: see subscription.isNoLocal
+	isBridge        bool // the client is another broker, which must not get its own messages back
 	version         mqtt.Version
 	persistent      bool   // the session has queues, and saves its state
 	maxSize         uint32 // of a packet that the client takes
@@ -40,7 +40,7 @@ type connection struct {
 	// The reader owns these fields.
 	expiry        uint32                   // the seconds for which the session outlasts the connection
 	channels      uint16                   // the number of the latest channel
-	pauses        uint32                   // the pauses of this process that checkAfterPause has handled
+	pauses        uint32                   // how often this process had been frozen, as of the last checkAfterPause
 	confirmed     *channel                 // publishes the client's messages of QoS 1 and 2
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters; changed under the sender's mutex, for describe
@@ -51,11 +51,11 @@ type connection struct {
 	inbound       inbound
 	batch         batch
 	tickets       openTickets
-	packetSize    int // of the packet that is next
+	packetSize    int // of the packet that the reader handles now, or waits to handle
 
 	// The hub owns these two fields, as scratch space of hub.Take.
 	matched   []*subscription // the subscriptions that match the hub's current message
-	isOffered bool            // the connection is in hub.offered
+	isOffered bool            // the hub has offered it a message since the hub's last Flush
 
 	// These fields are safe for concurrent use.
 	answers  answers
@@ -82,6 +82,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	if err = c.accept(requests, connect); err != nil {
 		c.report(err)
 	} else {
+		// The reader calls this function if the client hangs up while its input still waits.
 		c.OnAbandon(func() { c.afterLeaving(ctx) })
 		err = c.read(requests)
 	}
@@ -118,8 +119,8 @@ func (c *connection) read(ctx context.Context) error {
 			err = failed
 		}
 		if err != nil {
-			// Wait until no ticket is open. The tickets would otherwise end with the connection, and the client
-			// would miss the answers to its retained messages.
+			// Wait until the queues have answered all messages with RETAIN, so that 0 tickets are open. The client
+			// would otherwise miss the answers to those messages.
 			c.tickets.await(c.Connection, 0)
 		}
 		if err == errDisconnect {
@@ -192,6 +193,7 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 		return err
 	}
 	expiry := properties.Number(mqtt.SessionExpiry, c.expiry)
+	// With a MaxExpiry of 0 this is no error, because the broker itself may have lowered CONNECT's expiry to 0.
 	if c.expiry == 0 && expiry > 0 && c.server.MaxExpiry > 0 {
 		return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT can't set a session expiry after a CONNECT without one")
 	}
@@ -228,8 +230,9 @@ func (c *connection) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	// Tell the queues which sequence numbers of QoS 2 they may forget. This must follow the publishes above, because
-	// a client may send PUBREL before its message is published.
+	// The queues remember the sequence numbers of QoS 2, to drop repeats. Tell them up to which number they may
+	// forget. This must follow the publishes above: after an early PUBREL, that number can include a message of this
+	// batch.
 	c.SetSettled(c.inbound.settled)
 	return cmp.Or(c.sender.finish(ctx, chores), refusal)
 }
@@ -281,5 +284,6 @@ func (c *connection) openChannel() (ch *channel, err error) {
 	return ch, nil
 }
 
-// finish takes the result of a request's method, waits for the request, and returns its error.
+// finish waits for a request that may go on in the background, and returns its error. The argument is the result of
+// the call that began the request, as in ch.finish(ch.Consume(…)).
 func (ch *channel) finish(err error) error { return ch.Requests.Finish(ch.Channel, err) }

@@ -6,8 +6,8 @@
 // Each connection has a reader, the goroutine that handles the client's packets, and a sender, which holds the
 // messages for the client. A flight is a message of QoS 1 or 2 whose acknowledgements are not complete. The window
 // is the number of flights that a client accepts at a time. A uid is the random id of a message of QoS 2. The form
-// is the cluster's rule for turning a topic into a routing key. An alarm blocks publishers while memory or disk
-// space is low.
+// is the cluster's rule for turning a topic into a routing key. A message's envelope is a header with its topic and
+// its other fields of MQTT. An alarm blocks publishers while memory or disk space is low.
 //
 //	CONNECT                                  login.go, session.go, claim.go, takeover.go
 //	the reader's loop                        connection.go, batch.go

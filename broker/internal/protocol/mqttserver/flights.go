@@ -20,14 +20,16 @@ const (
 	awaitsAck  step = iota // PUBACK
 	awaitsRec              // PUBREC
 	awaitsComp             // PUBCOMP
-	// awaitsCopy follows PUBCOMP if the message may still be in its queue. The flight has no id any more.
+	// awaitsCopy follows PUBCOMP if the queue may deliver the message again. Such a redelivery is called a copy. The
+	// flight has no packet id any more, and stays only so that the sender can drop the copy.
 	awaitsCopy
 )
 
 const (
-	// An orphan is a flight whose message the queue may deliver again: the flight is from an earlier connection, or its
-	// ack may have missed the message. The sender keeps it to recognize that copy. But the copy may never come, if the
-	// message was settled, has expired or was purged. So orphans end after orphanTime: see endOrphans.
+	// An orphan is a flight whose message the queue may deliver again: the flight is from an earlier connection, or
+	// the broker's ack may not have removed the message, for example because the queue was relocated. The sender
+	// keeps it to recognize that copy. But the copy may never come, if the message was settled, has expired or was
+	// purged. So orphans end after orphanTime: see endOrphans.
 	orphanTime = time.Minute
 	// maxOrphans bounds the orphans of a client that keeps reconnecting. It is twice the largest window.
 	maxOrphans = 2000
@@ -42,7 +44,7 @@ type flight struct {
 	isActive  bool // it counts towards the window
 	isSaved   bool // the session in the topology has the flight, or need not have it
 	isWritten bool // the client may have its PUBLISH
-	isOrphan  bool // see orphanTime
+	isOrphan  bool // the queue may deliver its message again
 }
 
 // flights is the part of a sender that follows the client's acknowledgements.
@@ -101,8 +103,8 @@ func (f *flights) end(done *flight) {
 	}
 }
 
-// settleSoon asks the reader to settle a delivery. Socket.Interrupt wakes the reader for its chores. REQUIRES: mu
-// held, here and in all methods down to noteReceived.
+// settleSoon asks the reader to ack a delivery, or to reject it if "why" has the reason WasRejected.
+// Socket.Interrupt wakes the reader for its chores. REQUIRES: mu held, here and in all methods down to noteReceived.
 func (s *sender) settleSoon(from source, why *traces.Step) {
 	if from.ch == nil { // The message comes from none of the session's queues.
 		return
@@ -193,9 +195,10 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 	}
 }
 
-// endOrphans stops waiting for the orphans' messages, once orphanTime has passed. It is called for a message that
-// was never delivered before. A queue redelivers older messages first, so no copy can follow, unless the queue is
-// being relocated, which IsStillArriving reports.
+// endOrphans stops waiting for the orphans' messages, once orphanTime has passed. The sender calls it when its queue
+// delivers a message for the first time; h describes that delivery. A queue sends its redeliveries before such a
+// message, so no copy can follow. The exception is a relocated queue whose former group may still pass older
+// messages on, which IsStillArriving reports.
 func (s *sender) endOrphans(h messaging.Handout) {
 	// While messages wait in the sender, one of them may be an orphan's copy.
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
@@ -255,7 +258,7 @@ func (s *sender) advance(f *flight, k mqtt.Kind, refused bool) {
 			s.noteReceived(f)
 		}
 	case mqtt.KindPubComp:
-		isSettled := len(f.sources) == 0 // Otherwise PUBREL is still due: see finish.
+		isSettled := len(f.sources) == 0 // Otherwise finish has not sent PUBREL yet, so this PUBCOMP is too early.
 		if f.step == awaitsComp && isSettled {
 			s.complete(f)
 		}

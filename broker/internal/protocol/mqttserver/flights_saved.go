@@ -69,8 +69,11 @@ func (s *sender) adopt(orphans []*flight) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.list = orphans
+	// The sender waits only for a limited time for the orphans' messages. That time begins now.
 	s.mu.orphaned = time.Now()
 	for _, f := range orphans {
+		// PUBREL is due if the client has sent PUBREC (awaitsComp). It is also due if the broker can't repeat the
+		// PUBLISH, because the client may hold that message and wait for PUBREL.
 		neverComesAgain := f.uid == 0 // Only a retained message has no uid, and no queue holds it.
 		if f.step == awaitsComp || neverComesAgain {
 			s.noteReceived(f) // This makes the flight's PUBREL due.

@@ -21,7 +21,7 @@ func reconnect(t *testing.T, old *connection) *connection {
 
 // Any number of connections may end before the queue has stored the message's ack.
 func TestAReceivedMessageOfQoS2IsNotSentAgainAfterReconnects(t *testing.T) {
-	m := &message{topic: []byte("a"), hasTopic: true, uid: 3, qos: 2}
+	m := &message{topic: []byte("a"), hasValidTopic: true, uid: 3, qos: 2}
 	for name, answers := range map[string][]mqtt.Kind{
 		"PUBREC":  {mqtt.KindPubRec},
 		"PUBCOMP": {mqtt.KindPubRec, mqtt.KindPubComp},
@@ -47,7 +47,7 @@ func TestAReceivedMessageOfQoS2IsNotSentAgainAfterReconnects(t *testing.T) {
 
 // A copy may be on its way although the ack is stored: after a pause, or from the new group of a queue that has moved.
 func TestAnOrphanedMessageOfQoS2IsNotSentAgainAfterPubComp(t *testing.T) {
-	m := &message{topic: []byte("a"), hasTopic: true, uid: 3, qos: 2}
+	m := &message{topic: []byte("a"), hasValidTopic: true, uid: 3, qos: 2}
 	c := reconnect(t, withFlights())
 	first := outgoing{message: m, qos: 2, from: source{ch: &channel{qos: 2, ids: ownIDs}, tag: 7}}
 	again := first

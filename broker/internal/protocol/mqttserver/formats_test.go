@@ -70,7 +70,7 @@ func FuzzEnvelopes(f *testing.F) {
 		key, text = key[:min(len(key), maxKey)], text[:min(len(text), maxKey)]
 		properties := amqp.Properties{ContentType: text, CorrelationID: text, Headers: amqp.Table{envelopeHeader: envelope, responseHeader: text, text: text}}
 		m := messageOf(&messaging.Delivery{RoutingKey: []byte(key), Properties: properties.Append(nil)}, 0)
-		if !mqtt.IsContent(m.properties) || m.qos > 2 || (m.hasTopic && !mqtt.IsTopic(m.topic)) || (!bytes.Equal(mqttstate.KeyForm(0).AppendTopic(nil, m.topic), mqttstate.KeyForm(0).AppendTopic(nil, []byte(key))) && m.hasTopic) {
+		if !mqtt.IsContent(m.properties) || m.qos > 2 || (m.hasValidTopic && !mqtt.IsTopic(m.topic)) || (!bytes.Equal(mqttstate.KeyForm(0).AppendTopic(nil, m.topic), mqttstate.KeyForm(0).AppendTopic(nil, []byte(key))) && m.hasValidTopic) {
 			t.Errorf("got %+v, want a valid message with the topic of the key %q", m, key)
 		}
 	})

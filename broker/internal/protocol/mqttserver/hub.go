@@ -18,9 +18,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// exactBindings bounds a hub's share of the topology, however many clients it has. Up to this many bindings, the hub
-// binds each pattern as it is. Up to twice as many, it binds only a pattern's first word, as "word.#". Beyond that,
-// it binds "#".
+// exactBindings bounds the bindings of a hub's queue, however many clients the hub has. Up to this many bindings,
+// the hub binds each pattern as it is. Up to twice as many, it binds only a pattern's first word, as "word.#".
+// Beyond that, it binds "#". A wider binding only brings surplus messages, which the hub drops because no
+// subscription matches them.
 const exactBindings = 500
 
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")
@@ -252,9 +253,9 @@ func (h *hub) forget(s *subscription) *hubBinding {
 	return b
 }
 
-// unbind removes those of the bindings that have found no new user. After a failure it only forgets the rest,
-// because each would wait for the cluster, and hold up the broker's stop. A binding that stays only brings messages
-// that nobody wants.
+// unbind removes the bindings from the topology and from the hub's map, except those that a subscription uses again.
+// After a failure it removes the rest only from the map, because each further attempt would wait for the cluster,
+// and could hold up the broker's stop. A binding that stays only brings messages that nobody wants.
 func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 	var err error
 	for _, b := range bindings {
@@ -267,7 +268,7 @@ func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 			if err == nil {
 				err = h.change(ctx, topology.AppendUnbind, b)
 			}
-			h.isUnused(b, true) // Forget the binding, unless it has found a user during the change.
+			h.isUnused(b, true) // Forget the binding, unless a subscription has begun to use it meanwhile.
 		}
 		b.changing.Unlock()
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that a client may leave unreleased. A client
-// before MQTT 5 can't learn that limit, so it may leave maxOldInbound messages unreleased. A group recognizes a
-// producer's repeated message only within that many sequence numbers.
+// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that may await a client's PUBREL. A client
+// before MQTT 5 can't learn that limit, so it gets the higher limit maxOldInbound. That limit can't be higher still,
+// because a queue's group recognizes a repeated message only within that many sequence numbers.
 const maxInbound, maxOldInbound = 1024, 8192
 
 // inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL. A persistent session publishes them as an
@@ -18,7 +18,7 @@ const maxInbound, maxOldInbound = 1024, 8192
 type inbound struct {
 	producer, last uint64            // the producer's random id, and its latest sequence number
 	settled        uint64            // no message up to this number is in doubt
-	sequences      map[uint16]uint64 // by packet id; 0 for a message that must not be published again
+	sequences      map[uint16]uint64 // by packet id; 0 once the message is stored, and always in a clean session
 }
 
 // receive notes a new message of QoS 2. It returns its sequence number, or 0 if the session is not persistent.

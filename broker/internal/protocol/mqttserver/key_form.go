@@ -16,7 +16,8 @@ import (
 // with different forms would miss each other, so the whole cluster has one: see topology.TopicKeys. A broker whose
 // settings name a form sets it once after its start. A connection ends when the form changes.
 
-// drainTime is how long a session that has returned may take to read the messages from before a change of the form.
+// drainTime is how long a client is assumed to need, after it has reconnected, to read the messages that its
+// session's queues got before a change of the form.
 const drainTime = 24 * time.Hour
 
 var errFormChanged = mqtt.Errorf(mqtt.Unavailable, "mqtt.dots_separate_levels or mqtt.sparkplug has changed: connect again")
@@ -43,8 +44,8 @@ func (s *Server) wantedForm(form mqttstate.KeyForm) mqttstate.KeyForm {
 	return form
 }
 
-// awaitFormSet sets the form as soon as the cluster has a majority.
-func (s *Server) awaitFormSet(ctx context.Context) {
+// retrySetForm calls setForm again and again until it succeeds, which needs a majority of the brokers.
+func (s *Server) retrySetForm(ctx context.Context) {
 	for !s.isFormSet.Load() && base.Sleep(ctx, watchTime) == nil {
 		_ = s.setForm(ctx) // The next round tries again.
 	}
@@ -63,8 +64,8 @@ func (s *Server) setForm(ctx context.Context) error {
 	defer s.settingForm.Unlock()
 	old := s.topicKeys()
 	form := s.wantedForm(old.Form)
-	// The topology also stores MQTT's exchange, because that exchange's topic permissions follow the form. The name
-	// doesn't matter for the form 0, which has no flag set.
+	// The topology also stores the name of MQTT's exchange, because it needs the form to check the topic permissions
+	// of that exchange. The default form 0 needs no such special check, so the name doesn't matter then.
 	differs := form != old.Form || (form != 0 && old.Exchange != s.Exchange)
 	if differs && !s.isFormSet.Load() { // Another call may have set the form while this one waited.
 		if err := s.changeForm(ctx, form); err != nil {
@@ -75,8 +76,9 @@ func (s *Server) setForm(ctx context.Context) error {
 	return nil
 }
 
-// changeForm commits a form. If the topology refuses it, changeForm logs that and returns nil, so that the broker
-// serves its clients with the old form.
+// changeForm commits a form. The topology refuses it if a key would get too long, or if two retained topics, such as
+// a.b and a/b, would get the same key. changeForm then logs that and returns nil, so that the broker serves its
+// clients with the old form.
 func (s *Server) changeForm(ctx context.Context, form mqttstate.KeyForm) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
@@ -103,15 +105,17 @@ func (c *connection) checkForm() *mqtt.Error {
 	return nil
 }
 
-// mayQueueOtherForms reports whether a session's queue can still have messages from before a change of the form.
+// mayQueueOtherForms reports whether a session's queue can still have messages from before a change of the form. A
+// client may stay away for MaxExpiry, and then needs drainTime. k.Changed is 0 if the form has never changed.
 func (s *Server) mayQueueOtherForms(k topology.TopicKeys) bool {
 	return k.Changed != 0 && time.Since(time.UnixMilli(k.Changed)) < time.Duration(s.MaxExpiry)*time.Second+drainTime
 }
 
-// presentKey returns a delivery's routing key in the present form. A message that was queued before a change of the
-// form has an outdated key. If any form turns the topic in its envelope into that key, presentKey converts the topic
-// anew.
-func (c *connection) presentKey(d *messaging.Delivery) []byte {
+// keyInCurrentForm returns a delivery's routing key in the connection's form. A message that was queued before a
+// change of the form has an outdated key. So keyInCurrentForm converts the topic in the message's envelope anew. But
+// an AMQP client can forge an envelope. So the topic counts only if one of the possible forms turns it into the
+// delivery's key. Otherwise the key stays.
+func (c *connection) keyInCurrentForm(d *messaging.Delivery) []byte {
 	headers, _ := d.Properties.Headers()
 	envelope, found := headers.Lookup(envelopeHeader)
 	if !found {

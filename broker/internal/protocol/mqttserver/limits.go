@@ -9,8 +9,9 @@ import (
 )
 
 // Every broker holds all sessions and retained messages, so their sizes are limited. Each limit is checked twice.
-// The check before the commit keeps a hopeless change out of the log, and can refuse a single filter. It can't see
-// the changes that are on their way, so the submission also carries the limit.
+// The check before the commit keeps a hopeless change out of the log, and can refuse a single filter. But it can't
+// see other uncommitted changes. So the submission carries the limit, and the change is checked against it a second
+// time.
 
 // maxSubscriptionSize is an upper bound for the size of a subscription's queue and binding in the topology, in
 // bytes.
@@ -49,9 +50,9 @@ func (q quota) checkRoom(persistent bool, growth int64) error {
 	})
 }
 
-// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue. The reserve is a
-// margin above the limit. It keeps unused persistent sessions from locking out a clean session that shares a
-// subscription.
+// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue. With
+// mayUseReserve, the limit is a quarter higher. A clean session can then still get the queue of a shared
+// subscription, after the queues of persistent sessions have used the limit up.
 func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) error {
 	return q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		switch {
@@ -94,7 +95,7 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	}
 	refusal, err = err, nil
 	if b.ticket != nil {
-		accepted -= ticketOps // The ticket's ops come first. Each further op retains one message.
+		accepted -= ticketOps // Without the ticket's leading ops, this counts the retained messages.
 	}
 	// Free the packet ids of the refused messages. A repeated PUBLISH with a known id would be acknowledged, but not
 	// retained.

@@ -23,8 +23,8 @@ import (
 const (
 	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
 	maxConnect = 64 << 10
-	// The client's keep-alive, in seconds, is multiplied by these values. The first gives the interval at which the
-	// broker expects input. The second gives the silence after which it ends the connection.
+	// These are durations for each second of the client's keep-alive. With a keep-alive of 60 s, the broker expects
+	// input every 45 s, and ends the connection after 90 s of silence.
 	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
 
@@ -73,7 +73,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	}
 	keys := c.server.topicKeys()
 	c.form, c.hasOldKeys = keys.Form, c.server.mayQueueOtherForms(keys)
-	if !identity.HasOwnRights() { // The topology has the user's rights, so they can be checked again for the will.
+	if !identity.HasOwnRights() { // The rights come from the topology, not a backend, so the will can recheck them.
 		c.willUser = identity.Name
 	}
 	client := messaging.Client{
@@ -102,7 +102,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		c.client = rand.Text()
 	}
 	// A bridge is another broker, which must not get its own messages back. In MQTT 5 it asks for that with the
-	// option No Local instead. The origin marks a client's own messages, and is never 0 if it is set.
+	// option No Local instead. Both kinds of clients get an origin, a hash by which the broker recognizes their own
+	// messages. Its lowest bit is set, because 0 means no origin.
 	c.isBridge = p.IsBridge && c.version < mqtt.V5
 	c.sendsOrigin = c.isBridge
 	if c.version == mqtt.V5 || c.isBridge {
@@ -120,8 +121,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		c.Heartbeat.In = time.Duration(p.KeepAlive) * keepAliveShare
 		c.Heartbeat.MaxSilence = time.Duration(p.KeepAlive) * silenceShare
 	}
-	// While the broker doesn't read, it sends PINGRESP unasked. mqtt.js postpones its PINGREQ at each PINGRESP, so
-	// its silence must not count then.
+	// While the broker doesn't read, as during an alarm, it sends PINGRESP unasked to keep the client connected. The
+	// library mqtt.js postpones its PINGREQ at each PINGRESP, so a client's silence must not count in that time.
 	c.Heartbeat.PausesWhileStalled = true
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
 	return nil

@@ -18,7 +18,8 @@ import (
 // Queues store messages with the properties of AMQP 0-9-1. This file converts an MQTT message to that form and back.
 // The fields that AMQP can't express travel in one header, the envelope. The package's comment has its format.
 
-// The headers of a message in a queue. All but the first are RabbitMQ's, or those of an idempotent producer.
+// The headers of a message in a queue. The response topic and the correlation data use RabbitMQ's headers. The last
+// two name a producer and number its messages, so that queues can drop a repeat.
 const (
 	envelopeHeader, responseHeader, correlationHeader = convert.HeaderMQTT, convert.HeaderResponseTopic, convert.HeaderCorrelation
 	producerHeader, sequenceHeader                    = "x-producer", "x-producer-sequence"
@@ -30,16 +31,16 @@ const encodedType, encodedContentType = "amqp-1.0", "message/vnd.rabbitmq.amqp"
 // message is an application message. Once it is offered to a client it is immutable, because clients share it.
 type message struct {
 	topic, payload []byte
-	kept           *messaging.Body // stands for the payload of a large message from a queue
-	properties     mqtt.Properties // the properties of MQTT 5 that travel with the message: see Properties.Content
+	kept           *messaging.Body // replaces payload for a large message, whose body stays in its queue until it is sent
+	properties     mqtt.Properties // the properties of MQTT 5 that subscribers get unchanged, such as the content type
 	uid            uint64          // random for QoS 2, and otherwise 0
 	origin         uint64          // the hash of the publisher's client id, or 0; the option No Local compares it
-	born           int64           // in Unix milliseconds, if expires is set
+	born           int64           // when the lifetime began, in Unix milliseconds; both count only if expires is set
 	lifetime       uint32          // in seconds
 	qos            byte
 	retain         bool
 	expires        bool
-	hasTopic       bool // MQTT allows the topic; an AMQP client's routing key may be anything
+	hasValidTopic  bool // MQTT allows the topic; an AMQP client's routing key may be anything
 }
 
 // remaining returns the seconds that are left of the message's life. REQUIRES: m.expires.
@@ -67,7 +68,7 @@ func parseMessage(b []byte) *message {
 	if r.Failed() || version != 0 || m.qos > 2 || !mqtt.IsContent(m.properties) {
 		return nil
 	}
-	m.payload, m.hasTopic = r.Rest(), mqtt.IsTopic(m.topic)
+	m.payload, m.hasValidTopic = r.Rest(), mqtt.IsTopic(m.topic)
 	return m
 }
 
@@ -84,14 +85,14 @@ func (m *message) retained(form mqttstate.KeyForm) *mqttstate.Retained {
 	return r
 }
 
-// plainProperties are the properties of most messages, by their QoS.
+// plainProperties are the AMQP properties of a message without an envelope, for QoS 0 and 1.
 var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
 
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless the message is published by
 // an idempotent producer.
 func (m *message) encodeProperties(form mqttstate.KeyForm, producer, sequence uint64) amqp.RawProperties {
-	// Such a message needs no envelope. A topic with a dot needs one, because its routing key may not tell the dot
-	// from a slash.
+	// A message needs no envelope if its routing key and its delivery mode describe it completely. A topic with a
+	// dot needs one, because its routing key may not tell the dot from a slash.
 	if m.qos < 2 && !m.retain && m.origin == 0 && len(m.properties) == 0 && !m.expires && !hasDot(m.topic) {
 		return plainProperties[m.qos]
 	}
@@ -146,7 +147,7 @@ func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
 	if m == nil || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
 		m = &message{topic: form.AppendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange, form)}
-		m.hasTopic = mqtt.IsTopic(m.topic)
+		m.hasValidTopic = mqtt.IsTopic(m.topic)
 		if d.Properties.IsPersistent() {
 			m.qos = 1
 		}

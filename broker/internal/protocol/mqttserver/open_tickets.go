@@ -12,9 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A ticket keeps the retained messages of a topic in order: see ticket.go. It stays open until the queues have stored its
-// messages. The connection's reader must not wait for that. A queue without a leader would hold up the client's pings and
-// acks, and the topology and the queues could never commit in parallel. So the work is divided:
+// A ticket keeps the retained messages of a topic in order: a writer routes its messages only after the topic's
+// earlier tickets have ended (ticket.go). A ticket stays open until the queues have stored its messages. The
+// connection's reader must not wait for that. A queue without a leader would hold up the client's pings and acks,
+// and the topology and the queues could never commit in parallel. So the work is divided:
 //
 //  1. The reader commits a batch that begins a ticket and retains the messages (openTickets.begin).
 //  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
@@ -36,10 +37,13 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64        // the sum of their sizes
 	messages uint32       // the number of the latest retained message: see nextNumber
-	// A withdrawal finds its retained message by the content, so it could also remove an equal message of a later ticket.
-	// To make the two differ, each carries its ticket's stamp as its uid. No two open tickets have the same stamp.
+	// A withdrawal takes a refused message out of the retained messages again. It finds that message by its content,
+	// so it could also remove an equal message of a later ticket. To make the two differ, a message without a uid
+	// gets the current stamp in that field. The stamp is a counter that advances with each ticket, so no two open
+	// tickets have the same one.
 	stamp uint64
-	// finished is the number of the latest ticket that has passed step 3. It is 0 once a batch has taken over step 4.
+	// finished is the number of the latest ticket that has passed step 3. A batch that ends this ticket (step 4)
+	// resets the field to 0, so that the goroutine doesn't end the ticket too.
 	finished atomic.Uint64
 }
 
@@ -73,7 +77,7 @@ func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []b
 	return append(topology.AppendEndTicket(fence, finished), beginOp...)
 }
 
-// await waits until the open tickets are within the given number, and within maxOpenBytes.
+// await waits until no more than "most" tickets are open, and their sizes add up to no more than maxOpenBytes.
 func (o *openTickets) await(reader *messaging.Connection, most int) {
 	for len(o.list) > 0 {
 		oldest := o.list[0]

@@ -67,12 +67,12 @@ func (o *outgoing) addSubscription(s *subscription) {
 
 // dropReason reports whether the client must not get a message, and why.
 func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
-	if o.expires && !o.dup { // The client may have begun to receive a redelivered message.
+	if o.expires && !o.dup { // A redelivery doesn't expire, because its first delivery may have begun.
 		if _, alive := o.remaining(); !alive {
 			return figures.MQTTExpired, true
 		}
 	}
-	if !o.hasTopic {
+	if !o.hasValidTopic {
 		return figures.MQTTNoTopic, true
 	}
 	// outgoingSize exceeds all fixed parts of a packet, and a subscription's identifier takes at most 5 bytes.
@@ -111,11 +111,11 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 }
 
 // appendPublish appends a message, without a large payload. Each new topic gets an alias, until the client's aliases
-// are used up. A message of QoS 0 is settled as soon as its payload is loaded, because no acknowledgement will come.
-// REQUIRES: mu held.
+// are used up. The client doesn't acknowledge a message of QoS 0, so the broker acks it in its queue as soon as the
+// payload is in memory. REQUIRES: mu held.
 func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	p := s.packetOf(o)
-	const aliasSize = 3 + 2 // the property, and what it may add to two lengths
+	const aliasSize = 3 + 2 // 3 for the property; the encoded lengths of the properties and the packet may each grow by 1
 	if s.maxAliases > 0 && p.Size(mqtt.V5)+aliasSize <= int(s.conn.maxSize) {
 		if alias := s.mu.aliases[string(p.Topic)]; alias > 0 {
 			p.Topic = nil

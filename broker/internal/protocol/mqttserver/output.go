@@ -130,7 +130,7 @@ func (p peer) AppendHeartbeat(dst []byte) []byte {
 	return p.c.wrap(mqtt.AppendPingResp(dst), len(dst))
 }
 
-// AppendBlocked appends nothing, because MQTT has no such packet.
+// AppendBlocked appends nothing, because MQTT can't tell a client that an alarm blocks it.
 func (peer) AppendBlocked(dst []byte, _ string) []byte { return dst }
 
 func (p peer) AppendClose(dst []byte, e *amqp.Error) []byte {
@@ -160,12 +160,14 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return dst
 }
 
-// AppendPiece skips a piece of a large body, because the sender writes the payload itself.
+// AppendPiece is offered the rest of a large body. It appends nothing, but reports up to "limit" bytes as taken,
+// because the sender writes the payload itself.
 func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 	return dst, min(len(rest), limit)
 }
 
-// AppendCancelled ends the connection, because MQTT can't say that a subscription has ended.
+// AppendCancelled is called when the broker has cancelled the consumer of a queue. It ends the connection, because
+// MQTT can't say that a subscription has ended.
 func (s sink) AppendCancelled(dst []byte, queue string) []byte {
 	const why = "the queue %q is deleted, or an acknowledgement is overdue, or another consumer has the queue"
 	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, why, queue))

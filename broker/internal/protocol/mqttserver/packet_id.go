@@ -17,8 +17,9 @@ import (
 //	8,192 to 36,860    the session's own queue
 //	36,861 to 65,529   the session's shared queues, in equal parts
 //
-// Brokers of consecutive releases must agree on these numbers. Release 0.4.0 counts each connection's ids from 1.
-// The spare ids come first, so that those low ids don't fall into a queue's range.
+// Brokers of consecutive releases must agree on these numbers. Release 0.4.0 counts each connection's ids from 1. A
+// client may acknowledge such an id after it has reconnected to a newer broker. The spare ids come first, so that
+// this id doesn't fall into a queue's range.
 const (
 	// spareIDs exceeds the number of flights that a session can have, so freeID always finds an id.
 	spareIDs  = 8191
@@ -29,8 +30,8 @@ const (
 	maxSharedRanges = 16
 )
 
-// idRange holds the packet ids of one queue. A packet id is a message's place modulo the size. The size is odd, so
-// that the high bits of the place, which hold the message's priority, also change the result.
+// idRange holds the packet ids of one queue. A packet id is first + place%size. The high bits of a place hold the
+// message's priority. The size is odd, so that two places which differ only in their priorities get different ids.
 type idRange struct{ first, size uint16 }
 
 var ownIDs = idRange{first: spareIDs + 1, size: queuedIDs}

@@ -29,6 +29,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if p.QoS > 0 && c.State() != messaging.Running {
 		return nil
 	}
+	// A connection may have to drop the message if a newer connection has taken its session.
 	if c.dropsAsReplaced(&p) {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return nil
@@ -42,8 +43,9 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if !routed {
 		a.reason = mqtt.NoSubscribers
 	}
-	// At QoS 2, a known packet id marks a repeat. If the id still has a sequence number, the message may not be
-	// stored. It is then published again under that number, by which its queues drop a duplicate.
+	// At QoS 2, a known packet id marks a repeat. The id's sequence number becomes 0 once the message is known to be
+	// stored. With any other number, the first attempt may have failed. The message is then published again under
+	// that number, by which its queues drop a duplicate.
 	sequence, isRepeated := c.inbound.sequences[p.ID]
 	if p.QoS >= 2 {
 		a.kind = mqtt.KindPubRec
@@ -63,7 +65,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	a.sequence = sequence
 	properties, err := c.propertiesFor(m, c.inbound.producer, sequence)
-	// The message is retained before it is routed. So a new subscriber gets it in at least one of the two ways.
+	// The message is retained before it is routed. So a client that subscribes meanwhile can't miss it: it gets the
+	// retained message, the routed one, or both.
 	if err == nil && m.retain && !isRepeated {
 		err = c.retain(m, &a)
 	}
@@ -85,8 +88,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 // messageFrom returns the message of a packet. It points into the packet.
 func (c *connection) messageFrom(p *mqtt.Publish) message {
 	m := message{topic: p.Topic, payload: p.Payload, properties: p.Properties.Content(), qos: p.QoS, retain: p.Retain}
-	// The origin keeps a message from its own publisher's subscriptions with No Local. A retained message always has
-	// it, because the publisher may subscribe later.
+	// The origin is a hash of the client id. By it, a subscription with No Local skips its client's own messages. A
+	// retained message always has it, because the publisher may subscribe later.
 	if c.sendsOrigin || p.Retain {
 		m.origin = c.origin
 	}
@@ -142,7 +145,9 @@ func (c *connection) release(id uint16) {
 
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
-	// The stamp makes the message differ from an equal one of another open ticket: see openTickets.stamp.
+	// If a queue refuses the message, the connection removes it from the retained messages again, and finds it there
+	// by its content. The stamp, a number that differs for each open ticket, keeps that from removing an equal,
+	// later message.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)

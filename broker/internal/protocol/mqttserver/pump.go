@@ -20,7 +20,8 @@ import (
 // Only a flight of QoS 2 in a persistent session needs a save. If its PUBLISH went first, the next connection could
 // repeat the message under another id, and the client would take it twice.
 //
-// All methods of this file require that the sender's mutex is held.
+// Properties fit if the budget for output has room for them. That budget bounds the memory of the messages that wait
+// for all clients of this broker. All methods of this file require that the sender's mutex is held.
 
 // pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
@@ -56,7 +57,7 @@ func (s *sender) admitOffered() {
 	for s.mu.admitted < len(s.mu.waiting) {
 		next := &s.mu.waiting[s.mu.admitted]
 		switch {
-		case next.qos > 0 && s.mu.active >= s.window: // A list waits too, because it takes memory once it has begun.
+		case next.qos > 0 && s.mu.active >= s.window: // A retained list waits too, because unpacking it takes memory.
 			return
 		case next.retained != nil && s.mu.admitted >= listStep:
 			return
@@ -97,8 +98,8 @@ func (s *sender) isReady(i int) bool {
 }
 
 // hasRoomFor reports whether the broker's budget for output lets the sender copy a message's properties. If not, it
-// arranges a later call of pump. A sender with messages from a queue never waits: those messages count against the
-// same budget until they are written.
+// arranges a later call of pump. A sender with messages from a queue never waits. Those messages count against the
+// same budget until they are written, so the sender could be waiting for room that only it can free.
 func (s *sender) hasRoomFor(o *outgoing) bool {
 	// Packets before MQTT 5 have no properties.
 	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 {
@@ -109,12 +110,12 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 		return true
 	}
 	s.mu.stuck = time.Time{} // The wait is not the client's fault, so isStuck must not count it.
-	if !s.mu.retries {
-		s.mu.retries = true
+	if !s.mu.awaitsRoom {
+		s.mu.awaitsRoom = true
 		s.conn.AfterRoomForHeaders(func() { // A callback, because the caller may be the hub, which must not block.
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.mu.retries = false
+			s.mu.awaitsRoom = false
 			s.pump()
 		})
 	}

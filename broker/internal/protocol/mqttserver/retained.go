@@ -8,14 +8,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A filter may match all retained messages, and many clients may subscribe at once. So a long list takes only one
-// place among a sender's waiting messages. The sender takes a few at a time from it, as the client reads them.
+// A filter may match all retained messages, and many clients may subscribe at once. So a long list of matches takes
+// only one entry among a sender's waiting messages. The sender takes a few at a time from it, as the client reads
+// them.
 
 const (
-	// longList is the number of retained messages beyond which a filter's list waits in one place.
+	// longList is the number of retained messages up to which each gets its own entry among the waiting messages. A
+	// longer list gets one entry for all.
 	longList = 16
-	// maxCounted bounds the messages of one list that count towards maxWaiting, the limit on the bytes that wait for
-	// a client.
+	// A long list counts as at most maxCounted messages towards maxWaiting, the limit on the bytes that wait for a
+	// client. So no single list exceeds that limit.
 	maxCounted = 256
 	// listStep is how many messages a sender takes from a long list at a time.
 	listStep = 64
@@ -55,7 +57,7 @@ func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq
 			if m == nil {
 				continue
 			}
-			m.uid = 0 // Otherwise the sender would take the same message from a queue for a redelivery of this copy.
+			m.uid = 0 // A queue may deliver this message too. With equal uids, the sender would drop that as a repeat.
 			o, wanted := outgoingFor(m, matched)
 			o.isFromRetained = true
 			o.retain = true

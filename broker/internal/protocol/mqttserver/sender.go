@@ -45,9 +45,9 @@ type sender struct {
 		unwritten     int       // the bytes of packets that wait for the socket
 		writeSize     int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
 		maxProperties int       // the size of the largest properties among the unwritten packets
-		retries       bool      // a timer will call pump
-		held          int       // the bytes that holdOutput has last reported
-		stuck         time.Time // when isStuck was first called since the last message was sent
+		awaitsRoom    bool      // the budget for output had no room, and a timer will call pump again
+		held          int       // the bytes that holdOutput has charged to the broker's budget for output
+		stuck         time.Time // since when isStuck has seen no progress; zero after a message is sent
 		paused        bool
 		closed        bool
 		aliases       map[string]uint32 // the topic aliases that the client has got, by topic
@@ -91,14 +91,14 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 // offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if s.conn.hasOldKeys { // The message may be older than a change of the form.
-		d.RoutingKey = s.conn.presentKey(d)
+		d.RoutingKey = s.conn.keyInCurrentForm(d)
 	}
 	m := queuedMessageOf(d, s.conn.form)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	matched := s.appendMatched(make([]*subscription, 0, 4), ch, d)
 	o, wanted := outgoingFor(m, matched)
-	if len(matched) == 0 { // The subscription has ended since, or the message came by another way.
+	if len(matched) == 0 { // The subscription has ended since, or an AMQP client has sent it straight to the queue.
 		wanted = true
 		o.qos = min(m.qos, ch.qos)
 		o.slashed = false // Send the topic as it is, because it need not fit a filter.
@@ -107,7 +107,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	o.place = placeOf(d)
 	o.dup = d.Redelivered
 	if ch.isOwnReliableQueue() && !d.Redelivered {
-		s.endOrphans(d.Handout) // Redeliveries come first, so old flights can stop waiting for theirs.
+		s.endOrphans(d.Handout) // Redeliveries precede new messages, so no flight need wait for one now.
 	}
 	if !wanted { // All matching subscriptions refuse the message, for example because of No Local.
 		s.settleSoon(o.from, matched[0].refusal(m))
@@ -139,7 +139,8 @@ func (s *sender) offer(o outgoing) {
 	switch {
 	case s.mu.closed:
 		s.conn.server.dropped[figures.MQTTEnded].Add(1)
-	// Retained messages don't count here. A long list of them would make the client miss their topics' updates.
+	// The retained messages of a new subscription don't count here. Many of them would otherwise exceed the limit,
+	// and the newer messages of their topics would be dropped.
 	case o.qos == 0 && s.mu.bytes-s.mu.retainedBytes > maxWaitingQoS0:
 		s.conn.server.dropped[figures.MQTTSlow].Add(1)
 	case s.mu.bytes > maxWaiting:
@@ -238,9 +239,10 @@ func (s *sender) close() {
 	s.holdOutput()
 }
 
-// holdOutput tells package messaging how much the sender keeps for this client alone. The sum leaves out the waiting
-// messages from the hub, which clean sessions share, and large payloads, which are not copied. Properties count
-// whole until their last byte is written, because their buffer stays until then. REQUIRES: mu held.
+// holdOutput charges the broker's budget for output with the memory that the sender keeps for this client alone. It
+// delays nothing. The sum leaves out the waiting messages from the hub, which clean sessions share, and large
+// payloads, which are not copied. Properties are copied, and can make a write buffer grow beyond writeSize. So the
+// largest properties count once for each buffer, until all packets are written. REQUIRES: mu held.
 func (s *sender) holdOutput() {
 	const step = 4 << 10 // Rounding to this step spares most messages an update of the broker's counter.
 	// The connection fills one buffer while it writes the other. Both keep their size until it is idle.

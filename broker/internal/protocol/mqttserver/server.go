@@ -38,7 +38,8 @@ type Config struct {
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 	// Partitioned returns an error while this broker has no majority.
 	Partitioned func() error
-	// Pause counts the pauses of this process. It may be nil.
+	// Pause counts how often this process was frozen. A connection may lose its session unnoticed in such a time. It
+	// may be nil.
 	Pause *pause.Detector
 }
 
@@ -51,11 +52,11 @@ type Server struct {
 	exchange  []byte
 	dropped   [figures.MQTTDrops]atomic.Uint64
 	connected chan struct{}  // gets a value when a client has connected; see Run
-	tasks     sync.WaitGroup // counts the goroutines of the hubs, of the tickets and of awaitFormSet
+	tasks     sync.WaitGroup // counts the goroutines of the hubs, of the tickets and of retrySetForm
 	tickets   atomic.Uint64  // the number of the latest ticket
 
 	settingForm longlock.Mutex // held while setForm changes the topology
-	isFormSet   atomic.Bool    // setForm has nothing left to do
+	isFormSet   atomic.Bool    // this broker has proposed the form of its settings, or need not
 
 	changed base.Signal // the sessions or the retained messages have changed
 	mu      struct {
@@ -115,8 +116,8 @@ func (s *Server) addHolder(c *connection) {
 	}
 }
 
-// forgetHolder undoes addHolder. An error says that the session may still name this holder, and the steward must
-// then give the session up.
+// forgetHolder undoes addHolder. The caller passes an error if the stored session may still name this holder. The
+// steward must then mark the session as disconnected.
 func (s *Server) forgetHolder(id uint64, err error) {
 	s.mu.Lock()
 	delete(s.mu.holders, id)

@@ -18,8 +18,8 @@ const (
 	// A client may send DISCONNECT, and reconnect before the broker has read that packet. Replacing the former connection
 	// at once would publish its will by mistake. So CONNECT waits up to leaveTime for that connection to end by itself.
 	leaveTime = 250 * time.Millisecond
-	// The steward (package mqttsteward) may be publishing the session's will when the client returns. The will must
-	// precede the client's new messages, so CONNECT waits up to tidyTime for the steward.
+	// The steward (package mqttsteward) may be publishing the session's will when the client reconnects. The will
+	// must precede the client's new messages, so CONNECT waits up to tidyTime for the steward.
 	tidyTime = 5 * time.Second
 	// pollTime is the shortest pause between two attempts to consume a queue that the former connection still has.
 	pollTime = 5 * time.Millisecond
@@ -74,7 +74,8 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.MQTT().QueuesNamed(c.vhost, c.queues) })
 	list := parseSubscriptions(c, session.Subscriptions)
-	// A client may resume a session with the expiry 0. That session still uses its queues until the connection ends.
+	// A CONNECT may resume a persistent session, and set its expiry to 0. That session still uses its queues until
+	// the connection ends.
 	c.persistent = c.expiry > 0 || present || len(queues) > 0
 	if !present && len(queues) > 0 {
 		list, present = c.subscriptionsOf(queues), true
@@ -159,15 +160,16 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
-	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too. The new holder's id
-	// belongs to no connection, so a late change of this connection is refused.
+	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too. A kept session gets a
+	// random holder id that belongs to no connection, so the topology refuses a late change of this connection.
 	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
 		change.Parts = mqttstate.HolderPart
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 		c.addDeparture(change)
 	}
-	// PUBCOMP ends a flight (see flights.go) without a save. So save the flights now, or the next connection would resume
-	// finished ones. Don't save them after a failure: they may then name messages whose changes were never committed.
+	// PUBCOMP ends a flight (see flights.go) without a save. So save the flights now, or the next connection would
+	// resume finished ones. Don't save them after a failure. They may then hold the packet id of a PUBLISH whose
+	// batch was never committed, and the client's next attempt would count as a repeat.
 	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
 		change.Parts |= mqttstate.FlightsPart
 		change.Flights = c.appendFlights(nil)

@@ -252,8 +252,9 @@ func (c *connection) qosOfQueue(name string) byte {
 	return 2
 }
 
-// consume returns the consumer of a queue. It declares a missing queue for a subscription. s is nil for a
-// queue that the session resumes: a new queue in its place would lack the bindings.
+// consume returns the consumer of a queue. It declares a missing queue for a subscription. s is nil when a
+// reconnected client resumes its session's queue. consume then declares nothing, because a new queue would lack the
+// bindings.
 func (c *connection) consume(ctx context.Context, name string, s *subscription) (ch *channel, err error) {
 	ch, isShared := c.consumers[name], s != nil && s.isShared
 	isNew := ch == nil
@@ -276,7 +277,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 		}
 	}
 	ch.SetPrefetch(uint32(c.sender.window))
-	// Exclusive: while the former connection holds messages, this one must not get the later ones.
+	// An exclusive consumer keeps the order: while the client's former connection holds unacked messages, this one
+	// must not get later ones.
 	spec := messaging.ConsumerSpec{Queue: name, Tag: name, Exclusive: !isShared}
 	// Retry with growing pauses while another consumer has the queue. Any other result, also success, ends the loop.
 	for began := time.Now(); ; {
@@ -301,8 +303,9 @@ func (c *connection) declare(ctx context.Context, ch *channel, name string) erro
 		return nil
 	}
 	q := declare.QueueSpec{Name: name, Durable: true, SkipCounts: true}
-	// In seconds. x-expires exceeds the longest expiry of a session by the margin. The queue gets none if sessions
-	// may last for ever (MaxUint32), or if it would reach ten years.
+	// Both constants are in seconds. x-expires exceeds the longest expiry of a session by the margin. The queue gets
+	// none if sessions may last for ever (MaxUint32), or if it would reach ten years, the broker's limit for that
+	// argument.
 	const margin, tenYears = 60, 315_360_000
 	if seconds := int64(c.server.MaxExpiry) + margin; c.server.MaxExpiry != math.MaxUint32 && seconds < tenYears {
 		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}

@@ -32,7 +32,7 @@ const (
 	publishOldWill                      // before CONNACK, so that it precedes the client's new messages
 	storeNewWill                        // not earlier, because a session holds only one will
 	deleteOldQueues                     // the own queues, and the shared ones that no other session has
-	grantExpiry                         // see takeover.withholdsExpiry
+	grantExpiry                         // stores the expiry that the client asked for, in place of a provisional 0
 )
 
 // errOvertaken says that the holder has changed since the takeover was planned.
@@ -165,8 +165,9 @@ func (t *takeover) storeNewWill(ctx context.Context) error {
 	return err
 }
 
-// limits returns the limits for the takeover's changes. A returning client stores its will again, so its session grows.
-// A full cluster must not lock that client out, so a persistent session may use the reserve above the limit.
+// limits returns the limits for the takeover's changes. A client that reconnects stores its will again, so its
+// session grows. The limit on the size of all sessions must not lock that client out, so it is a quarter higher for
+// an existing persistent session.
 func (t *takeover) limits() mqttstate.Limits {
 	limits := t.conn.server.Store.MQTTLimits()
 	if t.old.IsPersistent() {

@@ -18,9 +18,9 @@ import (
 const (
 	// ticketTime bounds the wait for earlier writers, whose broker may be lost.
 	ticketTime = 2 * time.Second
-	// maxWithdrawals is the size of ops, in bytes, at which ticket.withdraw commits them and begins a further
+	// withdrawalBytes is the size of ops, in bytes, at which ticket.withdraw commits them and begins a further
 	// commit.
-	maxWithdrawals = 1 << 20
+	withdrawalBytes = 1 << 20
 )
 
 // ticket names a writer's place in the line.
@@ -64,10 +64,10 @@ func (t *ticket) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
-// withdraw undoes the retaining of the messages that a queue has refused: each of their topics gets its latest
-// accepted message back. An empty message deletes its topic's retained message. Such a deletion is not undone,
-// because the topology can't tell it from another writer's later deletion. "retains" lists all messages of the
-// ticket, and "refused" holds the numbers of the refused ones.
+// withdraw undoes the retaining of the messages that a queue has refused: each of their topics gets the ticket's
+// last accepted message for it, or else the message that it had before the ticket. An empty message deletes its
+// topic's retained message. Such a deletion is not undone, because the topology can't tell it from another writer's
+// later deletion. "retains" lists all messages of the ticket, and "refused" holds the numbers of the refused ones.
 func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	// By routing key: the ticket's last message, and its last message that may stay.
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}
@@ -85,13 +85,13 @@ func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused 
 	}
 	for key, m := range base.InKeyOrder(last) {
 		former := cmp.Or(accepted[key], t.replaced(key))
-		if former == nil { // The message to restore is unknown: see replaced.
+		if former == nil { // This broker no longer knows which message the key had before.
 			return errNotStored
 		}
 		if former != m { // The key's last message was refused.
 			ops = topology.AppendWithdrawRetained(t.appendFence(ops), m, former)
 		}
-		if len(ops) >= maxWithdrawals {
+		if len(ops) >= withdrawalBytes {
 			if err := commit(); err != nil {
 				return err
 			}

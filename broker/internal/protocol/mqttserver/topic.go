@@ -52,7 +52,8 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	return s
 }
 
-// queue returns the name of the subscription's queue. Rights are checked for it even if it does not exist.
+// queue returns the name of the subscription's queue. A clean session has no queue of its own, but its user's rights
+// are still checked for this name.
 func (s *subscription) queue() string {
 	if !s.isShared {
 		return s.conn.queues[min(s.Options.QoS(), 1)]
@@ -84,9 +85,9 @@ func (s *subscription) refusal(m *message) *traces.Step {
 func (s *subscription) refuses(m *message) bool { return s.refusal(m) != nil }
 
 // isNoLocal reports whether the client must not get its own messages back. A bridge, which is another broker that
-// connects as a client, gets them back only through a shared subscription. The session doesn't store the option No
-// Local for a bridge, because a broker of release 0.4.0 that resumed the session would take every message for the
-// bridge's own.
+// connects as a client, gets them back only through a shared subscription. It would be simpler to set the option No
+// Local in a bridge's subscriptions. But the session stores the options, and a broker of release 0.4.0 that resumed
+// it would then withhold all messages from the bridge.
 func (s *subscription) isNoLocal() bool {
 	return s.Options.NoLocal() || (s.conn.isBridge && !s.isShared)
 }

@@ -16,11 +16,11 @@ import (
 const watchTime = time.Second
 
 // Run disconnects the clients that this broker can't serve any more. It polls only while the broker has clients. It
-// also gives the cluster the form that this broker's settings name. Run returns once ctx has ended and the server's
-// goroutines have finished.
+// also stores the form (the rule for routing keys) in the topology, if this broker's settings ask for one. Run
+// returns once ctx has ended and the server's goroutines have finished.
 func (s *Server) Run(ctx context.Context) {
 	defer s.tasks.Wait()
-	s.tasks.Go(func() { s.awaitFormSet(ctx) })
+	s.tasks.Go(func() { s.retrySetForm(ctx) })
 	for {
 		select {
 		case <-ctx.Done():

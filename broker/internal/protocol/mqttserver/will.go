@@ -119,7 +119,8 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	// Tidying says that the steward holds the session. Its ticket ends anyway when it gives the session up.
+	// End the ticket of a retained will, so that the topic's next writer may go on. If the steward holds the session
+	// (Tidying), this commit is needless: the ticket ends when the steward gives the session up.
 	if err == nil && t != nil && !held.Tidying {
 		return t.end(ctx)
 	}
@@ -127,7 +128,7 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 }
 
 // RouteWill returns the queues that would get a session's will now. The steward uses them to check that the brokers
-// have room for the will. RouteWill publishes nothing, and ignores the will's properties.
+// have room for the will. Unlike routeWill, RouteWill publishes nothing, and ignores the will's properties.
 func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*topology.Queue) {
 	w := s.parseWill(vhost, session)
 	if w == nil {
