@@ -65,7 +65,7 @@ func (k *keeper) keepLinks() {
 		k.askUntilAgreed(o.remove(k.line)...)
 	}
 	k.obstructed = false
-	if k.finite { // The shovel may have deleted itself. One that is defined from the phase Calm on never does.
+	if k.finite { // The shovel may have deleted itself. A definition from the phase Calm on has no such limit.
 		k.askUntilAgreed(k.define(k.definition()))
 	}
 	for !k.publishersHaveEnded() {
@@ -132,7 +132,7 @@ func (k *keeper) restart(link apitypes.Link) {
 	}
 }
 
-// relocateSource moves the source to another group. Its messages must keep their identities there.
+// relocateSource moves the source to another group. The link must still pass each message only once.
 func (k *keeper) relocateSource() {
 	if k.Faults() > 0 { // A run without faults has stricter checks, so it gets no relocation.
 		k.ask(request{http.MethodPost, "cluster/move", stage.Object{"vhost": "/", "queue": k.from(), "group": 1 + k.IntN(2)}})
@@ -172,7 +172,8 @@ func (k *keeper) pollStatus() bool {
 	}
 	for _, link := range links {
 		k.Tell("sees the %s %s at %q after %d messages: %s", link.Kind, link.State, link.Node, link.Passed, link.Reason)
-		// No link may stop for good. A running link must report exactly-once, unless its line is known as inexact.
+		// No link may stop for good. A running link must report exactly-once, unless its line has the excuse
+		// InexactLink for repeats, as a shovel over AMQP 1.0 has.
 		wantsExactlyOnce := k.repeats != losses.InexactLink
 		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce != wantsExactlyOnce) {
 			k.Failf("the status of a link is %+v", link)
@@ -188,9 +189,10 @@ func (k *keeper) pollStatus() bool {
 	return true
 }
 
-// noteTrouble tells the ledger whether the links have run undisturbed since the last poll. The ledger lets a link in
-// trouble reorder messages, so a needless report could hide a bug. A restart or a new definition therefore counts as
-// trouble only after a fault, or in a line that has obstacles.
+// noteTrouble tells the ledger whether the links have run undisturbed since the last poll. Trouble is a time in
+// which a link may have failed, or met a refusal. The ledger excuses reordered messages then, so a needless report
+// could hide a bug. A restart or a new definition alone must keep the order. So a changed status counts as trouble
+// only once the run has had a fault, or in a line that has obstacles.
 func (k *keeper) noteTrouble(links []apitypes.Link) {
 	sameRun := func(a, b apitypes.Link) bool {
 		return a.Node == b.Node && a.Since.Equal(b.Since) && a.LastErrorAt.Equal(b.LastErrorAt)
@@ -214,8 +216,8 @@ func (k *keeper) publishersHaveEnded() bool {
 	return k.Context().Err() != nil || (k.Phase() == stage.Ending && !slices.ContainsFunc(k.Stuck(), isOther))
 }
 
-// hasPassedAll reports whether the destination has all messages. A federated line also has a downstream queue, which
-// has the line's name, as its vhost does.
+// hasPassedAll reports whether the destination has all messages. In a federated line, they also pass a queue between
+// the federation link and the shovel. That queue and its vhost both have the line's name. "%2F" is the vhost "/".
 func (k *keeper) hasPassedAll() bool {
 	switch {
 	case k.isStream():

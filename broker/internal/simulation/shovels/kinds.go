@@ -67,7 +67,8 @@ func toExchange(l line, definition stage.Object) {
 	definition["dest-exchange-key"] = l.name
 }
 
-// asCourier makes the shovel publish as the user courier, who differs from the user_id of the keeper's messages.
+// asCourier makes the shovel publish as the user courier. The keeper's messages have the user_id guest, which a
+// broker refuses from any other user, so the shovel must cope with that.
 func asCourier(l line, definition stage.Object) {
 	toExchange(l, definition)
 	definition["dest-uri"] = l.remote(courier, "%2F")
@@ -95,7 +96,8 @@ func overAMQP10(l line, definition stage.Object) {
 	}
 }
 
-// fromDownstream brings the federated messages back to the vhost that the other troupes know.
+// fromDownstream makes the shovel read the queue that the federation link fills, in a vhost with the line's name. So
+// the messages come back to the vhost "/", in which the other troupes consume.
 func fromDownstream(l line, definition stage.Object) {
 	definition["src-uri"] = l.anyEnd(l.name)
 	definition["src-queue"] = l.name

@@ -32,7 +32,8 @@ type request struct {
 func put(path string, body stage.Object) request { return request{http.MethodPut, path, body} }
 func remove(path string) request                 { return request{http.MethodDelete, path, nil} }
 
-// lay declares the line's objects, and offers its ends to all troupes.
+// lay sets the line up. It declares the queues, lets all troupes publish to the source and consume from the
+// destination, and starts the links.
 func (l line) lay() error {
 	destination := &ledger.Queue{Name: l.to()}
 	// Tell the ledger that a link feeds this queue, and whether that link may repeat messages.
@@ -109,7 +110,9 @@ func (l line) define(definition stage.Object) request {
 
 func (l line) prefetch() int { return stage.Pick(l.Actor, []int{8, 30, 1000}) }
 
-// anyEnd returns the URIs of a local or a remote end. The vhost is percent-encoded.
+// anyEnd returns the URIs for a link's source or destination. Half of the time the URI has no host, so the link
+// connects within its broker. Otherwise it connects to the same cluster over the network. The vhost is
+// percent-encoded.
 func (l line) anyEnd(vhost string) []string {
 	if l.Chance(2) {
 		return []string{"amqp:///" + vhost}
