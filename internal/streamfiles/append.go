@@ -50,8 +50,9 @@ func (c *Copy) enqueueChunk(change chunks.Change) {
 	c.addJob(func() error { return c.appendChunks(next) })
 }
 
-// shrink moves a small chunk out of a large recycled buffer. A few dozen such buffers would reach maxPending, the
-// limit on the memory of waiting chunks at which Apply blocks.
+// shrink copies a small chunk out of its large buffer, and gives that buffer back to its pool. A waiting chunk
+// counts with its whole buffer, so a few dozen small ones could otherwise reach maxPending, the limit on the memory
+// of waiting chunks at which Apply blocks.
 func shrink(chunk chunks.Chunk) chunks.Chunk {
 	if len(chunk) > smallChunk || cap(chunk) <= smallChunk {
 		return chunk
@@ -73,7 +74,7 @@ func (c *Copy) appendChunks(job *appendJob) error {
 	err := c.write(job.queue, job.run, withChunks)
 	size := cap(job.run.Data)
 	chunks.Chunk(job.run.Data).Recycle()
-	job.run.Data = nil // The writer holds its finished jobs for a while.
+	job.run.Data = nil // The writer keeps the job until its whole list is done, and must not keep the buffer alive.
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

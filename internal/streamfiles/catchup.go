@@ -84,9 +84,9 @@ func (c *Copy) setProgress(p Progress) {
 	c.mu.copying = p
 }
 
-// beginCatchUp queues the removal of all that a checkpoint doesn't have. It returns false if the log has
-// taken the replica beyond that checkpoint meanwhile. The removal would then hit newer messages, and the group
-// won't install the checkpoint.
+// beginCatchUp queues the removal of all that a checkpoint doesn't have. It returns false if the replica has
+// meanwhile applied entries after that checkpoint. The removal would then hit newer messages, and the group won't
+// install the checkpoint.
 func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,8 +98,9 @@ func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	return true
 }
 
-// setAwaited lets Probe tell other replicas about the segments of a checkpoint that is not installed yet. REQUIRES:
-// dropExpired has run for that checkpoint.
+// setAwaited notes the lists of the checkpoint that is being fetched. When another replica asks for a chunk (Probe),
+// this one can then answer for those segments too. REQUIRES: dropExpired has run for that checkpoint, so that no
+// file belongs to a former stream.
 func (c *Copy) setAwaited(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +136,7 @@ func (c *Copy) dropExpired(later Streams) error {
 // own, older checkpoint, but leaves the files as they are. It schedules a repair for each segment that is too short
 // or has a gap, except for the segments that the catch-up has removed.
 func (c *Copy) resume(streams Streams, t target) error {
-	c.list(streams)
+	c.setLists(streams)
 	for q, s := range streams {
 		for _, g := range s.Segments[c.dir.dropped(t, q, s):] {
 			key := segmentKey{q, g.First}
@@ -148,7 +149,7 @@ func (c *Copy) resume(streams Streams, t target) error {
 	return c.dir.walk(c.dir.root, func(path string) {
 		if filepath.Ext(path) == segmentSuffix || filepath.Ext(path) == indexSuffix {
 			// This adds the file and its directories to the next Sync.
-			c.changed(path, true)
+			c.noteUnsynced(path, true)
 		}
 	})
 }

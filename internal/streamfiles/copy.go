@@ -35,8 +35,9 @@ type Config struct {
 	// Fetch gets chunks from another replica, beginning exactly at the place q.Hint. If the log index is not 0, it
 	// asks a replica that has applied that entry, and returns ErrGone if the replica has removed the segment.
 	Fetch func(ctx context.Context, g entry.GroupID, q chunks.Query, index uint64) (chunks.Run, error)
-	// Probe asks the group's other replicas, until one has the chunk. It returns the answers, and an error if a replica
-	// has not answered. With ErrNoProbes, or if Probe is nil, the replica accepts no gap.
+	// Probe asks the group's other replicas, until one has the chunk. It returns the answers, and an error if a
+	// replica has not answered. It returns ErrNoProbes if the cluster's format level is too low for probes. Then, or
+	// if Probe is nil, a missing chunk stays an error and never becomes a gap.
 	Probe func(ctx context.Context, g entry.GroupID, p chunks.Probe) ([]chunks.Finding, error)
 	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
 	OnFailure func(error)
@@ -73,7 +74,7 @@ type Copy struct {
 		unsynced     map[string]bool     // the paths for the next Sync; the value is true for a directory
 		suspects     map[segmentKey]uint // the segments to repair, and how many runs of repairSuspects each has waited
 		timer        *time.Timer         // runs repairSuspects; nil if it is not set
-		scrub        *time.Timer         // runs Copy.scrub; nil if it is not set
+		scrub        *time.Timer         // runs Copy.scrub, the periodic check of segments; nil if it is not set
 		err          error               // the first failure of a write or a sync
 	}
 	progress sync.Cond // signals a finished job
@@ -95,8 +96,9 @@ func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 }
 
 // OpenAlone is like Open, for the last replica of a group. No checkpoint of the others can follow, so it also
-// removes what an interrupted CatchUp has fetched. It keeps the file "catch-up", so that Dropped still works after a
-// crash. The caller deletes that file with DropTarget, once it has stored a new checkpoint.
+// removes what an interrupted CatchUp has fetched. It keeps the file "catch-up", so that the function Dropped can
+// still tell after a crash which segments the catch-up has removed. The caller deletes that file with DropTarget,
+// once it has stored a new checkpoint.
 func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.reset(streams) })
 }
@@ -244,8 +246,9 @@ func (c *Copy) stream(q entry.QueueID) *chunks.Stream {
 	return c.mu.streams[q]
 }
 
-// enqueueCut hides the messages before an offset. It does so at once, for readers that begin right after the cut.
-// A job does it again, because a waiting Reset replaces the lists. REQUIRES: mu held.
+// enqueueCut hides the messages before an offset. It does so at once, for readers that begin right after the cut. It
+// also adds a job that does it again, because an earlier job of Reset may still be waiting, and would replace the
+// lists and so undo the cut. REQUIRES: mu held.
 func (c *Copy) enqueueCut(q entry.QueueID, offset uint64) {
 	c.stream(q).Cut = offset
 	c.enqueue(func() error {
@@ -302,7 +305,7 @@ func (c *Copy) wake(q entry.QueueID) {
 // reset makes the files fit the lists. It removes all that the lists don't have, and schedules a repair for each
 // segment that is too short or has a gap.
 func (c *Copy) reset(streams Streams) error {
-	c.list(streams)
+	c.setLists(streams)
 	for q, s := range streams {
 		for _, g := range s.Segments {
 			key := segmentKey{q, g.First}
@@ -317,8 +320,8 @@ func (c *Copy) reset(streams Streams) error {
 	return c.removeAllBut(streams)
 }
 
-// list replaces the lists that readers see, and wakes the waiting readers.
-func (c *Copy) list(streams Streams) {
+// setLists replaces the lists that readers see, and wakes the waiting readers.
+func (c *Copy) setLists(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.streams, c.mu.awaited = streams, nil

@@ -86,12 +86,12 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
 		f.StartWriteBack(int64(from*writeBackBytes), int64(to*writeBackBytes))
 	}
-	c.changed(path, created)
+	c.noteUnsynced(path, created)
 	return errors.Join(err, f.Close())
 }
 
-// changed notes a file of a stream for the next Sync. A newly created file also needs a sync of its directories.
-func (c *Copy) changed(path string, created bool) {
+// noteUnsynced notes a file of a stream for the next Sync. A newly created file also needs a sync of its directories.
+func (c *Copy) noteUnsynced(path string, created bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.unsynced[path] = false                     // The value says whether the path is a directory.

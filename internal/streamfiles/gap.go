@@ -19,13 +19,14 @@ var (
 	errGap = errors.New("no replica that answers has some of its chunks")
 )
 
-// Missing names the messages of a stream that no running replica had at the last attempt.
+// Missing names the messages of a stream that no running replica had when this one last asked for them.
 type Missing struct {
 	Queue       entry.QueueID
 	First, Next uint64 // the offsets of the first message, and after the last one
 }
 
-// Missing returns the known gaps in order, and joins adjacent ones. After Open, the first repair finds them again.
+// Missing returns the known gaps in order, and joins adjacent ones. Their offsets are kept only in memory, so after
+// Open a gap is unknown until its segment's first repair.
 func (c *Copy) Missing() (joined []Missing) {
 	var all []Missing
 	c.mu.Lock()
@@ -88,7 +89,8 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if probeErr != nil && needsAll {
 		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", probeErr)
 	}
-	// Shorten g to the end of the shortest gap that another replica reports. This replica need not look further.
+	// Shorten g to the end of the shortest gap that another replica reports. That replica may have the chunks from
+	// there on, so the common gap can't be longer.
 	for _, other := range others {
 		if to := other.Gap.To; to.Position < g.Bytes {
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
@@ -97,8 +99,8 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	return c.reader.look(key, g, at) // this replica's own answer
 }
 
-// mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It reads no good chunks
-// between them, so it is far cheaper than a repair.
+// mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It asks only about the gaps,
+// so it is far cheaper than a repair, which reads the whole segment.
 func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 	g, _ := c.listed(key)
 	return slices.ContainsFunc(c.gapsOf(key), func(gap chunks.Gap) bool {

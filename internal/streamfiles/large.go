@@ -20,7 +20,8 @@ type largeChunks struct {
 	}
 }
 
-// sharedChunk is a verified chunk. It lasts while a reader keeps any part of it.
+// sharedChunk is a verified chunk. Its pointer is weak, so the chunk can be found only while some reader still keeps
+// a part of it in memory.
 type sharedChunk struct {
 	at filePlace
 	// first points to the chunk's first byte. A weak pointer to the slice itself would become nil at each garbage
@@ -36,7 +37,7 @@ type filePlace struct {
 
 func newLargeChunks() *largeChunks { return &largeChunks{reads: make(chan struct{}, maxLargeReads)} }
 
-// read calls the function when a read may begin.
+// read waits until fewer than maxLargeReads reads run, and then calls the function.
 func (l *largeChunks) read(read func() ([]byte, error)) ([]byte, error) {
 	l.reads <- struct{}{}
 	defer func() { <-l.reads }()

@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
-// This file finds out which chunks a replica lacks. Another replica may accept a gap because of the answer, and this
-// replica may then be deleted. A good chunk that was reported as missing would then be lost. So in any doubt, a
-// probe returns an error instead of a gap.
+// A probe is another replica's question whether this one has a chunk. If the answer is no, the asking replica may
+// finish its catch-up with a gap, and the group may then delete this replica. A good chunk that was reported as
+// missing would then be lost. So in any doubt, a probe returns an error instead of a gap.
 
 var (
 	errNotReached = errors.New("this replica has not reached the chunk, or has removed its segment")

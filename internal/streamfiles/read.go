@@ -105,8 +105,8 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 }
 
 // cutFor returns the offset before which a query gets no messages. That is the offset up to which an operator has
-// removed the stream's messages. A query without the flag Retained, such as a repair's, gets all that the files
-// hold.
+// removed the stream's messages. The files may still hold such messages. The flag Retained asks to leave them out,
+// and a query without it, such as a repair's, gets them too.
 func (c *Copy) cutFor(q chunks.Query) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

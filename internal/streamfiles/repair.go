@@ -18,10 +18,12 @@ import (
 const (
 	// repairBytes is how much a repair reads or fetches at once.
 	repairBytes = 1 << 20
-	// repairDelay lets a broker that starts reach the others, and replay its log. The replay may remove the segment.
+	// repairDelay is the wait before the first background repair. It gives a starting broker time to reach the
+	// others, and to replay its log. The replay may remove the segment.
 	repairDelay = 3 * time.Second
-	// repairRetry is the pause after a failed repair. It then doubles, because each attempt reads the segment.
-	// Asking the other replicas about a known gap is cheap, so mayShrink does that after every repairRetry.
+	// repairRetry is the pause between two rounds of background repairs. A segment whose repair keeps failing skips
+	// more and more rounds, because each attempt reads all of it. Asking the other replicas about a known gap is
+	// cheap, so mayShrink does that in the skipped rounds.
 	repairRetry = 30 * time.Second
 	// scrubHours is the time in which scrub checks each segment once.
 	scrubHours = 7 * 24
@@ -30,17 +32,18 @@ const (
 // ErrGone is returned by Config.Fetch for a segment that retention or a deletion has removed.
 var ErrGone = errors.New("streamfiles: the segment was removed")
 
-// purpose says why a segment is filled. A repair passes the zero value.
+// purpose says why a segment is filled. An ordinary repair passes the zero value; CatchUp and Complete don't.
 type purpose struct {
 	index uint64 // the index of a catch-up's checkpoint
-	// needsAll is set if success lets the group delete another replica. A gap then needs the answers of all replicas.
+	// needsAll accepts a gap only if all replicas have answered that they lack its chunks. It is set if success lets
+	// the group delete another replica, which might be the only one that has them.
 	needsAll bool
 	// reached is told each position up to which the segment is filled. It may be nil.
 	reached func(position uint64)
 }
 
-// Complete reads all segments, and repairs them. After it has succeeded, no other replica has a chunk that
-// this one lacks. So the group may delete another replica without a successor.
+// Complete reads all segments, and repairs them. After it has succeeded, no other replica has a chunk that this one
+// lacks. So the group may delete another replica without replacing it.
 func (c *Copy) Complete(ctx context.Context) error {
 	var keys []segmentKey
 	c.mu.Lock()

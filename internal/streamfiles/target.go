@@ -121,7 +121,8 @@ func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int
 }
 
 // Absent is like Dropped, but ignores the target's file: it counts each stream's segments up to the last missing
-// one. It serves for the lists of an old checkpoint, since which any number of catch-ups may have finished.
+// one. Use it for the lists of an old checkpoint. Several catch-ups may have followed that checkpoint, and the file
+// describes at most the last one.
 func Absent(config Config, streams Streams) map[entry.QueueID]int {
 	return newDirectory(config).droppedOfAll(target{}, streams)
 }

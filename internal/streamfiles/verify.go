@@ -34,6 +34,7 @@ func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index
 	reader := newSegmentReader(dir)
 	t := dir.readTarget()
 	for q, s := range base.InKeyOrder(streams) {
+		// absent counts the stream's oldest segments that are missing for a good reason. They are not checked.
 		absent := 0
 		if outdated {
 			absent = dir.absent(q, s)
