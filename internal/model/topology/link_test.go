@@ -90,7 +90,7 @@ func TestAnAssignmentChangesOnlyFromItsCurrentNumber(t *testing.T) {
 	}
 	d.expectCode(AppendAssignLink(nil, id, 0, "b2", false), Exists)
 	d.expectCode(AppendAssignLink(nil, id, first, "b1", true), OK)
-	want := map[linkstate.LinkID]linkstate.Assignment{id: {"b1", d.state.Applied(), true}}
+	want := map[linkstate.LinkID]linkstate.Assignment{id: {Broker: "b1", Number: d.state.Applied(), Revoked: true}}
 	d.expectCode(AppendAssignLink(nil, id, first, "", false), Exists)
 	d.do(AppendDeleteVhost(AppendWithdrawBroker(nil, "b2", true), "/"))
 	d.restart()
