@@ -18,17 +18,25 @@ const (
 	generations     = 1<<(rankShift-1-generationShift) - 1
 )
 
-// AppendRecreate appends an op that creates an empty queue under the id of a deleted queue. The op
+// AppendRecreate is AppendRecreateIn with the time in seconds as the epoch. A clock may give two lives of a queue
+// the same ids, so prefer a counter.
+func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
+	return AppendRecreateIn(dst, id, s, uint64(now.Unix()))
+}
+
+// AppendRecreateIn appends an op that creates an empty queue under the id of a deleted queue. The op
 // does nothing if the queue exists. The new queue must not repeat the old queue's message ids, because
 // moves and links detect duplicates by those ids. A Create op always starts the ids at 1, so this op
 // is an Adopt op instead. That op normally brings a queue from another group, and so it can say after which id each
 // priority level goes on (arrival.limits). Here the arrival is marked as complete, so the queue waits for no
-// messages. The generation is derived from the current time, because the same queue may be recreated again later
-// and then needs new ids again.
-func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
+// messages.
+//
+// The same queue may be recreated again, and then needs new ids again. So the epoch selects the generation. Two
+// epochs give the same ids only if they differ by a multiple of 1,023.
+func AppendRecreateIn(dst []byte, id entry.QueueID, s Settings, epoch uint64) []byte {
 	q := &queueState{settings: s}
 	q.addLowerLevels()
-	last := (uint64(now.Unix())%generations + 1) << generationShift
+	last := (epoch%generations + 1) << generationShift
 	a := &arrival{complete: true}
 	q.eachLevel(func(_ *Level, base uint64) { a.limits = append(a.limits, entry.MessageID(base+last)) })
 	var b bytes.Buffer

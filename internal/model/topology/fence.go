@@ -58,6 +58,9 @@ func LinkFence(id linkstate.LinkID, number uint64, broker string) Fence {
 // the epoch when it undoes that step.
 func (s *State) RepairFence() Fence { return Fence{kind: repairFence, epoch: s.repairEpoch} }
 
+// Epoch returns the epoch that the fence names.
+func (f Fence) Epoch() uint64 { return f.epoch }
+
 // SetTerm tells the state the raft term of the entry that it applies next.
 func (s *State) SetTerm(term uint64) { s.term = term }
 
@@ -151,3 +154,16 @@ func (o raiseRepairEpoch) append(dst []byte) []byte {
 
 // AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far.
 func AppendRaiseRepairEpoch(dst []byte) []byte { return raiseRepairEpoch{}.append(dst) }
+
+// nextRepairEpoch raises the repair epoch by one. The epoch never passes the entry's index, so that a later
+// raiseRepairEpoch still raises it.
+type nextRepairEpoch struct{}
+
+func (nextRepairEpoch) apply(s *State, _ *Effects) OpResult {
+	s.repairEpoch = min(s.repairEpoch+1, s.applied)
+	return OpResult{}
+}
+
+// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but the epochs of consecutive repairs stay close together,
+// however many other entries lie between them. REQUIRES: the cluster has reached CountedRepairsLevel.
+func AppendNextRepairEpoch(dst []byte) []byte { return append(dst, byte(opNextRepairEpoch)) }

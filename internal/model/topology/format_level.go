@@ -103,6 +103,7 @@ import (
 //	    standbys and takeovers in Members, peermsg.SiteQuestion, and entry.Content.IsInherited
 //	7   release 0.7.0:
 //	    the op queue.SettleIfStored, and gateway.Settlement.Dependent
+//	    AppendNextRepairEpoch
 const FormatLevel = 7
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -123,6 +124,9 @@ const ObservationLevel = 6
 // DependentAcksLevel is the format level from which a transaction may make its acks depend on its publishes being
 // stored (the op queue.SettleIfStored).
 const DependentAcksLevel = 7
+
+// CountedRepairsLevel is the format level from which a repair may use AppendNextRepairEpoch.
+const CountedRepairsLevel = 7
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

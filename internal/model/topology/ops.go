@@ -76,6 +76,7 @@ const (
 	opAuthor             opCode = 64 // names the author of the whole submission, for the journal
 	opJournal            opCode = 65
 	opSetAdmission       opCode = 66
+	opNextRepairEpoch    opCode = 67
 )
 
 // op is one change, decoded.
@@ -195,6 +196,8 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 		return parseFence(r)
 	case opRaiseRepairEpoch:
 		return raiseRepairEpoch{r.Uvarint()}
+	case opNextRepairEpoch:
+		return nextRepairEpoch{}
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

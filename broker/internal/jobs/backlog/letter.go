@@ -2,6 +2,7 @@ package backlog
 
 import (
 	"fmt"
+	"hash/crc32"
 	"math"
 	"slices"
 	"time"
@@ -116,8 +117,13 @@ func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 
 // append appends the op that enqueues the message. The producer name includes a group, because a
 // queue that was relocated below topology.HoldEpochLevel may reuse a message id in another group.
+//
+// The target drops a repeated id as a duplicate. But a recreated queue may, very rarely, give an old id to a new
+// message. So the op carries a checksum of the body, as a link's publish does. The checksum leaves the properties
+// out, because a move rewrites them.
 func (l *letter) append(ops []byte, from *topology.Queue) []byte {
 	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.PlaceBeforeEpochs().Group, uint64(l.id)/sequences)
+	ops = queue.AppendChecked(ops, max(crc32.ChecksumIEEE(l.body), 1)) // 0 would mean "no checksum".
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)
 	ops = queueargs.AppendPublish(queue.AppendDelay(ops, l.delay), []entry.QueueID{l.to.ID}, l.exchange, l.key, l.properties, len(l.body))
 	return append(ops, l.body...)

@@ -54,3 +54,19 @@ func TestTextIsFoundInTheDecodedMessage(t *testing.T) {
 	check(true, false, "delay", "order", "why", "999", "888")
 	check(false, false, "0", "\x02", "\xfe", "GRüSSE", "shopeu")
 }
+
+func TestANewMessageWithAnOldIDIsMovedToo(t *testing.T) {
+	from, to := &topology.Queue{ID: 7, Vhost: "/"}, &topology.Queue{ID: 8}
+	ops := queue.AppendCreate(nil, to.ID, queue.Settings{Vhost: "/"})
+	for _, body := range []string{"old", "new", "new"} {
+		l := letter{id: 1, to: to, body: []byte(body)}
+		ops = l.append(ops, from)
+	}
+	m := queue.NewMachine()
+	if err := m.Apply(1, queue.AppendSubmission(queue.AppendBatch(nil, 1), 0, 0, ops), new(queue.Effects)); err != nil {
+		t.Fatal(err)
+	}
+	if info, _ := m.Queue(to.ID); info.Messages != 2 {
+		t.Errorf("BROKEN PROMISE: the target has %d messages, want the old and the new one", info.Messages)
+	}
+}

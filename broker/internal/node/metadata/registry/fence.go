@@ -2,7 +2,6 @@ package registry
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -32,6 +31,11 @@ func repairFence(t Topology) (f topology.Fence) {
 
 // raiseRepairEpoch makes the second step fail for all declares and deletions that have already begun.
 func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
+	var level uint64
+	r.topology.View(func(s *topology.State) { level = s.FormatLevel() })
+	if level >= topology.CountedRepairsLevel {
+		return r.topology.Record(ctx, topology.AppendNextRepairEpoch(raftgroup.TakeOps()))
+	}
 	return r.topology.Record(ctx, topology.AppendRaiseRepairEpoch(raftgroup.TakeOps()))
 }
 
@@ -42,7 +46,7 @@ func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
 //  2. It deletes and recreates the queues, except those whose declare or deletion has finished meanwhile.
 //  3. If queues were missing, it raises the epoch again. Another broker may have found one of them missing
 //     just before it was recreated, and must not unregister it now.
-func (r *Reconciler) repair(ctx context.Context, g entry.GroupID, unregistered, missing []entry.QueueID, now time.Time) error {
+func (r *Reconciler) repair(ctx context.Context, g entry.GroupID, unregistered, missing []entry.QueueID) error {
 	if len(unregistered)+len(missing) == 0 {
 		return nil
 	}
@@ -58,7 +62,7 @@ func (r *Reconciler) repair(ctx context.Context, g entry.GroupID, unregistered, 
 	}
 	for _, id := range missing {
 		if q := r.topology.QueueByID(id); q != nil && q.Group == g {
-			ops = r.appendRecreate(ops, q, now)
+			ops = r.appendRecreate(ops, q)
 			r.Logger.Info("recreating a registered queue that its group lacks", "queue", q.Name, "vhost", q.Vhost, "group", g)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -40,11 +39,7 @@ type Reconciler struct {
 // returns the other candidates in the set "left", which the caller passes to the next run. A nil set allows all
 // removals at once. If the registry can't be brought up to date, Reconcile returns the given set unchanged.
 func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
-	var now time.Time
-	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info {
-		now = g.Loop().Now()
-		return g.State().Infos()
-	})
+	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info { return g.State().Infos() })
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +95,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 		}
 	}
 	// The map "registered" now holds only the queues that the group lacks.
-	if err := r.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered)), now); err != nil {
+	if err := r.repair(ctx, g.ID(), unregistered, slices.Sorted(maps.Keys(registered))); err != nil {
 		return left, err
 	}
 	if len(ops) == 0 {
@@ -110,9 +105,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	return left, err
 }
 
-// appendRecreate appends the op that recreates a registered queue in its group.
-func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
-	ops = queue.AppendRecreate(ops, q.ID, r.defaults.Settings(q), now)
+// appendRecreate appends the op that recreates a registered queue in its group. Each repair has raised the repair
+// epoch, so that epoch gives the queue message ids which its earlier lives did not have.
+func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue) []byte {
+	ops = queue.AppendRecreateIn(ops, q.ID, r.defaults.Settings(q), repairFence(r.topology).Epoch())
 	if q.Epoch != 0 {
 		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This op sets the epoch, so late steps of earlier relocations fail.
 	}

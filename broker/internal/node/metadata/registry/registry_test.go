@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/storetest"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -102,5 +103,26 @@ func TestAPolicyReachesTheQueuesGroup(t *testing.T) {
 		testsupport.Must(t, s.Record(ctx, ops))
 		testsupport.Must(t, s.Await(ctx, func(state *topology.State) bool { return state.QueueByID(q.ID) == nil }))
 		expectQueue(t, s, q, false)
+	})
+}
+
+// Moves and links drop a repeated id as a duplicate. The clock hardly moves here, so it can't tell the lives apart.
+func TestEachLifeOfARecreatedQueueHasNewIDs(t *testing.T) {
+	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+		q := s.Declare("q")
+		g := s.Groups.Get(q.Group)
+		seen := map[entry.MessageID]bool{}
+		testsupport.Must(t, s.Record(t.Context(), topology.AppendRaiseFormatLevel(nil, topology.FormatLevel)))
+		for life := range 400 {
+			s.Submit(q.Group, queue.AppendDelete(nil, q.ID, false))
+			_, err := s.Reconciler.Reconcile(t.Context(), g, nil)
+			testsupport.Must(t, err)
+			last, err := raftgroup.AskReadOnly(t.Context(), g.Loop(), func() entry.MessageID { return g.State().Infos()[0].Last })
+			testsupport.Must(t, err)
+			if seen[last] {
+				t.Fatalf("BROKEN PROMISE: life %d goes on after the id %d, as an earlier one did; want new ids", life, last)
+			}
+			seen[last] = true
+		}
 	})
 }
