@@ -67,7 +67,14 @@ func (q *queueState) arriving() bool { return q.arrival != nil && !q.arrival.com
 // withheld reports whether a message must wait because older messages may still arrive. New messages wait. With a
 // single active consumer or with order by key (GroupHeader), all messages wait.
 func (q *queueState) withheld(id uint64) bool {
-	return q.arriving() && (q.settings.SingleActive || q.settings.GroupHeader != "" || id > uint64(q.arrival.limits[q.rankOf(id)]))
+	if !q.arriving() {
+		return false
+	}
+	if q.settings.SingleActive || q.settings.GroupHeader != "" {
+		return true
+	}
+	lastFormerID := uint64(q.arrival.limits[q.rankOf(id)])
+	return id > lastFormerID
 }
 
 // mayDie reports whether a ready message may expire or be dropped from the head now. A message that is withheld may
@@ -112,9 +119,12 @@ func (q *queueState) appendAdoption(dst []byte, kind Kind, a *arrival) []byte {
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
 	buf := a.append(out, out.buf)
 	q.eachLevel(func(l *Level, base uint64) { buf = binary.AppendUvarint(out.flush(buf), uint64(l.RedeliverTo)-base) })
-	// Empty records at the end are omitted, because brokers at lower format levels don't know them.
-	if letters, tracked := &q.received[deadLetters], &q.received[publishers]; !tracked.empty() {
-		buf = tracked.append(out, letters.append(out, buf))
+	// The records of dead letters and of tracked publishes follow. Empty records at the end are omitted, because
+	// brokers at lower format levels don't know them.
+	letters, tracked := &q.received[deadLetters], &q.received[publishers]
+	if !tracked.empty() {
+		buf = letters.append(out, buf)
+		buf = tracked.append(out, buf)
 	} else if !letters.empty() {
 		buf = letters.append(out, buf)
 	}
@@ -289,7 +299,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		rank := q.rankOf(uint64(id))
 		// The message keeps its former id only if its level had given out that id before the op Adopt. No message
 		// has the id baseOf(rank).
-		if id > a.limits[rank] || uint64(id) == baseOf(rank) {
+		keepsID := id <= a.limits[rank] && uint64(id) != baseOf(rank)
+		if !keepsID {
 			l = q.levelForOp(op)
 			l.Last++
 			id = l.Last // The message was published to the former group after AppendAdopt.

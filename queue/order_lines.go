@@ -78,9 +78,11 @@ func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 		l = &line{hash: hash, waiting: table[lineState]{pool: &o.waitingPool}}
 		o.lines[hash] = l
 	}
-	switch {
+	leaves := c == nil && state == 0
 	// A message without a key blocks no other message, so it stays in its line only while it is ready.
-	case c == nil && state == 0, l.hash == noKey && state != lineReady:
+	blocksNothing := l.hash == noKey && state != lineReady
+	switch {
+	case leaves || blocksNothing:
 		o.tracked.delete(id)
 		o.relist(l)
 		return

@@ -20,10 +20,11 @@ func (m *Machine) StreamNames(id entry.QueueID) []chunks.Named {
 }
 
 func (s *streamState) names() (all []chunks.Named) {
-	for i, names := range [...]namedNumbers{s.offsets, s.producers} {
-		for name, n := range base.InKeyOrder(names) {
-			all = append(all, chunks.Named{Producer: i == 1, Name: name, Value: n.value})
-		}
+	for name, n := range base.InKeyOrder(s.offsets) {
+		all = append(all, chunks.Named{Name: name, Value: n.value})
+	}
+	for name, n := range base.InKeyOrder(s.producers) {
+		all = append(all, chunks.Named{Producer: true, Name: name, Value: n.value})
 	}
 	return all
 }

@@ -95,12 +95,12 @@ func (cs *consumerSet) unregister(id queue.ConsumerID) {
 func (cs *consumerSet) transferTag(s, next *consumer) bool {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
-	there := s.channel.out.tags[s.tag] == s
-	if there {
-		next.isAnnounced = s.isAnnounced
-		cs.register(next)
+	if s.channel.out.tags[s.tag] != s {
+		return false
 	}
-	return there
+	next.isAnnounced = s.isAnnounced
+	cs.register(next)
+	return true
 }
 
 // forgetReplaced removes a consumer after its last delivery. The tag stays for its replacement.

@@ -45,7 +45,7 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 		return err
 	}
 	in := &p.incoming
-	// A late publish is never returned, because its channel is closed.
+	// A publish is late if its connection is closing. Such a publish is never returned.
 	in.expects, in.mandatory, in.Route = PropertiesPart, mandatory && !p.late, r
 	return nil
 }
@@ -102,18 +102,18 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if options.Sequence > 0 {
 		properties = c.producers.withoutLinkProducer(properties, options.Producer)
 	}
-	// The headers CC and BCC add routing keys. A migration's publish to the default exchange ignores those keys,
-	// because it must reach only the queue that it names.
-	var more, bcc []string
+	// The headers CC and BCC add routing keys.
+	var extraKeys, bcc []string
 	if options.Rewrites {
-		if properties, more, bcc, err = rewriteHeaders(properties); err != nil {
+		if properties, extraKeys, bcc, err = rewriteHeaders(properties); err != nil {
 			return err
 		}
 	}
+	// A bridge is the client of a migration. Its publish to the default exchange must reach only the named queue.
 	if c.bridge && len(in.Route.Exchange) == 0 {
-		more = nil
+		extraKeys = nil
 	}
-	if err := c.verifier.Complete(&in.Publish, more, properties, p.isAnswered()); err != nil {
+	if err := c.verifier.Complete(&in.Publish, extraKeys, properties, p.isAnswered()); err != nil {
 		return err
 	}
 	if c.bridge && len(in.Route.Exchange) == 0 {
@@ -193,10 +193,10 @@ func (p *Publisher) assemble() {
 }
 
 // appendOrigin appends the ops that precede the enqueue of the arriving publish. They name its idempotent producer
-// and the deduplicating exchanges that it has passed. A publish with a sequence number may be submitted while its
-// route is unproved, and so may miss a new queue. Each queue then records the number itself, so that the retry still
-// reaches the new queue.
+// and the deduplicating exchanges that it has passed.
 func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target) []byte {
+	// A publish is ahead if it is submitted before its route is proved to be current. It may then miss a new queue.
+	// So each queue records the sequence number itself, and the retry still reaches the new queue.
 	if p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0 {
 		ops = queue.AppendForEachQueue(ops)
 	}
@@ -216,6 +216,7 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	if c.service.isTapped() {
 		p.tracer.tracePublish(in, p.transactions.open, r, tag, properties, body)
 	}
+	// Unrefreshed means that the wait for the current topology has failed, so the route may lack a queue.
 	if in.Unrefreshed && p.mode.Load() == modePlain {
 		c.producers.noteUnrefreshed() // The publish may still be stored, but no later answer may promise it.
 	}

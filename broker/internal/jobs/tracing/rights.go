@@ -35,8 +35,11 @@ type rights struct {
 // refuses all questions that it doesn't remember.
 func (v *rights) mayRead(q login.Question) bool {
 	q.Vhost, q.Action = v.vhost, users.Read
-	if may, known := v.answers[q]; known || v.err != nil {
+	if may, known := v.answers[q]; known {
 		return may
+	}
+	if v.err != nil {
+		return false
 	}
 	err := v.Check(q)
 	if !errors.Is(err, apitypes.ErrForbidden) {

@@ -11,6 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A mark is a delivery without a message, which tells a consumer its position: see marks.go.
+//
 // A consumer with marks may name itself in the argument x-stream-reader. It then begins after the offset that is
 // stored under that name, and each ack stores an offset. A nack only gives credit. The client could instead send its
 // offset in a publish, but an alarm would block that publish, and the user would need the right to write.
@@ -18,10 +20,8 @@ import (
 // The stored offset names the last handled message, as with the stream protocol's clients. A reader that begins
 // at offset 0 has handled none, so it stores 0 minus 1, which wraps around to the largest uint64.
 //
-// A mark is a delivery without a message, which tells a consumer its position: see marks.go.
-//
 // The stream keeps an epoch for each name. The epoch rises when an operator sets the name's offset, or when a single
-// active consumer of that name begins its turn. Because of the latter, the stream's fields and ops call it "Turn".
+// active consumer of that name begins its turn. The stream's fields and ops call the epoch "Turn".
 
 // Bookmark is the state of a named reader, which is a consumer with x-stream-reader. A nil value stands for a reader
 // without a name.
@@ -53,13 +53,11 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 	return &Bookmark{name: name, reconnects: reconnects, formerEpoch: epoch}, nil
 }
 
-// Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve. The first
-// of these cases applies:
+// Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve.
+// A reader that reconnects normally keeps its own start. Any other reader begins after the name's stored offset.
 //
-//  1. A reader that reconnects keeps its own start, unless the name has a stored offset and a later epoch.
-//  2. If the name has a stored offset, the reader begins after it.
-//  3. The name is new, so Begin stores the reader's start at once. Without that, a reader that begins at "next" and
-//     fails at its first message would begin at a later "next" after its restart, and skip that message.
+// If the name is new, Begin stores the reader's start at once. Without that, a reader that begins at "next" could skip
+// its first message: after a failure at that message, it would restart at a later "next".
 func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil

@@ -42,9 +42,14 @@ type Compatibility struct {
 // stops with an error, unless it gets the topology's member list within mismatchDelay.
 func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 	own := k.layout
-	// The other broker's replicas are 0 if its message has no numbers.
-	if replicas == 0 || (replicas == own.Replicas() && groups == own.Groups()) || own.Members().Version > 0 {
-		return // Once the topology has a member list (Version > 0), that list decides both numbers.
+	if replicas == 0 { // The other broker's message has no numbers.
+		return
+	}
+	if replicas == own.Replicas() && groups == own.Groups() {
+		return
+	}
+	if own.Members().Version > 0 { // The topology has a member list, which decides both numbers.
+		return
 	}
 	err := fmt.Errorf("broker %s has %d replicas of each queue in %d groups, but this broker has %d replicas in %d groups: give all brokers the same --copies and --groups",
 		name, replicas, groups, own.Replicas(), own.Groups())

@@ -57,7 +57,8 @@ func (e *election) awaitsReplacement(now time.Time) bool {
 // hands the leader's last heartbeat to the watch.
 func (e *election) Quiesced(now time.Time) {
 	e.quiescentAt = now
-	if leader, beat, heard := e.elector.LastBeat(); e.elector.Leads() {
+	leader, beat, heard := e.elector.LastBeat()
+	if e.elector.Leads() {
 		e.Heartbeats.beater.Quiesce(now, e.group, true)
 	} else if leader != "" {
 		e.Heartbeats.watch.Add(heard, leader, beat)
@@ -95,12 +96,14 @@ func (e *election) isLateAnswer(m *raftpb.Message) bool {
 func (e *election) askIfBehind() {
 	s := e.node.Status()
 	_, beat, _ := e.elector.LastBeat()
-	lacks := e.elector.LeaderQuiescent() && s.Role == replicate.Follower && s.Leader != 0 && s.Term == beat.Term && s.Applied != beat.Position
-	if !lacks {
+	followsQuiescent := e.elector.LeaderQuiescent() && s.Role == replicate.Follower && s.Leader != 0 && s.Term == beat.Term
+	isBehind := followsQuiescent && s.Applied != beat.Position
+	if !isBehind {
 		e.behind = 0
 		return
 	}
-	if e.behind++; e.behind%behindTicks == 0 {
+	e.behind++
+	if e.behind%behindTicks == 0 {
 		e.node.AskLeader()
 	}
 }

@@ -72,10 +72,10 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 		v = *last
 	}
 	v.Name, v.Running = name, isSelf || s.cluster.Trusted(name)
-	// HoldsBackLevel points out a standby that may need an upgrade. It is true if the cluster has not reached this
-	// release's highest format level, and the standby is not known to read that level either. Only an active broker
-	// reports that.
-	v.HoldsBackLevel = !s.Layout.StandsBy() && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
+	// Only an active broker points out a standby that may need an upgrade.
+	isActive := !s.Layout.StandsBy()
+	// There is no such need once the cluster or the standby has this release's highest format level.
+	v.HoldsBackLevel = isActive && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
 	if !v.CompleteUpTo.IsZero() {
 		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()
 		v.Lag = &lag

@@ -96,8 +96,9 @@ func (c *Client) Submit(s *Submission) {
 // not stopped.
 func (c *Client) submitLocked(s *Submission) {
 	c.mu.submissions.add(s, c.Now())
-	// A quorum above 1 is a number of replicas. It is weak if it is at most half of the voters.
-	s.weak = (s.Quorum == replicate.QuorumLeader && c.Voters > 1) || (s.Quorum > 1 && int(s.Quorum) <= c.Voters/2)
+	skipsMirrors := s.Quorum == replicate.QuorumLeader && c.Voters > 1
+	isMinority := s.Quorum > 1 && int(s.Quorum) <= c.Voters/2 // A quorum above 1 is a number of replicas.
+	s.weak = skipsMirrors || isMinority
 	// Acks may be held back briefly, so that several are sent together. A timer or the next message sends them.
 	held := c.hold(s)
 	for _, n := range s.Settlements {
@@ -143,7 +144,11 @@ func (c *Client) enqueue(m *Message) {
 func (c *Client) sendWaiting() {
 	sent := 0
 	for _, m := range c.mu.waiting {
-		if c.mu.state == disconnected || (m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps()))) {
+		if c.mu.state == disconnected {
+			break
+		}
+		needsRoom := m.Kind == MsgSubmit && c.mu.leader != c.Self
+		if needsRoom && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
 			break
 		}
 		sent++

@@ -56,11 +56,10 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 			return
 		}
 		ahead := o.replica.Time() - o.replica.WallTime().UnixNano()
+		maxDue := math.MaxInt64 + min(ahead, 0) // A later due time would overflow when "ahead" is subtracted.
 		last = o.replica.State.LastDelayed(q)
 		o.replica.State.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
-			// Subtract "ahead" to get the time on the wall clock. If "ahead" is negative, that raises the time, so
-			// cap it first to prevent an overflow.
-			m.Due = min(m.Due, math.MaxInt64+min(ahead, 0)) - ahead
+			m.Due = min(m.Due, maxDue) - ahead
 			list = append(list, m)
 			return len(list) < limit
 		})
@@ -109,10 +108,11 @@ func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// runAsLeader runs f on the loop if this broker is the leader. It first waits until the gateways have reported their
-// unacked messages. If confirm is set, it also confirms this broker's leadership before it runs f. Without that
-// flag, it waits until all applied entries are on disk. So f may show the ids of messages: no power failure can give
-// those ids to other messages (early.go). If runAsLeader returns an error, f has not run.
+// runAsLeader runs f on the loop if this broker is the leader. If it returns an error, f has not run.
+//
+// It first waits until the gateways have reported their unacked messages. If confirm is set, it then confirms this
+// broker's leadership. Otherwise it waits until all applied entries are on disk, because f may show the ids of
+// messages. Before that, a power failure could give those ids to other messages: see early.go.
 func (o *Operator) runAsLeader(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop

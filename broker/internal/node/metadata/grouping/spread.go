@@ -123,8 +123,10 @@ func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.G
 	if most == 0 {
 		return nil, 0
 	}
+	shortfall := -least
+	batchSize := min(most, shortfall, maxSpread)
 	for _, q := range movable[slices.Index(surplus, most)] {
-		if q.Home().IsSettled() && len(queues) < min(most, -least, maxSpread) {
+		if q.Home().IsSettled() && len(queues) < batchSize {
 			queues = append(queues, q.ID)
 		}
 	}
