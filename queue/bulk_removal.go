@@ -27,9 +27,10 @@ func (es *liveEntries) removeInBulk(q *queueState, ranges []entry.Range) {
 	q.bytes -= bytes
 	es.removedBytes += bytes
 	es.unfreed = append(es.unfreed, extracted...)
-	// The queue's other tables lose their chunks too. bodySizes stores each size plus 1, because a table can't
-	// store 0.
-	q.bodyBytes -= sumOfExtracted(q.bodySizes.extract(ranges), q.bodySizes, q.bodyBytes, func(size uint32) uint64 { return uint64(size - 1) })
+	// The queue's other tables lose their chunks too.
+	bodySize := func(stored uint32) uint64 { return uint64(stored - 1) } // A table can't store 0, so it has the size plus 1.
+	extractedSizes := q.bodySizes.extract(ranges)
+	q.bodyBytes -= sumOfExtracted(extractedSizes, q.bodySizes, q.bodyBytes, bodySize)
 	q.expirations.extract(ranges)
 	q.orderKeys.extract(ranges)
 }

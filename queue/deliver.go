@@ -134,11 +134,11 @@ func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, 
 // It also returns the number of messages still ready, including expired messages that have not
 // reached the head of the queue.
 //
-// If Get returns false and that number is 0, nothing is ready or there is no such queue. If Get
-// returns false and that number is not 0, the next message lies above the high-water mark (the highest
-// id that may be delivered). The ops from AppendReserves raise the mark. The caller may retry Get once
-// those ops are applied. If order by key or the memory limit of pending_limit.go keeps all ready messages from the
-// channel, the number is 0.
+// If ok is false, the result "remaining" says whether to retry:
+//   - If it is 0, the channel can get nothing. The queue is missing, has no ready message, or holds its messages back
+//     because of order by key or the memory limit of pending_limit.go.
+//   - Otherwise the next message lies above the high-water mark. The caller may retry once the ops from
+//     AppendReserves have raised the mark.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)
@@ -166,7 +166,8 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 		// The getter is a placeholder consumer that holds the channel's messages and keys. If only the high-water
 		// mark is in the way (awaitsReserve), go on to return the number of ready messages, so that the caller
 		// retries.
-		if id, r, ok = d.nextFor(dq, d.owners.getter(d.channel(ch), dq)); !ok && !dq.awaitsReserve {
+		id, r, ok = d.nextFor(dq, d.owners.getter(d.channel(ch), dq))
+		if !ok && !dq.awaitsReserve {
 			return Delivery{}, 0, false
 		}
 	}
@@ -182,11 +183,11 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	return delivery, dq.ready(), ok
 }
 
-// redelivered reports whether a client may already have seen a message of the given priority level. That is so if
-// the message was requeued, or lies within the replicated redelivery mark (RedeliverTo) or the mark from this
-// leader's recovery (redeliverUpTo), or if the log may have lost the record of its delivery (lostUpTo).
+// redelivered reports whether a client may already have seen a message of the given priority level.
 func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
-	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || r.index() <= d.lostUpTo
+	return r.deliveries() > 0 || // It was requeued.
+		id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || // The log or this leader's recovery has marked it.
+		r.index() <= d.lostUpTo // The log may have lost the record of its delivery.
 }
 
 // Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. Call it if the log

@@ -7,7 +7,8 @@ import (
 
 // table is a sorted map from ids to small values. It stores, for example, the messages of a queue,
 // the reference counts of entries, or the owners of deliveries. It consists of B+ tree leaves
-// (chunks) in a plain slice (the spine).
+// (chunks) in a plain slice (the spine). A chunk has one slot per key, and stores each key as a 32-bit
+// offset from the chunk's base.
 //
 // In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
 // allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
@@ -225,8 +226,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	var zero V
 	i := t.locate(key)
 	if i < 0 {
-		// The key lies before all chunks. A chunk stores its keys as 32-bit offsets from its base, so the first
-		// chunk can take the key only if it is near enough. canEncode makes the same check for keys above the base.
+		// The key lies before all chunks. It can become the first chunk's base only if the offsets still fit.
 		if len(t.chunks) == 0 || t.chunks[0].end()-key > math.MaxUint32 {
 			t.insertChunk(0, 0, key, v)
 			return
@@ -240,23 +240,30 @@ func (t *table[V]) insert(key uint64, v V) {
 		return
 	}
 	slot := c.search(key)
-	switch {
-	case slot < len(c.keys) && c.key(slot) == key && c.vals[slot] != zero:
+	if slot < len(c.keys) && c.key(slot) == key && c.vals[slot] != zero { // The key exists.
 		c.vals[slot] = v
-	// The chunk has room, or a deleted slot at the key's position or just before it.
-	case !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero):
+		return
+	}
+	// A full chunk can reuse a deleted slot at the key's position or just before it.
+	hasRoom := !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero)
+	if hasRoom {
 		c.insert(slot, key, v)
 		t.live++
-	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)):
-		// The key comes after a full and mostly live chunk of the largest size, and no other chunk follows nearby.
-		// So keys are being added in order, either in the whole table or within one message priority. The next
-		// chunk is likely to fill up too, and gets the largest size at once.
-		t.insertChunk(i+1, chunkClasses-1, key, v)
-	default:
-		// The chunk is full. Make room and start again, because a split may give the key to another chunk.
-		t.makeRoom(i)
-		t.insert(key, v)
+		return
 	}
+	followsDenseChunk := cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2
+	if followsDenseChunk {
+		isLastNearby := i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)
+		if isLastNearby {
+			// Keys are being added in order, in the whole table or within one message priority. So the new chunk is
+			// likely to fill up too, and gets the largest size at once.
+			t.insertChunk(i+1, chunkClasses-1, key, v)
+			return
+		}
+	}
+	// The chunk is full. Make room and start again, because a split may give the key to another chunk.
+	t.makeRoom(i)
+	t.insert(key, v)
 }
 
 // insertChunk puts a new chunk with one key into the spine at index i. The class gives its size; 0 is the smallest.

@@ -78,25 +78,26 @@ func (ch *Channel) endIfOverdue(from *channelQueue, timeout time.Duration) {
 // timeOut takes steps 2 to 6. It closes the channel if a cancel can't inform the client: the client doesn't read,
 // has used Get, or doesn't understand cancels. REQUIRES: the caller owns the channel.
 func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
-	c, of := ch.conn, from.subscription
-	s := c.consumers.consumerOf(ch, of)
+	c, sub := ch.conn, from.subscription
+	s := c.consumers.consumerOf(ch, sub)
 	// Without a consumer, the deliveries came from Get or from a cancelled consumer. The leader is then told the id
 	// 0, and has nothing to pause.
 	paused := make(chan struct{})
 	if s == nil {
-		from.buffer.group.Call(gateway.NewTimeOut(of.queue, 0), func(*gateway.Message) { close(paused) })
+		from.buffer.group.Call(gateway.NewTimeOut(sub.queue, 0), func(*gateway.Message) { close(paused) })
 		<-paused
 	} else {
-		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(of.queue, s.id), func(*gateway.Message) { close(paused) })
+		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(sub.queue, s.id), func(*gateway.Message) { close(paused) })
 		<-paused
 		c.consumers.sendParked(s)
 	}
-	reads := c.outbox.AwaitDrained()
-	ch.takeBack(of)
+	clientReads := c.outbox.AwaitDrained()
+	ch.takeBack(sub)
 	// Some clients recognize this error by RabbitMQ's whole text.
 	why := amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
 		"This timeout value can be configured, see consumers doc guide to learn more", ch.number, timeout.Milliseconds())
-	if !reads || of.consumer == 0 || !c.hearsCancels {
+	isGet := sub.consumer == 0
+	if !clientReads || isGet || !c.hearsCancels {
 		ch.Fail(why)
 		return
 	}
@@ -117,10 +118,11 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost returns an error if the consumer's queue was lost, and nil if its leader has reported an ordinary
-// deletion. A queue counts as lost if it has ended with the broker that had it in memory, or while this broker was
-// out of touch. The flag "unseen" says that the queue ended while the consumer had no leader. For a queue in this
-// broker's own memory the result is nil too, because Service.QueuesLost handles that loss. Safe from any goroutine.
+// whyLost returns an error if the consumer's queue was lost, and nil after an ordinary deletion.
+//
+// The flag "unseen" marks a loss: the queue ended while the consumer had no leader. Either this broker was out of
+// touch, or the queue ended with the broker that had it in memory. A queue in this broker's own memory always gives
+// nil, because Service.QueuesLost handles that loss. Safe from any goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.consumers.placeOf(s)
@@ -131,12 +133,12 @@ func (s *consumer) whyLost(unseen bool) *amqp.Error {
 }
 
 // takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
-func (ch *Channel) takeBack(of subscription) {
-	for from, ranges := range ch.unacked.expire(of) { // After a relocation, the messages are in two groups.
+func (ch *Channel) takeBack(sub subscription) {
+	for from, ranges := range ch.unacked.expire(sub) { // After a relocation, the messages are in two groups.
 		from.traceTimeout(ranges)
 		from.buffer.group.Submit(&gateway.Submission{
-			Ops: queue.AppendReturn(raftgroup.TakeOps(), of.queue, queue.TimedOut, ranges), NoTimeout: true,
-			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
+			Ops: queue.AppendReturn(raftgroup.TakeOps(), sub.queue, queue.TimedOut, ranges), NoTimeout: true,
+			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: sub.queue, Ranges: ranges, Requeued: true}},
 		})
 		if !from.get {
 			ch.prefetch.freed += int(entry.Count(ranges))

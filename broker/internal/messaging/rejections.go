@@ -25,12 +25,14 @@ type rejection struct {
 // is for another group or is handed over already.
 func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last := r.latest[from.queue.ID]
-	if relocated := last != nil && last.from.buffer != from.buffer; relocated || last == nil || last.messages == nil {
+	relocated := last != nil && last.from.buffer != from.buffer // Each group has its own buffer.
+	if relocated || last == nil || last.messages == nil {
 		if r.latest == nil {
 			r.latest = make(map[entry.QueueID]*rejection)
 		}
 		last = &rejection{from: from, waits: relocated}
-		r.latest[from.queue.ID], r.pending = last, append(r.pending, last)
+		r.latest[from.queue.ID] = last
+		r.pending = append(r.pending, last)
 	}
 	last.messages = entry.AppendID(last.messages, message)
 }

@@ -109,8 +109,8 @@ func (r *recorder) shelfOf(e *Event) (journal.Shelf, bool) {
 	return journal.SettingsShelf, true
 }
 
-// record enters an event into the journal. It reports whether the new entry says what the author's request has done.
-// That holds for a changed setting and for a removal. A declaration may be a mere side effect of a request.
+// record enters an event into the journal. It returns true if it has recorded a changed setting or a removal. Such
+// an entry describes the author's request, whereas a declaration may be a mere side effect.
 func (r *recorder) record(e *Event, now int64, fx *Effects) bool {
 	shelf, kept := r.shelfOf(e)
 	if kept {

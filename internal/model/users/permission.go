@@ -112,9 +112,10 @@ func (s *State) Permissions() []Permission {
 	return list
 }
 
-// MayOpen reports whether a user may connect to a vhost. A link runs with the rights of the user who made it. A link
-// that no user made, such as one from the definitions loaded at a start, runs under the reserved name Operator. That
-// name has no user record, and has all rights here and in Permits.
+// MayOpen reports whether a user may connect to a vhost.
+//
+// The reserved name Operator has no user record, and has all rights here and in Permits. A link runs under that name
+// if no user made it, for example if it comes from the definitions loaded at a start.
 func (s *State) MayOpen(user, vhost string) bool {
 	if u := s.users[user]; u != nil {
 		return u.permissions[vhost] != nil

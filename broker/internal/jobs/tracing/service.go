@@ -146,7 +146,9 @@ func (s *Service) markAbsent(absent []string) {
 	defer s.mu.Unlock()
 	for _, broker := range absent {
 		for _, d := range s.mu.traces {
-			if r := s.mu.recorders[d.Stream]; r != nil && d.Running && !slices.Contains(s.mu.absent, broker) {
+			r := s.mu.recorders[d.Stream]
+			isRecording := r != nil && d.Running
+			if isRecording && !slices.Contains(s.mu.absent, broker) {
 				r.markAbsent(broker)
 			}
 		}

@@ -37,7 +37,7 @@ const (
 	ReplayLead = 4
 )
 
-// Replay holds what one pump has used of the shared rate.
+// Replay holds one pump's use of the shared rate. A pump reads a stream for one consumer, in batches.
 type Replay struct {
 	from, end uint64    // the pump's offset and the stream's end after the first batch; 0 before that
 	Work      int       // of the current batch, in bytes
@@ -66,16 +66,17 @@ func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) 
 		r.from, r.end = offset, end
 	}
 	published := max(end, r.end) - r.end // Another broker's replica may know an earlier end.
-	r.limited = offset < r.end && offset-r.from >= ReplayLead*published && all.queuesBusy()
+	readsOld := offset < r.end
+	isFastEnough := readsOld && offset-r.from >= ReplayLead*published
+	r.limited = isFastEnough && all.queuesBusy()
 	if !r.limited {
 		return
 	}
 	share := float64(all.Rate) * float64(runtime.GOMAXPROCS(0)) / float64(all.pausing.Add(1))
 	defer all.pausing.Add(-1)
 	now, cost := time.Now(), time.Duration(float64(work)/share*float64(time.Second))
-	// Add the cost to the time that is still owed from earlier batches. That time is negative if the replay has left
-	// some of its share unused.
-	pause := min(max(r.paidTill.Sub(now), -replayBurst)+cost, maxReplayPause)
+	owed := max(r.paidTill.Sub(now), -replayBurst) // It is negative if earlier batches left some of the share unused.
+	pause := min(owed+cost, maxReplayPause)
 	r.paidTill = now.Add(pause)
 	if pause > 0 {
 		_ = base.Sleep(ctx, pause) // The pump checks ctx.

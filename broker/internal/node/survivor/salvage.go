@@ -77,12 +77,12 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 			found.Unread = append(found.Unread, uint32(g))
 		}
 		defer r.streams.Files.Close()
-		later, err := r.selectStreams(newest.topology, t.CompleteUpTo, &head)
+		selected, err := r.selectStreams(newest.topology, t.CompleteUpTo, &head)
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
 		remnants = append(remnants, r)
-		streams = append(streams, later...)
+		streams = append(streams, selected...)
 	}
 	for _, q := range streams {
 		found.Streams = append(found.Streams, q.Name+" in "+q.Vhost)
@@ -142,10 +142,10 @@ func writeRemnants(out *backupfile.Writer, remnants []remnant, known *topology.S
 	return nil
 }
 
-// later yields the queued messages that were stored after the cut. It skips the queues that the given topology
+// afterCut yields the queued messages that were stored after the cut. It skips the queues that the given topology
 // lacks, and the internal queues with an exchange's recent messages (histories). Each remaining TTL is measured
 // from the time of the group's last entry.
-func (r remnant) later(known *topology.State) iter.Seq[*queue.Backlogged] {
+func (r remnant) afterCut(known *topology.State) iter.Seq[*queue.Backlogged] {
 	return func(yield func(*queue.Backlogged) bool) {
 		// The time 0 selects the time of the last entry, and nil selects all queues.
 		backlog := r.state.Snapshot().Backlog(0, nil)
@@ -163,7 +163,7 @@ func (r remnant) later(known *topology.State) iter.Seq[*queue.Backlogged] {
 func countLater(remnants []remnant, known *topology.State, head *backupfile.Head) []*topology.Queue {
 	has := make(map[entry.QueueID]bool)
 	for _, r := range remnants {
-		for m := range r.later(known) {
+		for m := range r.afterCut(known) {
 			has[m.Queue] = true
 			head.Messages++
 			head.Bytes += uint64(m.Ref.Size)
@@ -183,7 +183,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 // write reads the bodies of the messages after the cut from the log, and adds the messages to the backup.
 func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error) {
 	var content, buffer, encoded []byte
-	for m := range r.later(known) {
+	for m := range r.afterCut(known) {
 		content, buffer, err = r.log.ReadPart(r.id, m.Ref, buffer)
 		// The queue keeps a message's annotations apart from the logged content, and a backup needs both in one.
 		if err == nil && m.Annotations != "" {

@@ -44,6 +44,10 @@ type Config struct {
 }
 
 // Server serves a broker's MQTT clients. A broker without a listener needs one too, for its steward.
+//
+//   - A session's holder is the one connection, or steward, that may change the session.
+//   - A hub passes messages to one vhost's clean sessions on this broker.
+//   - The form is the cluster's way to turn topics into routing keys. DotsSeparate and Sparkplug select it.
 type Server struct {
 	Config
 	// Sessions is this broker's access to the sessions. The steward must use the same one.

@@ -30,6 +30,7 @@ type closings struct {
 	waiting []closingChannel
 }
 
+// follow runs when this broker stops leading.
 func (cl *closings) follow() { cl.waiting = nil }
 
 // closeChannel schedules a close: the next call of finishClosing closes the channel and runs the
