@@ -77,14 +77,15 @@ func (m *Machine) Oldest(q entry.QueueID) int64 {
 	oldest := int64(math.MaxInt64)
 	s.eachLevel(func(_ *Level, base uint64) {
 		// The ids of a priority level begin after "base", and the level's oldest message has the lowest id.
-		id, r, ok := s.messages.next(base)
-		for skipped := 0; ok && s.isPaused(id); skipped++ {
+		id, r, found := s.messages.next(base)
+		for skipped := 0; found && s.isPaused(id); skipped++ {
 			if skipped == maxSkippedPauses {
 				return
 			}
-			id, r, ok = s.messages.next(id + 1)
+			id, r, found = s.messages.next(id + 1)
 		}
-		if at := m.entries.readySince(s, r.message(id)); ok && at > 0 {
+		at := m.entries.readySince(s, r.message(id))
+		if found && at > 0 {
 			oldest = min(oldest, at)
 		}
 	})

@@ -11,6 +11,9 @@ import (
 
 // This file copies a queue's deduplication keys: first to and from checkpoints, and then, as SeenKeys, to backups
 // and to the next group of a relocated queue. "Deduplication by a header" in doc.go has the layouts.
+//
+// A queue knows two kinds of keys. The "held" keys belong to its present messages. A "window" has the keys of recent
+// publishes, either for the queue itself or for one deduplicating exchange.
 
 // keysImage is a snapshot of a queue's deduplication keys.
 type keysImage struct {
@@ -214,7 +217,8 @@ func (r *windowReader) next(s *SeenKeys, now int64) bool {
 				s.Keys = append(s.Keys, SeenKey{key.hash, left})
 			}
 		}
-		if w.chunks = w.chunks[1:]; len(w.chunks) == 0 {
+		w.chunks = w.chunks[1:]
+		if len(w.chunks) == 0 {
 			*r = (*r)[1:]
 		}
 	}

@@ -255,9 +255,12 @@ func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 			to = last
 		}
 	}
-	to.Next, to.Newest, to.Chunks, to.Bytes = c.Next(), c.Time(), to.Chunks+1, to.Bytes+uint64(len(c))
+	to.Next, to.Newest = c.Next(), c.Time()
+	to.Chunks++
+	to.Bytes += uint64(len(c))
 	s.Put(to)
-	s.bytes, s.lastChunk = s.bytes+uint64(len(c)), c.First()
+	s.bytes += uint64(len(c))
+	s.lastChunk = c.First()
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})
 	sw.trim(q, fx)
 }

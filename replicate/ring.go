@@ -21,14 +21,11 @@ type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// Budget.idleBytes is the small size that a quiet group's ring may keep. The callback grown runs when the ring
-	// exceeds it, and asks the owner for periodic calls of Ring.forget. aboveIdle is set while the ring stays that
-	// large. oldBelow is an index: the next call of Ring.forget may evict the entries below it. appendedBytes is
-	// the number of bytes appended since the last call of Ring.forget.
-	grown         func()
-	aboveIdle     bool
-	oldBelow      uint64
-	appendedBytes int64
+	// A quiet group's ring may keep only Budget.idleBytes. Periodic calls of Ring.forget shrink it to that size.
+	grown         func() // asks the owner for those calls, when the ring outgrows that size
+	aboveIdle     bool   // set while the ring stays that large
+	oldBelow      uint64 // the next call may evict the entries below this index
+	appendedBytes int64  // since the last call
 
 	// slots is replaced when the ring grows. A reader that still has the old slots sees the same entries,
 	// because an entry never changes. The old slots may still hold a truncated entry, but such an entry

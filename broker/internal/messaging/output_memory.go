@@ -9,7 +9,8 @@ import (
 )
 
 // A client that stops reading keeps the output that the broker has encoded for it. Other clients can't wait for
-// that memory, because it may never be freed. So the budget Output takes effect in steps:
+// that memory, because it may never be freed. The budget Output limits this memory for all clients together, and
+// takes effect in steps:
 //
 //  1. Beyond a quarter of the budget, all writers go on with narrow buffers, and send bodies in small pieces.
 //  2. Beyond the whole budget, a message with large headers waits, because headers can't be sent in pieces.
@@ -82,7 +83,7 @@ func (s *Service) holdOutput(n int) {
 
 var errStalled = errors.New("client has stopped reading, and the memory of its output is needed")
 
-// closeNonReaders takes step 3: it ends the connections whose clients have stopped reading. It runs every
+// closeNonReaders ends the connections whose clients have stopped reading. It runs every
 // watchInterval while the budget Output is exceeded.
 func (s *Service) closeNonReaders() {
 	now := time.Now()
@@ -133,16 +134,16 @@ func (w *writer) countBuffer() {
 //   - Other loaded bodies count toward the budget ReadAhead. If that budget is exceeded, they are freed at once.
 func (w *writer) writeBuffer() error {
 	w.countBuffer()
-	held, kept := &w.service.held, w.bodies.Size()
+	held, bodyBytes := &w.service.held, w.bodies.Size()
 	switch {
 	case w.large.reserved > 0:
-		w.growBody(kept)
+		w.growBody(bodyBytes)
 		held.bodies.beginWrite(w)
 		defer held.bodies.endWrite(w)
-	case kept == 0:
+	case bodyBytes == 0:
 	case held.mayReadAhead():
-		held.ReadAhead.Add(int64(kept))
-		defer held.ReadAhead.Add(int64(-kept))
+		held.ReadAhead.Add(int64(bodyBytes))
+		defer held.ReadAhead.Add(int64(-bodyBytes))
 	default:
 		w.bodies.StopReadingAhead()
 		w.large.bytes = nil

@@ -35,7 +35,10 @@ func (s *consumer) pumpFrom(reader streams.Reader, offset uint64) *pump {
 // run delivers until ctx ends. If "until" is not 0, it also ends at that offset, and when the credit is used up.
 func (p *pump) run(ctx context.Context, until uint64) {
 	c := p.channel.conn
-	for ctx.Err() == nil && (until == 0 || (p.scanner.Offset < until && p.stream.credit.Load() > 0)) {
+	for ctx.Err() == nil {
+		if until != 0 && (p.scanner.Offset >= until || p.stream.credit.Load() <= 0) {
+			return
+		}
 		if p.stream.credit.Load() <= 0 {
 			select {
 			case <-p.stream.credited:
@@ -86,32 +89,33 @@ func (p *pump) fail(err error) {
 // A client that pulls may refuse further deliveries for any time, and a batch that waits for that client must not
 // stop the connection's other consumers. So such a batch gives its place back at once, and counts as the
 // connection's held memory instead.
-func (p *pump) endRead(at *streams.Cursor) {
-	c, r := p.channel.conn, p.stream
+func (p *pump) endRead(cursor *streams.Cursor) {
+	c, stream := p.channel.conn, p.stream
 	release := func() { <-c.streamReads }
-	if at != nil {
-		size := int64(at.Size())
+	if cursor != nil {
+		size := int64(cursor.Size())
 		c.service.held.ReadAhead.Add(size)
 		defer c.service.held.ReadAhead.Add(-size)
 	}
-	// The loop ends when the batch is written or the consumer ends. The third case runs at most once.
-	for heldBack := r.heldBack; at != nil; {
+	// The loop ends when the batch is written or the consumer ends.
+	for heldBack := stream.heldBack; cursor != nil; {
 		select {
-		case <-r.written: // Even a pump that is stopped waits, so that the next one finds no batch.
-			r.batch, r.values, at = nil, nil, nil
-		case <-r.context.Done():
-			at = nil
+		case <-stream.written: // Even a pump that is stopped waits, so that the next one finds no batch.
+			stream.batch, stream.values, cursor = nil, nil, nil
+		case <-stream.context.Done():
+			cursor = nil
 			// The consumer has ended, so the signal "written" may never come. Keep the place until the writer has
 			// written or skipped the queued deliveries. Then free the batch, unless the consumer pulls: the writer
 			// may still hold back some deliveries of such a consumer.
 			if c.outbox.AwaitQueued() && p.channel.pull == nil {
-				r.batch = nil
+				stream.batch = nil
 			}
 		case <-heldBack:
-			size := at.Size()
+			size := cursor.Size()
 			release()
 			c.Hold(size)
-			heldBack, release = nil, func() { c.Hold(-size) }
+			heldBack = nil // This case must run only once.
+			release = func() { c.Hold(-size) }
 		}
 	}
 	release()

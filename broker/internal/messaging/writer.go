@@ -44,10 +44,9 @@ type writer struct {
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
 	// epoch counts the pauses of this process, as by SIGSTOP, up to the writer's last check. A delivery of an
-	// earlier epoch may be stale: the leader may have reassigned its message while this process was paused. The
-	// slice heldBack lists the deliveries that are held back for that reason (see stale.go), or because their client
-	// has no room for them.
-	epoch    uint32
+	// earlier epoch may be stale: the leader may have reassigned its message while this process was paused.
+	epoch uint32
+	// heldBack lists the deliveries that may be stale (see stale.go), and those for which the client has no room.
 	heldBack []delivery
 
 	tally tally // counts for the current batch
@@ -218,8 +217,11 @@ func (w *writer) encode(d *delivery) error {
 	if isLarge || len(content.Body) >= w.width.write {
 		// A large body is written immediately and can't be held back later, so check one last time
 		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
-		if err := w.flush(); err != nil || (d.epoch != w.epoch && !w.stillOwned(d)) {
+		if err := w.flush(); err != nil {
 			return err
+		}
+		if d.epoch != w.epoch && !w.stillOwned(d) {
+			return nil
 		}
 	}
 	return w.appendDelivery(d, content, storedBody)

@@ -29,9 +29,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 		err = elect.ParseMessages(payload, func(m elect.Message) {
 			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			s.Routes.Receive(now, from, m) // Reports of broken routes travel as elector messages too.
-			// Record the change of the leader (a promotion) for the status output. A voter's own election does
-			// that, so it happens here only if observeLeader returns true: on a broker that has no settled vote in
-			// the group.
+			// Record the change of the leader (a promotion) for the status output. A voter's own election records it,
+			// so this is for the other brokers.
 			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
 				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now
@@ -54,12 +53,17 @@ func (s *Elections) onElection(g entry.GroupID, f func(*election)) {
 	}
 }
 
-// observeLeader tells the local gateway that the sender leads a group, and reports whether it did so. It acts only
-// on a new term from a trusted sender, and only if the local raft node can't know the leader, because the local
-// replica is absent, new, or being dropped.
+// observeLeader tells the local gateway that the sender leads a group, and reports whether it did so. A broker needs
+// this while its replica of the group is absent, new, or being dropped.
 func (s *Elections) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := s.Gateways.Get(g)
-	if w == nil || (s.IsVoter(g) && s.Layout.HasReplica(s.Layout.Self(), g)) || !s.Peers.Trusted(from) || !w.IsNewTerm(term) {
+	if w == nil {
+		return false
+	}
+	if s.IsVoter(g) && s.Layout.HasReplica(s.Layout.Self(), g) {
+		return false // The local raft node knows the leader.
+	}
+	if !s.Peers.Trusted(from) || !w.IsNewTerm(term) {
 		return false
 	}
 	w.SetLeader(from, term)

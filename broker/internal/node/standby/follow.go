@@ -13,8 +13,8 @@ import (
 )
 
 // This file is the standby's side of cuts. One goroutine keeps asking the active site for cuts. A cut is pending
-// until the local disk has all its entries. A second goroutine then stores the cut in the record, and lets the
-// groups apply their logs up to it.
+// until the local disk has all its entries. A second goroutine then stores the cut in the record (a file, see
+// Record), and lets the groups apply their logs up to it.
 
 const (
 	// maxPending bounds the cuts that wait for their entries. At the bound, every second pending cut is dropped.
@@ -140,7 +140,8 @@ func (s *Site) advance(ctx context.Context) {
 	case s.store(Record{Cut: cut}) == nil:
 		// The new cut is on disk, so the groups may apply it. If store fails instead, it stops the broker.
 		s.applyUpTo(cut)
-		if former.Cut == nil || len(former.Saved) > 0 {
+		wasCatchingUp := former.Cut == nil || len(former.Saved) > 0
+		if wasCatchingUp {
 			s.Logger.Info("this standby has caught up", "complete up to", cut.At)
 		}
 	}
@@ -168,8 +169,8 @@ func (s *Site) stores(ctx context.Context, cut *entry.Cut) bool {
 // applyUpTo makes the groups apply a cut, which may be nil.
 func (s *Site) applyUpTo(cut *entry.Cut) {
 	for g := range entry.GroupID(s.Layout.Groups() + 1) {
-		if l, k := s.cluster.Replica(g); l != nil {
-			l.Call(func() { k.Node().CommitTo(cut.Of(g)) })
+		if loop, checkpointer := s.cluster.Replica(g); loop != nil {
+			loop.Call(func() { checkpointer.Node().CommitTo(cut.Of(g)) })
 		}
 	}
 }

@@ -123,7 +123,11 @@ func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAlive
 // AppendHeartbeat sends PINGRESP unasked, at most twice in each keep-alive.
 func (p peer) AppendHeartbeat(dst []byte) []byte {
 	now, keepAlive := time.Now().Unix(), p.c.keepAlive()
-	if !p.c.accepted.Load() || p.c.State() != messaging.Running || keepAlive == 0 || 2*(now-p.c.pinged.Load()) < keepAlive {
+	if !p.c.accepted.Load() || p.c.State() != messaging.Running || keepAlive == 0 {
+		return dst
+	}
+	sincePing := now - p.c.pinged.Load()
+	if 2*sincePing < keepAlive {
 		return dst
 	}
 	p.c.pinged.Store(now)

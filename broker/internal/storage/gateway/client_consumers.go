@@ -34,7 +34,7 @@ type GetReply struct {
 }
 
 // Attach adds a consumer. The callback is called before the consumer's first delivery.
-func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error)) {
+func (c *Client) Attach(spec queue.Consumer, to *Receiver, done func(error)) {
 	c.mu.Lock()
 	if err := c.mu.err; err != nil {
 		c.mu.Unlock()
@@ -45,21 +45,21 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	// The leader delivers only while a consumer has fewer than MaxUnwritten "uncredited" deliveries, for which
 	// Credit has not been called yet. A consumer that "pulls" must get nothing until its client asks for messages.
 	// So it begins at that limit, and only Credit lets deliveries through.
-	if consumed.Pulls {
-		uncredited = int(consumed.MaxUnwritten)
+	if spec.Pulls {
+		uncredited = int(spec.MaxUnwritten)
 	}
-	c.callLocked(NewAttach(consumed, uncredited, nil), func(m *Message) {
+	c.callLocked(NewAttach(spec, uncredited, nil), func(m *Message) {
 		err := m.Err()
 		if err != nil {
 			c.mu.Lock()
-			c.mu.consumers.remove(consumed.ID)
+			c.mu.consumers.remove(spec.ID)
 			c.mu.Unlock()
 		}
 		done(err)
 	})
-	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to, uncredited: uncredited})
-	if consumed.OfLink {
-		c.mu.channels.open(consumed.Channel).ofLink = true
+	c.mu.consumers.put(spec.ID, &consumer{Consumer: spec, to: to, uncredited: uncredited})
+	if spec.OfLink {
+		c.mu.channels.open(spec.Channel).ofLink = true
 	}
 	c.mu.Unlock()
 }

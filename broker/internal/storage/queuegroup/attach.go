@@ -71,13 +71,13 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 // attachOrResume attaches a consumer that a gateway reports. If the leader still has that consumer
 // from before the gateway resumed, attachOrResume reuses the existing record.
 func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) error {
-	// r is the gateway's report about the channel. It is nil unless the leader knew the channel before the session
-	// began to resume.
-	c, r := a.consumers.byID[m.Consumer.ID], s.resuming[m.Consumer.Channel]
-	if r == nil {
+	c := a.consumers.byID[m.Consumer.ID]
+	// The gateway's report about the channel is nil unless the leader knew the channel before the session began to resume.
+	report := s.resuming[m.Consumer.Channel]
+	if report == nil {
 		return a.attach(s, m.Consumer, m.Uncredited(), m.Ranges, idset.Set{})
 	}
-	r.consumers[m.Consumer.ID] = struct{}{}
+	report.consumers[m.Consumer.ID] = struct{}{}
 	if c != nil && !c.detached {
 		a.autoDelete.noteConsumer(c)
 		a.replica.Dispatcher.Reattach(c.ID, uint32(m.Uncredited()))
@@ -110,13 +110,12 @@ func (a *attachments) restoreUnacked(
 	if len(held) == 0 {
 		return nil
 	}
-	// A leader may have dismissed the session, that is, ended it and requeued its messages. Such a session gets no
-	// message back from two kinds of queues, for which "taken" is true. A relocating queue may already have copied
-	// the messages to its new group. And if another consumer has become the single active one, only that consumer
-	// may get messages.
-	taken := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
-	refused = held
-	if !taken || !a.sessions.MayBeReassigned(s.gateway.ID()) {
+	// A relocating queue may already have copied the messages to its new group. And if another consumer has become the
+	// single active one, only that consumer may get messages.
+	servedElsewhere := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
+	if servedElsewhere && a.sessions.MayBeReassigned(s.gateway.ID()) {
+		refused = held // An earlier leader has dropped the session, so it gets nothing back from such a queue.
+	} else {
 		refused = a.replica.Dispatcher.RestoreUnacked(id, channel, q, held)
 	}
 	if len(refused) == 0 {

@@ -44,6 +44,7 @@ type forecaster struct {
 	current *forecast // nil unless a queue was redeclared recently
 }
 
+// follow drops the forecast when this broker stops leading.
 func (fc *forecaster) follow() { fc.current = nil }
 
 // renew starts a forecast, or renews the budget of the current one.
@@ -63,7 +64,8 @@ func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
 		return
 	}
 	for q, certain := range fc.replica.State.Forecast(m.SubmittedOps()) {
-		if f.budget--; f.budget < 0 {
+		f.budget--
+		if f.budget < 0 {
 			break
 		}
 		// A session that is not ready is resuming, and repeats its unanswered submissions. Its publishes may be
@@ -73,7 +75,8 @@ func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
 		f.count(p, 1)
 	}
 	// The submission itself counts too. If the loop above has stopped early, this drops the incomplete forecast.
-	if f.budget--; f.budget < 0 {
+	f.budget--
+	if f.budget < 0 {
 		fc.current = nil
 	}
 }
@@ -98,7 +101,8 @@ func (f *forecast) count(p comingPublish, n int) {
 	if p.certain {
 		c.certain += n
 	}
-	if c.all += n; c.all == 0 {
+	c.all += n
+	if c.all == 0 {
 		delete(f.queues, p.queue)
 	} else {
 		f.queues[p.queue] = c

@@ -25,7 +25,7 @@ type hold struct {
 	epoch    uint64 // the index of the topology's entry that holds the queues
 }
 
-// home returns the Home that the queues have while they are held.
+// home returns the Home (the topology's record of a queue's groups) that the queues have while they are held.
 func (h hold) home() topology.Home { return topology.Home{Group: h.from, Next: h.to} }
 
 // ops returns a submission with one step of this hold for each of its queues.
@@ -33,8 +33,8 @@ func (h hold) ops(appendStep func([]byte, entry.QueueID, uint64) []byte) []byte 
 	return opsFor(h.queues, func(ops []byte, id entry.QueueID) []byte { return appendStep(ops, id, h.epoch) })
 }
 
-// relocate takes steps 1 to 4, and returns the queues that have switched groups. It cancels the hold of the other
-// queues.
+// relocate holds the queues and hands them over to the new group. It returns the queues that have switched groups,
+// and cancels the hold of the others.
 func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (relocated []entry.QueueID, err error) {
 	h, err := r.hold(ctx, ids, from, to)
 	if err == nil && len(h.queues) > 0 {
@@ -55,8 +55,8 @@ func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to 
 	return nil, err
 }
 
-// hold takes step 1. The result lists the queues for which the topology has confirmed the hold. If that answer is
-// lost, further queues may be held, and the topology's leader releases them later.
+// hold records the destination in the topology, which makes the publishers wait. The result lists the queues whose
+// hold is confirmed. If the answer is lost, further queues may be held, and the topology's leader releases them later.
 func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (h hold, err error) {
 	h = hold{from: from, to: to}
 	h.queues, h.epoch, err = r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
@@ -71,7 +71,8 @@ func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entr
 	return h, err
 }
 
-// handOver takes steps 2 to 4, and returns the queues that are known to have switched groups.
+// handOver waits for the publishes in flight, seals the queues, lets the new group adopt them, and records the switch
+// in the topology. It returns the queues that are known to have switched groups.
 func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, error) {
 	if !r.AwaitFlushed(ctx, h.epoch) {
 		return nil, errBehind
@@ -135,7 +136,7 @@ func (r *Relocator) submitSteps(ctx context.Context, ids []entry.QueueID, append
 		return nil, 0, nil
 	}
 	o, err := r.Topology.Commit(ctx, opsFor(ids, appendOp))
-	for i, result := range o.Topology { // If the results are lost, the topology's leader undoes step 1.
+	for i, result := range o.Topology { // If the results are lost, the topology's leader cancels the hold.
 		if result.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
