@@ -55,10 +55,11 @@ func (dp *duePlanner) dueApplied(fx *Effects, now int64) {
 	if !dp.delays.inUse() {
 		return
 	}
-	if slices.ContainsFunc(fx.Touched, func(id entry.QueueID) bool {
+	hasNoDelays := func(id entry.QueueID) bool {
 		q := dp.queues.find(id)
 		return q != nil && q.nextDue() == never
-	}) {
+	}
+	if slices.ContainsFunc(fx.Touched, hasNoDelays) {
 		dp.pace.othersUntil = now + int64(inUseFor)
 	}
 }

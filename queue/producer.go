@@ -32,7 +32,7 @@ type producers struct {
 	bytes              int
 	maxCount, maxBytes int       // limits on the number of producers and on their memory
 	last               *producer // the producer that was looked up last
-	snapshots          uint64    // raised by each snapshot: see producer.snapshots
+	snapshots          uint64    // the number of snapshots taken so far
 }
 
 // producer is the deduplication state of one producer.
@@ -45,7 +45,7 @@ type producer struct {
 	// targets has one bit (queueBit) set for each queue that may have got a publish. A relocated queue takes along
 	// only the producers that have its bit. The field is not part of the replicated state.
 	targets     uint64
-	snapshots   uint64 // if this is below producers.snapshots, the windows are shared with a snapshot
+	snapshots   uint64 // producers.snapshots when the windows were made or copied; a later snapshot shares them
 	prev, next  *producer
 	countedSize int // its share of producers.bytes
 }
@@ -87,7 +87,8 @@ func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	isFirst := p == nil
 	if isFirst {
-		p = &producer{key: string(op.producer), hasUser: op.withoutUser != nil, snapshots: ps.snapshots}
+		hasUser := op.withoutUser != nil // Only a key with a user has a second form without it.
+		p = &producer{key: string(op.producer), hasUser: hasUser, snapshots: ps.snapshots}
 		ps.add(p)
 		ps.last = p
 	}
@@ -197,18 +198,17 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// findEnqueued returns nil if a publish is new. The epoch identifies the latest relocation that brought one of the
-// publish's queues to this group, and is 0 if there was none. An enqueue from before that relocation doesn't count,
-// because it could not reach that queue: see producer_epochs.go.
+// findEnqueued returns the producer that has already enqueued a publish's sequence number, or whose window has moved
+// past that number. It returns nil if the publish is new.
 //
-// If the publish is not new, findEnqueued returns the producer that has already enqueued the sequence number, or
-// whose window has moved past that number. It first checks the publish's own producer. Then it checks the producer
-// with the same name but no user, because version 0.1.0 recorded producers without users. Such a producer gets no
-// new sequence numbers, so it is forgotten a day after the upgrade.
+// The epoch identifies the latest relocation that brought one of the publish's queues to this group, or is 0. An
+// enqueue from before that relocation doesn't count, because it could not reach that queue: see producer_epochs.go.
 func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op, epoch) {
 		return p
 	}
+	// Version 0.1.0 recorded producers without users, so also try the key without its user. Such a producer gets no
+	// new sequence numbers, so it is forgotten a day after the upgrade.
 	if op.withoutUser != nil && ps.withoutUser > 0 {
 		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op, epoch) {
 			return p

@@ -14,6 +14,8 @@ import (
 // broker has no consumers does not need them at once. With Config.PiggybackCommits, such an append
 // is delayed until the next call of SendCommits, the next tick, or the next append with entries.
 // An append with entries also carries the commit index.
+//
+// A mirror is lazy if no commit needs it. Its small appends with entries are delayed too: see lazy_append.go.
 
 // delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each outgoing
 // append with the delayed append for the same mirror. A probe is an append with which raft searches for the end of
@@ -33,7 +35,7 @@ func (n *Node) delayAppends() {
 			// If m is a probe, the delayed append is dropped. raft sends its entries again after the probe.
 			if n.isReplicating(m.GetTo()) {
 				m = mergeAppends(delayed, m)
-				// Delay an append without entries, and a small one for a mirror that no commit needs (isLazy).
+				// Delay an append without entries, and a small one for a lazy mirror.
 				if len(m.GetEntries()) == 0 || n.isLazy(m) {
 					n.delayedAppends[m.GetTo()] = m
 					continue
@@ -58,8 +60,7 @@ func (n *Node) SendCommits(to func(id uint64) bool) {
 	}
 	// First merge the outbox's appends with the delayed ones, so that the release below covers them too.
 	n.delayAppends()
-	// WithProgress only lists the members here. Each matching member stops being lazy (a mirror whose entries are
-	// delayed), and commitSentAt keeps it from becoming lazy again for one second.
+	// Each matching member stops being lazy, for one second from commitSentAt. WithProgress only lists the members.
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
 		if id != n.config.ID && to(id) {
 			n.commitSentAt[id] = n.ticks

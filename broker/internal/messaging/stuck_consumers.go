@@ -19,7 +19,7 @@ const (
 // delivery or a settlement only increments a counter; a check every few seconds, called a look, does the rest.
 type ackPace struct {
 	delivered, settled uint64
-	seen               uint64 // the value of settled at the last look
+	settledAtLastLook  uint64
 	// All looks between these two times found unacked deliveries, and no new settlement.
 	since, last time.Time
 	longest     time.Duration // the longest such pause that a settlement has ended
@@ -28,9 +28,9 @@ type ackPace struct {
 // look notes that the consumer holds messages now. It returns for how long the consumer has settled
 // none, and whether that is unusually long.
 func (p *ackPace) look(now time.Time) (pause time.Duration, unusual bool) {
-	if p.settled != p.seen || p.since.IsZero() {
+	if p.settled != p.settledAtLastLook || p.since.IsZero() {
 		p.longest = max(p.longest, p.last.Sub(p.since))
-		p.seen, p.since = p.settled, now
+		p.settledAtLastLook, p.since = p.settled, now
 	}
 	p.last, pause = now, now.Sub(p.since)
 	return pause, pause >= max(stuckAfter, slowFactor*p.longest)
@@ -79,14 +79,18 @@ func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 			continue // A link holds messages while its destination refuses them, and reports that itself.
 		}
 		for _, ch := range c.channels.open() {
-			for _, h := range ch.unacked.stuck(now) {
+			for _, stuck := range ch.unacked.stuck(now) {
+				if len(cases) == incidents.MaxCases {
+					continue
+				}
 				// A consumer timeout says how long the work may take, so half of that time is no reason to worry.
-				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.service.routing.CurrentRecord(h.from.queue))/2 {
+				timeout := stuck.from.timeout(c.service.routing.CurrentRecord(stuck.from.queue))
+				if stuck.pause < timeout/2 {
 					continue
 				}
 				details := ch.details()
-				one := apitypes.Case{Vhost: c.vhost, Queue: h.from.queue.Name, Channel: &details, Messages: h.messages, Age: h.pause.Milliseconds()}
-				if consumer := c.consumers.consumerOf(ch, h.from.subscription); consumer != nil {
+				one := apitypes.Case{Vhost: c.vhost, Queue: stuck.from.queue.Name, Channel: &details, Messages: stuck.messages, Age: stuck.pause.Milliseconds()}
+				if consumer := c.consumers.consumerOf(ch, stuck.from.subscription); consumer != nil {
 					one.ConsumerTag = consumer.tag
 				}
 				cases = append(cases, one)

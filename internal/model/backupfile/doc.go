@@ -7,6 +7,9 @@
 //
 // # Format
 //
+// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of all preceding
+// bytes except earlier sums.
+//
 //	backup  = "MQBACKUP" | version(1) | section…
 //	section = kind(1) | size(4) | sum(4) | payload | sum(4)
 //
@@ -22,7 +25,7 @@
 //	                 written only if one of these messages has BCC keys
 //	   129 MQTT      { vhost size(v) | vhost | 0(1) and a mqttstate.Change, or 1(1) and a mqttstate.Retained }…;
 //	                 MQTT's persistent sessions and retained messages, between the topology and the messages
-//	   130 AMQP 1.0  like 128, for what only AMQP 1.0 messages have (entry.Content.Sections)
+//	   130 AMQP 1.0  like BCC, for what only AMQP 1.0 messages have (entry.Content.Sections)
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires |
@@ -32,13 +35,11 @@
 //
 //	stream  = queue(8) | the fields of package queue's op RestoreStream that follow its expected offset
 //
-// The version is 3 if the topology has a stream, else 2 if the backup needs the flags from 8 on, and else 1.
+// The version is 1 by default. Delays and counted returns need version 2. A stream in the topology needs version 3.
 //
-// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of all preceding
-// bytes except earlier sums. There is one head, then the topology, then messages. A message has one "copy" for each
-// queue that holds it, and refers to the queues by their ids in the topology. If the topology lacks an id, that
-// queue was deleted during the backup. The content is an encoded entry.Content without the parts that the kinds 128
-// and 130 hold.
+// There is one head, then the topology, then messages. A message has one "copy" for each queue that holds it, and
+// refers to the queues by their ids in the topology. If the topology lacks an id, that queue was deleted during the
+// backup. The content is an encoded entry.Content without the parts that the BCC and AMQP 1.0 sections hold.
 //
 // A message without copies carries deduplication keys if its content has the exchange "keys". The
 // content's routing key is then an encoded queue.SeenKeys. Older releases skip such a message.

@@ -47,6 +47,8 @@ type Connection interface{ Fail(*amqp.Error) }
 
 // Checker owns a connection's login, and the cached answers about its user's rights. Set the exported fields, and then
 // call SetIdentity. Only the reader may call the methods, unless they say otherwise.
+//
+// A user has "own rights" if its login backend decides what it may do. For other users, the topology decides.
 type Checker struct {
 	Topology    Topology
 	Reader      Reader
@@ -69,9 +71,11 @@ func (a *Checker) SetIdentity(id *login.Identity) {
 	}
 	a.identity = id
 	if id.HasOwnRights() {
-		// The cache starts with the right to the vhost, which the login checks with CheckVhost. The value false
-		// means granted but old: the backend is asked again, and the right holds if the backend is unavailable.
-		a.grants = &grants{given: map[login.Question]bool{{Vhost: a.Vhost}: false}}
+		// The cache starts with the right to the vhost, which the login checks with CheckVhost. That answer is not
+		// fresh: the backend is asked again, but the right holds if the backend is unavailable.
+		const isFresh = false
+		useVhost := login.Question{Vhost: a.Vhost}
+		a.grants = &grants{given: map[login.Question]bool{useVhost: isFresh}}
 	}
 }
 

@@ -50,7 +50,7 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return d.findQueue(ctx, m, answer)
 	}
 	c := d.Client
-	reserved := topology.CheckNewQueueName(m.Name)
+	reserved := topology.CheckNewQueueName(m.Name) // the refusal of a reserved name, or nil
 	if m.Name == "" {
 		m.Name = c.generateQueueName(&m)
 	}
@@ -70,7 +70,9 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 			}
 			refusal := topology.CheckQueueEquivalent(existing, &wanted)
 			switch {
-			case refusal == nil || d.checkNewQueue(s, &wanted) != nil: // There is no conflict, or the wanted queue couldn't be created anyway.
+			case refusal == nil:
+				return nil
+			case d.checkNewQueue(s, &wanted) != nil: // The wanted queue couldn't be created anyway.
 				return refusal
 			case c.Broker.IsElsewhere(existing):
 				remote = existing
@@ -215,13 +217,23 @@ func (d *Declarer) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 	return nil
 }
 
-// queueDeclared answers a declaration. For an existing queue with x-expires it requests the queue's
-// counts even if the client needs none, because that request restarts the expiry timer. It does the same
-// for a queue in another broker's memory, because only that request shows that the queue is lost.
+// mustCount reports whether the declaration of an existing queue must request the queue's counts.
+func mustCount(c *Client, q *topology.Queue, m QueueSpec) bool {
+	if !m.SkipCounts {
+		return true
+	}
+	if q.Argument("x-expires") != nil { // The request restarts the expiry timer.
+		return true
+	}
+	// Only the request shows whether a queue in another broker's memory is lost.
+	return !m.Passive && c.Broker.IsElsewhere(q)
+}
+
+// queueDeclared answers a declaration.
 func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
 	d.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
-	if !created && (!m.SkipCounts || q.Argument("x-expires") != nil || (!m.Passive && d.Client.Broker.IsElsewhere(q))) {
+	if !created && mustCount(d.Client, q, m) {
 		reading := d.readingFor(q, m)
 		if reading == gateway.Forecast {
 			d.Channel.NoteRedeclaration(q.Group)

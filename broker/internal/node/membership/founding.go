@@ -50,12 +50,12 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 	due := time.NewTimer(min(surveyInterval, f.Patience))
 	defer due.Stop()
 	var met meeting
-	isDue := false // whether the timer has begun this round, and not a change of the acceptances
+	timerFired := false // false in the first round, and in a round that a change of the acceptances has begun
 	for {
 		// A survey takes time, so the acceptances are read before and after it.
 		before := m.Cluster.Peers.Acceptance()
 		var answers survey
-		if isDue || len(before.Missing) == 0 { // Once all have agreed, the survey of the Service need not wait.
+		if timerFired || len(before.Missing) == 0 { // Once all have agreed, the survey of the Service need not wait.
 			answers = m.Endpoint.survey(ctx, f, before.Away)
 			due.Reset(surveyInterval)
 		}
@@ -63,9 +63,11 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 		delay := met.remainingDelay(after.Agreed, f.Delay, time.Now())
 		// A founding is unopposed if this round has surveyed all brokers that are away, none of them may have data,
 		// and no connected broker casts doubt, by withholding its acceptance or by being a replacement.
-		isSurveyed := isDue && slices.Equal(after.Away, before.Away)
+		isSurveyed := timerFired && slices.Equal(after.Away, before.Away)
 		isUnopposed := isSurveyed && !answers.mayHaveData && !after.IsDoubted
-		hasMajority := len(after.Agreed) >= len(after.Missing) // This broker is in neither list, and tips the count.
+		hasMajority := len(after.Agreed)+1 > len(after.Missing) // The 1 is this broker.
+		allAgreed := len(before.Missing) == 0 && len(after.Missing) == 0
+		serviceAnswered := len(answers.unknown) == 0
 		switch {
 		case ctx.Err() != nil: // The survey was cut short, so its silence means nothing.
 			return context.Cause(ctx)
@@ -79,20 +81,20 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			f.Waits(seen.whyWait())
 		case delay > 0 && hasMajority: // The founders still listen for a former cluster.
 			due.Reset(min(delay, surveyInterval))
-		case len(before.Missing)+len(after.Missing)+len(answers.unknown) == 0: // All have agreed, and the whole Service has answered.
+		case allAgreed && serviceAnswered:
 			return m.endFounding()
 		case !f.NeedsAll && isUnopposed && hasMajority && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
 				"missing", after.Missing, "to prevent it", "--founders all")
 			return m.endFounding()
-		case isDue && len(after.Missing)+len(answers.unknown) > 0:
+		case timerFired && (len(after.Missing) > 0 || !serviceAnswered):
 			f.Waits(answers.whyWait(after.Missing))
 		}
 		select {
 		case <-m.Cluster.Founding.AcceptanceChanged():
-			isDue = false
+			timerFired = false
 		case <-due.C:
-			isDue = true
+			timerFired = true
 		case <-ctx.Done():
 		}
 	}

@@ -116,7 +116,9 @@ func (s *Statuses) setDiskNearlyFull(name string, is bool) {
 func (s *Statuses) isDue(self string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.alarms[self] == "" && now.Sub(s.mu.alarmed) > alarmMemory && now.Sub(s.mu.announced) < StatusInterval-AlarmInterval/2 {
+	const slack = AlarmInterval / 2
+	hasRecentAlarm := s.mu.alarms[self] != "" || now.Sub(s.mu.alarmed) <= alarmMemory
+	if !hasRecentAlarm && now.Sub(s.mu.announced) < StatusInterval-slack {
 		return false
 	}
 	s.mu.announced = now

@@ -25,7 +25,7 @@ var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 type predecessor struct {
 	mqttstate.Session                   // its ID is 0 if there is no session
 	names             [2]string         // of the session's own queues: for QoS 0, and for QoS 1 and 2
-	newNames          [2]string         // of a new session's queues; equal to names, unless release 0.4.0 stored an id with CR or LF
+	newNames          [2]string         // of a new session's queues; they differ only for the sessions of 0.4.0 described above
 	own, shared       []*topology.Queue // the session's own queues and those of its shared subscriptions, if they exist
 }
 

@@ -12,19 +12,6 @@ import (
 )
 
 // takeoverStep is one step of a CONNECT that replaces a session's holder. Most CONNECTs need only the first step.
-//
-// After an error the connection ends, and leaveSession gives the session up. After a crash, the steward does that.
-// Then the steward, or the next CONNECT, finishes the work that is left:
-//
-//	a crash after     leaves                                so that
-//	replaceHolder     the old will, if that was due         the old will is still published
-//	                  the ended session's queues            the own ones are deleted, because the session has the
-//	                                                        expiry 0; shared ones wait for their x-expires
-//	publishOldWill    a will that is published already      the will comes twice, unless it has QoS 2
-//	storeNewWill      the new will                          it is published, although the client got no CONNACK
-//	deleteOldQueues   an empty session with the expiry 0    it ends
-//
-// If a further CONNECT replaces the holder between two steps, the remaining ones change nothing that it uses.
 type takeoverStep uint8
 
 const (
@@ -34,6 +21,17 @@ const (
 	deleteOldQueues                     // the own queues, and the shared ones that no other session has
 	grantExpiry                         // stores the expiry that the client asked for, in place of a provisional 0
 )
+
+// After an error the connection ends, and leaveSession gives the session up. After a crash, the steward does that.
+// Then the steward, or the next CONNECT, finishes the work that is left:
+//
+//   - After replaceHolder, an old will that was due is still published. An ended session's own queues are deleted,
+//     because the session has the expiry 0. Its shared queues wait for their x-expires.
+//   - After publishOldWill, the old will is still stored. It is published twice, unless it has QoS 2.
+//   - After storeNewWill, the new will is published, although the client got no CONNACK.
+//   - After deleteOldQueues, the session is empty and has the expiry 0, so it ends.
+//
+// If a further CONNECT replaces the holder between two steps, the remaining ones change nothing that it uses.
 
 // errOvertaken says that the holder has changed since the takeover was planned.
 var errOvertaken = errors.New("the session has another holder")

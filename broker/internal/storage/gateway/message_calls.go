@@ -241,8 +241,9 @@ func (m *Message) expiries(n int) (left []uint64, retries []queue.RetryState, er
 	}
 	retries = make([]queue.RetryState, n)
 	// The first n numbers are the lifetimes. If more follow, they are a pair for each message.
-	for i, more := 0, m.numbers[n:]; 2*i < len(more); i++ {
-		retries[i] = queue.RetryState{Acquired: uint16(more[2*i]), Pause: time.Duration(more[2*i+1])}
+	pairs := m.numbers[n:]
+	for i := range len(pairs) / 2 {
+		retries[i] = queue.RetryState{Acquired: uint16(pairs[2*i]), Pause: time.Duration(pairs[2*i+1])}
 	}
 	return m.numbers[:n], retries, nil
 }

@@ -36,8 +36,10 @@ type Declarer struct {
 //
 // The queue is created in its group before it is registered; otherwise an early publish would be dropped. A crash
 // in between leaves an unregistered queue in the group. Reconcile removes such a queue: at once when a standalone
-// broker starts, and otherwise when two of its periodic runs have found it. If this broker was only slow, a fence
-// makes its registration fail after that removal, and the declare begins again.
+// broker starts, and otherwise when two of its periodic runs have found it.
+//
+// A slow broker must not register a queue that Reconcile has removed. So the registration carries a fence: the
+// condition that no such repair has begun since the declare did. If the fence fails, the declare begins again.
 func (d *Declarer) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	return d.DeclareQueueWithin(ctx, d.mqttLimits, wanted)
 }
