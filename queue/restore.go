@@ -89,28 +89,35 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	q.restoreLevels(in)
 
 	count, inLogOrder := in.uvarint(), q.inLogOrder(byte(version))
-	var message, index uint64 // id and entry index of the previous message
-	var run uint32            // messages in that entry that m.entries.retain has not counted yet
+	var previousID, previousIndex uint64 // of the previous message and its log entry
+	var run uint32                       // messages in that entry that m.entries.retain has not counted yet
 	for range count {
 		r := in.next()
-		next, at := message+r.Uvarint(), indexAfter(index, r.Uvarint(), inLogOrder)
+		messageID := previousID + r.Uvarint()
+		index := indexAfter(previousIndex, r.Uvarint(), inLogOrder)
 		offset, size, deliveries := r.AtMost(math.MaxUint32), r.AtMost(math.MaxUint32), r.AtMost(maxDeliveries)
-		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.current.index || (at < index && inLogOrder) {
+		if r.Failed() || messageID <= previousID || !q.assigned(messageID) {
+			in.fail("message")
+			return q
+		}
+		isApplied := index > 0 && index <= m.current.index
+		if !isApplied || (index < previousIndex && inLogOrder) {
 			in.fail("message")
 			return q
 		}
 		// Each message is a reference to its log entry. Consecutive messages of one entry are counted in one call.
-		if at != index && run > 0 {
-			m.entries.retain(index, run)
+		if index != previousIndex && run > 0 {
+			m.entries.retain(previousIndex, run)
 			run = 0
 		}
-		message, index, run = next, at, run+1
+		previousID, previousIndex = messageID, index
+		run++
 		q.dropped = q.dropped || deliveries == droppedCount
-		q.putRecord(message, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
+		q.putRecord(messageID, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
 		q.bytes += size
 	}
 	if run > 0 {
-		m.entries.retain(index, run)
+		m.entries.retain(previousIndex, run)
 	}
 	return q
 }
@@ -170,12 +177,13 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 	}
 	previous := refusal{seq: r.floor}
 	for i := range n {
-		run := refusal{seq: in.uvarint()}
+		run := refusal{seq: in.uvarint()} // a series of refused ops in one submission
 		first, more := in.uvarint(), in.uvarint()
 		run.first, run.last = uint32(first), uint32(first+more)
-		// A run is a series of refused ops in one submission. The runs must ascend, and must not overlap.
-		if in.failed() || run.seq > seq || run.seq < previous.seq || (i > 0 && run.seq == previous.seq && first <= uint64(previous.last)) ||
-			first > math.MaxUint32 || more > math.MaxUint32-first {
+		if in.failed() ||
+			run.seq > seq || run.seq < previous.seq || // The submission is out of order.
+			(i > 0 && run.seq == previous.seq && first <= uint64(previous.last)) || // The run overlaps the previous one.
+			first > math.MaxUint32 || more > math.MaxUint32-first { // The ops' numbers overflow.
 			in.fail("refusal")
 			return
 		}
@@ -195,6 +203,7 @@ func (ps *producers) restore(in *blockReader, version uint64) {
 		} else {
 			p.window.restore(in)
 		}
+		// Each producer occurs once, in the order in which they were last seen.
 		if in.failed() || ps.byKey[p.key] != nil || p.seen > ps.current.now || (ps.newest != nil && p.seen < ps.newest.seen) {
 			in.fail("producer")
 			return

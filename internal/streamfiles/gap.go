@@ -12,6 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// A gap is a series of damaged or missing chunks in one segment. A replica asks the others for those chunks, which is
+// called a probe. If no replica has them, it records the gap, and asks again later.
+
 var (
 	// ErrNoProbes is returned by Config.Probe below format level 5.
 	ErrNoProbes = errors.New("streamfiles: the cluster's format level has no gaps")

@@ -165,12 +165,12 @@ func (ch *Channel) Fail(e *amqp.Error) {
 // finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
 // A partly received publish is kept, because it may be completed as a late publish.
 func (ch *Channel) release(done func()) {
-	open := ch.conn.channels.release(ch)
-	if open {
+	wasOpen := ch.conn.channels.release(ch)
+	if wasOpen {
 		ch.announce(false) // Report the channel's end now, while its consumers can still be counted.
 	}
 	ch.conn.consumers.closeChannel(ch)
-	if open {
+	if wasOpen {
 		ch.conn.service.counts.channelsClosed.Add(1)
 		// Channels and consumers share one budget of memory.
 		ch.conn.service.held.Consumers.Add(-weightBytes)
@@ -205,8 +205,8 @@ func (ch *Channel) Close(answer Encode) {
 	c.awaitWritten(ch.withoutAcks)
 	ctx, cancel := c.service.releaseContext()
 	// The context "releasing" ends when the release is done or the time is over.
-	releasing, released := context.WithCancel(ctx)
-	ch.release(released)
+	releasing, onReleased := context.WithCancel(ctx)
+	ch.release(onReleased)
 	ch.Publisher.dropContent()
 	go func() {
 		defer cancel()

@@ -129,17 +129,22 @@ func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
 	results = slices.Clone(results)
+	lastOp := func(r *confirmRange) int { return r.op + int(r.last-r.first) } // Each tag has one op, from r.op on.
 	for i, result := range results {
 		// Both lists are in the order of the ops. Skip the ranges that end before this result's op.
-		for len(ranges) > 0 && ranges[0].op+int(ranges[0].last-ranges[0].first) < result.Op {
+		for len(ranges) > 0 && lastOp(&ranges[0]) < result.Op {
 			ranges = ranges[1:]
 		}
-		if result.Code != queue.NoQueue || len(ranges) == 0 || ranges[0].op > result.Op || !ranges[0].mandatory {
+		if result.Code != queue.NoQueue {
+			continue
+		}
+		hasConfirm := len(ranges) > 0 && ranges[0].op <= result.Op
+		if !hasConfirm || !ranges[0].mandatory {
 			continue
 		}
 		if shared := ranges[0].shared; shared != nil {
 			shared.possible--
-			if shared.possible > 0 {
+			if shared.possible > 0 { // Another group may still have a queue for the publish.
 				continue
 			}
 		}
@@ -184,7 +189,8 @@ func (f *inFlight) takeRefused() bool {
 	return refused
 }
 
-// takeProvisional returns those of the buffers that had provisional submissions since the last call.
+// takeProvisional returns those of the buffers that had provisional submissions since the last call. A submission is
+// provisional if it has succeeded before the disks of a majority have it.
 func (f *inFlight) takeProvisional(all map[entry.GroupID]*groupBuffer) (buffers []*groupBuffer) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

@@ -106,32 +106,34 @@ func (w *writer) writeStale() error {
 }
 
 // removeStale takes the deliveries out of the buffer and holds them back, because they were encoded before a pause.
-// Other output stays in the buffer, and so do three kinds of deliveries: a large one that is partly written (e.from
-// equals e.to), a stream's, and one to a consumer that pulls.
+// Other output stays in the buffer.
 func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
-		e := &w.encoded[i]
-		// These deliveries stay in the buffer. A stream's message has no owner, and for a consumer that pulls, AMQP
-		// 1.0 has numbered the transfer already.
-		if e.from == e.to || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil {
+		e := &w.encoded[i] // Its bytes are w.buffer[e.from:e.to].
+		// Three kinds of deliveries stay:
+		//   - a large one that is partly written;
+		//   - a stream's, because its message has no owner;
+		//   - one to a consumer that pulls, because AMQP 1.0 has numbered the transfer already.
+		isPartlyWritten := e.from == e.to
+		if isPartlyWritten || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil {
 			w.written(e)
 			continue
 		}
-		d, to := e.delivery, e.delivery.to
+		d, receiver := e.delivery, e.delivery.to
 		// The answer to Cancel stays too, unless it must follow a held-back delivery.
-		if d.isEnd && to.heldBack == 0 {
+		if d.isEnd && receiver.heldBack == 0 {
 			continue
 		}
 		kept = append(kept, w.buffer[at:e.from]...)
 		at = e.to
 		// A delivery that awaits an ack gives its tag up, and gets a new one when it is encoded again.
-		if d.isEnd || to.noAck {
+		if d.isEnd || receiver.noAck {
 			w.holdBack(d)
-		} else if _, unacked := to.channel.unacked.take(e.tag); unacked {
+		} else if _, unacked := receiver.channel.unacked.take(e.tag); unacked {
 			w.holdBack(d)
 		} else {
-			kept = w.skipAcked(kept, to)
+			kept = w.skipAcked(kept, receiver)
 		}
 	}
 	w.buffer = append(kept, w.buffer[at:]...)

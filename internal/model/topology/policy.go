@@ -104,7 +104,7 @@ func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 	if err := h.policies.Put(o.policy); err != nil {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
-	s.hadPolicies = true // From now on, each new or relocated queue goes through steps 3 and 4 too.
+	s.hadPolicies = true // From now on, Effects.QueuesConfigured also lists each new or relocated queue.
 	base.Put(&s.changedPolicies, h.Name, true)
 	return OpResult{}
 }
@@ -135,8 +135,13 @@ func parsePolicy(r *varint.Reader) policies.Policy {
 // AppendPutPolicy appends an op that creates or replaces a policy. If the definition can't be encoded, it returns
 // dst unchanged and an error.
 func AppendPutPolicy(dst []byte, p *policies.Policy) ([]byte, error) {
-	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator, p.Revised)
-	d = binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
+	d := append(dst, byte(opPutPolicy))
+	d = varint.AppendBytes(d, p.Vhost)
+	d = varint.AppendBytes(d, p.Name)
+	d = varint.AppendFlags(d, p.Operator, p.Revised)
+	d = varint.AppendBytes(d, p.Pattern)
+	d = varint.AppendBytes(d, p.ApplyTo)
+	d = binary.LittleEndian.AppendUint64(d, uint64(p.Priority))
 	return appendTable(dst, d, p.Definition)
 }
 

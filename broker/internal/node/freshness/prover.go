@@ -8,6 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 )
 
+// A proof shows that this broker has all answered changes of the topology. If this broker applies a change too slowly,
+// the change skips it, which ends its admission. So a proof asks the voters to vouch that there was no skip. If they
+// don't, a refresh completes the proof: it gets the latest changes from the topology's leader. See doc.go.
+
 const (
 	// roundGap is how long a new round waits after the start of a round that is still incomplete. Without a gap,
 	// each publish would cost a round of packets. The alternative, to wait for the earlier round's end, would delay
@@ -193,8 +197,8 @@ func (p *Prover) run() {
 // beginRound begins the round of the waiting proof, if there is one and roundGap allows it. It returns the number of
 // the latest round, and the voters to ask now.
 //
-// A partitioned broker gets no answers, so its rounds would pile up. Therefore no round begins while the earlier
-// ones wait for a refresh.
+// No round begins while the earlier ones wait for a refresh (mu.doubts and isRefreshing). Otherwise the rounds of a
+// partitioned broker, which gets no answers, would pile up.
 func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, voters []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

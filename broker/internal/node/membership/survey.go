@@ -132,7 +132,9 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 		s.mayHaveData = true
 		// Keep the text that sorts first. Each survey then picks the same one, whatever the order of the replies,
 		// so it is logged once.
-		s.refusal = min(cmp.Or(s.refusal, err.Error()), err.Error())
+		if text := err.Error(); s.refusal == "" || text < s.refusal {
+			s.refusal = text
+		}
 	// The broker was not reached. ErrNoAnswer goes to the next case, because it means that the login succeeded.
 	case err != nil && !errors.Is(err, backbone.ErrNoAnswer):
 	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil: // The broker runs, but gave no usable answer.

@@ -39,10 +39,10 @@ func prefer(p *memberlist.Placement, number uint64) {
 	p.Brokers = slices.Insert(withoutBroker(p.Brokers, number), 0, number)
 }
 
-// withLeadersPassedOn evens out the leadership of two brokers when the less busy one has no replica of a group that
-// the busier one could pass to it. The busier broker passes a group's leadership to a third broker, which passes on
-// the leadership of another group, and so on. Without such a chain, one broker could lead two groups while another
-// leads none. It returns the new member list, or nil if no such chain exists.
+// withLeadersPassedOn evens out two brokers that can't pass a leadership directly, because they share no suitable
+// group. The busier broker passes one group's leadership to a third broker, which passes on another group's, and so
+// on. Without such a chain, one broker could lead two groups while another leads none. It returns the new member list,
+// or nil if no such chain exists.
 func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Members {
 	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
 	for _, from := range active {

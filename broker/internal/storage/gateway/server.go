@@ -253,12 +253,15 @@ func (srv *Server) BrokerLost(broker string) {
 	l.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	l.After(func() {
 		now := l.Now()
-		switch {
-		// Do nothing if this broker no longer leads, the session has ended or was replaced, or its broker is back.
-		case l.Err() != nil || l.Term() != s.term || srv.find(broker) != s || slices.Contains(srv.living(), broker):
-		case now.Sub(since) > SuspectTimeout:
+		if l.Err() != nil || l.Term() != s.term {
+			return // This broker no longer leads.
+		}
+		if srv.find(broker) != s || slices.Contains(srv.living(), broker) {
+			return // The session has ended or was replaced, or its broker is back.
+		}
+		if now.Sub(since) > SuspectTimeout {
 			s.suspendedUntil = now.Add(AliveTime)
-		default:
+		} else {
 			srv.dismiss(s)
 		}
 	})

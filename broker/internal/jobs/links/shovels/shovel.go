@@ -97,9 +97,11 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	defer func() { to.Disconnect() }() // Redial, below, may replace "to".
 	isTemporary := s.from.isTemporary()
 	// A temporary source queue collects messages only while the shovel runs. So Inexact keeps the link's status from
-	// claiming exactly-once. Any other queue may have a delivery limit, which the requeues of failed attempts could
-	// use up. If so, Cautious makes the pump take only one message until the destination has stored one.
-	p.Inexact, p.Cautious = isTemporary, !isTemporary
+	// claiming exactly-once.
+	p.Inexact = isTemporary
+	// Any other queue may have a delivery limit, which failed attempts could use up. If it has one, a Cautious pump
+	// takes only one message until the destination has stored one.
+	p.Cautious = !isTemporary
 	// If the definition names no destination queue or exchange, each message keeps its own exchange.
 	p.OneExchange = s.to.queue != "" || s.to.exchange != nil
 	// Redial lets the pump reconnect a lost destination while the source stays connected. A shovel with a temporary
@@ -173,11 +175,12 @@ func (s *shovelRun) openDestination(ctx context.Context, a *link.Attempt, p *pum
 // unless the definition says that others declare it ("predeclared"). An existing queue keeps its own arguments.
 func (e *shovelEnd) ensureQueue(a *link.Attempt, at *pumps.End) (messages int, declared bool, err error) {
 	q, err := at.Channel.QueueDeclarePassive(e.queue, true, false, false, false, nil)
-	// A refusal closes the channel. If err is the refusal NotFound, ReopenAfter opens a new channel, and returns that
-	// refusal. So a result other than nil means that the queue is missing.
-	if !e.predeclared && at.ReopenAfter(err, amqp091.NotFound) != nil {
+	// The refusal NotFound closes the channel. ReopenAfter then opens a new one, and returns that refusal.
+	mustDeclare := !e.predeclared && at.ReopenAfter(err, amqp091.NotFound) != nil
+	if mustDeclare {
 		q, err = at.Channel.QueueDeclare(e.queue, true, false, false, false, e.queueArgs)
-		if declared = err == nil; declared {
+		declared = err == nil
+		if declared {
 			a.Config.Logger.Info("a shovel has declared a missing queue",
 				"vhost", a.ID.Vhost, "name", a.ID.Name, "queue", e.queue, "at", at.URI)
 		}

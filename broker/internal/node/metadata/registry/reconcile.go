@@ -62,7 +62,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			case q.Group:
 				registered[q.ID] = q
 			case q.Next, q.Former:
-				delete(infos, q.ID) // Leave it to its relocation: see isNotRelocating below.
+				delete(infos, q.ID) // The queue is being relocated into or out of this group, so leave it alone.
 			default:
 				if infos[q.ID] != nil {
 					elsewhere[q.ID] = q
@@ -70,10 +70,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			}
 		}
 	})
-	var outdated []*topology.Queue // the queues that an update would change; Configured predicts its result
+	var outdated []*topology.Queue
 	for _, id := range inGroup {
-		if q, info := registered[id], infos[id]; q != nil && !reflect.DeepEqual(info.Settings.Configured(r.defaults.Settings(q)), info.Settings) {
-			outdated = append(outdated, q)
+		if q, info := registered[id], infos[id]; q != nil {
+			updated := info.Settings.Configured(r.defaults.Settings(q))
+			if !reflect.DeepEqual(updated, info.Settings) {
+				outdated = append(outdated, q)
+			}
 		}
 	}
 	g.Policies.Apply(outdated)
@@ -81,11 +84,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)
 	for _, id := range inGroup {
-		switch info, isNotRelocating := infos[id]; {
+		switch info := infos[id]; {
 		case registered[id] != nil:
 			ops = appendUnsealIfReleased(ops, registered[id], info)
 			delete(registered, id)
-		case !isNotRelocating: // The queue is being relocated into or out of this group.
+		case info == nil: // The queue is being relocated, so its info was deleted above.
 		case elsewhere[id] != nil && (removable == nil || removable[id]):
 			ops = r.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:

@@ -53,11 +53,10 @@ func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func
 	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
 }
 
-// inOrderOf returns the messages of the second list in the order that they have in the request, so that they die in
-// the order of their rejections.
-func inOrderOf(request, some []entry.Range) (sorted []entry.Range) {
+// inOrderOf sorts the taken messages as the request lists them, so that they die in the order of their rejections.
+func inOrderOf(request, taken []entry.Range) (sorted []entry.Range) {
 	var left idset.Set
-	for _, r := range some {
+	for _, r := range taken {
 		left.AddRange(r)
 	}
 	for _, r := range request {
