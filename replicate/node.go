@@ -201,8 +201,11 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 		return 0, ErrNotLeader
 	}
 	// The limit doesn't apply while nothing is uncommitted, or a payload above MaxUncommitted could never be
-	// proposed. mayLoseSecondVoter is true while a group of two voters changes its members.
-	if (n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted) || n.mayLoseSecondVoter() {
+	// proposed.
+	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
+		return 0, ErrBusy
+	}
+	if n.mayLoseSecondVoter() { // A group of two voters is changing its members.
 		return 0, ErrBusy
 	}
 	defer n.recoverRaft(&err)

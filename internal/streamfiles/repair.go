@@ -13,7 +13,8 @@ import (
 )
 
 // A repair reads a whole segment, fetches each damaged or missing chunk from another replica, and rewrites the
-// index: see fill. A suspect is a segment that waits for a repair in the background.
+// index: see fill. A suspect is a segment that waits for a repair in the background. A gap is a series of
+// chunks that no replica has supplied. A catch-up (CatchUp) uses fill too, to bring the files up to a checkpoint.
 
 const (
 	// repairBytes is how much a repair reads or fetches at once.
@@ -22,8 +23,7 @@ const (
 	// others, and to replay its log. The replay may remove the segment.
 	repairDelay = 3 * time.Second
 	// repairRetry is the pause between two rounds of background repairs. A segment whose repair keeps failing skips
-	// more and more rounds, because each attempt reads all of it. Asking the other replicas about a known gap is
-	// cheap, so mayShrink does that in the skipped rounds.
+	// more and more rounds, because each attempt reads all of it.
 	repairRetry = 30 * time.Second
 	// scrubHours is the time in which scrub checks each segment once.
 	scrubHours = 7 * 24
@@ -91,7 +91,7 @@ func (c *Copy) suspectLocked(key segmentKey) {
 }
 
 // repairSuspects runs one round of background repairs. A suspect is due when it has waited 0, 1, 2, 4, 8… rounds. In
-// the other rounds it is repaired only if a replica may now have a chunk of its gaps.
+// the other rounds it is repaired only if a replica may now have a chunk of its gaps (mayShrink).
 func (c *Copy) repairSuspects() {
 	var keys []segmentKey
 	due := make(map[segmentKey]bool)
@@ -212,8 +212,9 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 
 // fill verifies a segment's chunks, fetches the bad ones, and writes their records to the index. "have" describes
 // the segment's beginning that needs no check, and "want" the segment as it must become. fill calls "found" with
-// each damage. The query's Hint is the place that it has reached.
+// each damage.
 func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segment, why purpose, found func(error)) error {
+	// q asks for the next chunks to check, and q.Hint is their place in the file.
 	q := chunks.Query{
 		Queue: key.queue, Offset: max(have.Next, key.first), MaxBytes: repairBytes,
 		Hint: chunks.Place{Segment: key.first, Slot: have.Chunks, Position: have.Bytes},

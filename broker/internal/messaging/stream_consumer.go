@@ -16,9 +16,9 @@ import (
 )
 
 // A stream's consumer is attached at the group's leader, which counts it and cancels it, but delivers nothing.
-// Instead, a goroutine reads the stream while the consumer has credit (stream_pump.go). It puts one batch of
-// deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections only give
-// credit, with one exception: if the consumer has named itself, an ack also stores its offset (streams.Bookmark).
+// Instead, a goroutine called the pump reads the stream while the consumer has credit (stream_pump.go). The pump puts
+// one batch of deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections give
+// credit, and remove no message. If the consumer has named itself, an ack also stores its offset (streams.Bookmark).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -69,20 +69,18 @@ type streamConsumer struct {
 func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *ConsumerSpec) (*streamConsumer, error) {
 	spec := m.Stream
 	if spec == nil {
-		// The consumer gets single messages, and its arguments say where it begins. Unless it pulls, its credit
-		// comes from its own prefetch and its acks, so it needs both.
+		// The consumer gets single messages, and its arguments say where it begins.
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
 		switch {
-		case m.Puller != nil && refusal == nil:
-		case m.Puller != nil:
-			return nil, refusal
+		case m.Puller != nil: // It brings its own credit. Other consumers get theirs from a prefetch and acks.
 		case ch.prefetch.perConsumer.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
 		case m.NoAck:
 			return nil, amqp.NotImplemented("automatic acknowledgement not supported by stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
 		case ch.prefetch.global.Load() > 0:
 			return nil, amqp.NotImplemented("queue '%s' in vhost '%s' does not support global qos", q.Name, q.Vhost)
-		case refusal != nil:
+		}
+		if refusal != nil {
 			return nil, refusal
 		}
 		spec = &StreamSpec{Start: &start, Filter: filter, Credit: int(ch.prefetch.perConsumer.Load())}
@@ -149,20 +147,20 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 }
 
 // reclaimFromStream takes back the unused credit of a stream's consumer that pulls, and then calls done. With drain,
-// the consumer first gets the messages up to the stream's present end, as far as its credit goes. The pump then runs
-// without an end (the offset 0), and waits for new credit.
+// the consumer first gets the messages up to the stream's present end, as far as its credit goes. The pump then waits
+// for new credit.
 func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
 	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) {
 		if drain {
-			// An empty stream has nothing to drain. Nor does a failed request, which returns no offsets.
+			// If the request fails, the stream looks empty, and nothing is drained.
 			if info, _ := s.channelQueue.buffer.group.Stream(ctx, s.queue.ID, ""); info.First < info.Next {
 				r.pump.run(ctx, info.Next)
 			}
 		}
 		r.credit.Store(0)
 		done()
-		r.pump.run(ctx, 0)
+		r.pump.run(ctx, 0) // 0 sets no end offset.
 	})
 }
 

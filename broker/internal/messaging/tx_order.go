@@ -26,9 +26,9 @@ import (
 //
 // One step is enough if the transaction only publishes, or only settles, or if all its settlements are requeues.
 //
-// If one entry can hold the whole transaction, the first step also carries the acks, as dependent acks: the group
-// applies them only if it has stored all publishes, and the second step then has nothing to submit. If the group
-// skips them, the commit goes on as if they had never been sent.
+// A dependent ack travels with the publishes, and the group applies it only if it has stored them all. A commit uses
+// such acks if one entry can hold the whole transaction, and so saves the second step. If the group skips them, the
+// commit goes on as if they had never been sent.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -38,7 +38,8 @@ const leavingGrace = time.Second
 func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
 // takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
-// none must wait. REQUIRES: the parts hold only publishes.
+// none must wait. If they fit into the publishes' entry, it also appends them there as dependent acks.
+// REQUIRES: the parts hold only publishes.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
 		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel
@@ -62,11 +63,11 @@ func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected 
 // dependent ack. These settlements have no dependent form: a rejection, a requeue, the ack of a stream's message,
 // and an ack that must follow its queue to another group.
 func (tx *transaction) fitsOneEntry() bool {
-	needsMore := func(settled txSettlement) bool {
+	needsOwnEntry := func(settled txSettlement) bool {
 		from := settled.delivery.channelQueue
 		return from.buffer != tx.parts[0].buffer || settled.to != Acked || from.stream != nil || from.hasRelocated()
 	}
-	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsMore)
+	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsOwnEntry)
 }
 
 // appendDependentAcks appends one op for each run of acks from the same queue. REQUIRES: the part has no settlements.

@@ -47,7 +47,11 @@ func (s *Service) beginExports(all []definition) {
 func (s *Service) export(d definition) {
 	defer s.Collector.Disconnect()
 	e := exporter{Service: s, maker: spans.NewMaker(d.Stream)}
-	for isBehind := false; isBehind || base.Sleep(s.Context, exportTime) == nil; {
+	isBehind := false
+	for {
+		if !isBehind && base.Sleep(s.Context, exportTime) != nil {
+			return
+		}
 		stream := s.Metadata.Queue(d.Vhost, d.Stream)
 		if stream == nil || s.Metadata.LeadingTerm() == 0 {
 			return
@@ -66,9 +70,10 @@ type exporter struct {
 	next  uint64 // the position of the next step to read
 }
 
-// round reads up to exportSteps, and sends the finished spans. The maker may return the spans for this round's steps
-// only in the next round. So round stores the offset of the last step of the earlier rounds, and the next leader
-// misses no span. isBehind says that the stream has further steps.
+// round reads up to exportSteps, and sends the finished spans. isBehind says that the stream has further steps.
+//
+// The maker may hold a span back for one round. So the stored offset stays one round behind, and the next leader
+// misses no span.
 func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	ctx, cancel := context.WithTimeout(e.Context, streamTime)
 	defer cancel()
@@ -77,17 +82,18 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	var stored uint64 // the position after the stored offset, at which a new leader would continue
+	var resumeAt uint64 // the position after the stored offset, at which a new leader would continue
 	if info.HasOffset {
-		stored = info.Offset + 1
+		resumeAt = info.Offset + 1
 	}
-	e.next = max(e.next, stored)
+	e.next = max(e.next, resumeAt)
 	if e.next < info.First { // The stream has removed steps before they were exported.
 		e.Collector.OnDropped(info.First - e.next)
 		e.next = info.First
 	}
-	begun := e.next
-	err = e.scannerOf(ctx, stream)(begun, min(info.Next, begun+exportSteps), nil, func(position uint64, encoded []byte, _ uint64) error {
+	roundStart := e.next
+	scan := e.scannerOf(ctx, stream)
+	err = scan(roundStart, min(info.Next, roundStart+exportSteps), nil, func(position uint64, encoded []byte, _ uint64) error {
 		var r record
 		if r.parse(position, encoded) == nil && !r.isMark() {
 			r.Vhost, r.Body = stream.Vhost, nil
@@ -100,10 +106,10 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	if err := e.Collector.Send(e.Context, e.maker.Take()); err != nil {
 		return false, err // The offset stays, so the next leader sends these spans.
 	}
-	if err == nil && begun > stored { // All steps before this round are exported, so store that offset.
+	if err == nil && roundStart > resumeAt { // All steps before this round are exported, so store that offset.
 		ctx, cancel := context.WithTimeout(e.Context, streamTime) // The collector may have used up the first deadline.
 		defer cancel()
-		_, err = group.SubmitAndWait(ctx, queue.AppendStoreOffset(raftgroup.TakeOps(), stream.ID, exportReader, begun-1))
+		_, err = group.SubmitAndWait(ctx, queue.AppendStoreOffset(raftgroup.TakeOps(), stream.ID, exportReader, roundStart-1))
 	}
 	return err == nil && e.next < info.Next, err
 }

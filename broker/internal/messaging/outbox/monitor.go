@@ -21,7 +21,7 @@ type Monitor struct {
 	dead    bool // nothing can be written any more
 	closing bool // the connection has failed, or the client has left and none of its publishes remain
 	client  clientState
-	isOver  bool          // the client has left, or the reader has stopped; only the next field needs this
+	isOver  bool          // the client has left, or the reader has stopped; the connection then counts in m.ends
 	ends    *atomic.Int64 // a server's count of ending connections, or nil: see CountEndIn
 
 	closingSignal base.Signal // see NextClosing
@@ -58,9 +58,10 @@ func (m *Monitor) IsClosing() bool {
 // NextClosing returns a channel that is closed when IsClosing may have become true.
 func (m *Monitor) NextClosing() <-chan struct{} { return m.closingSignal.Next() }
 
-// AwaitRoom blocks until the given budget has room, MustNotWait is true, or m.ending is set. In each of these cases
-// it calls the function "take", which learns whether there is room, and claims the room before the next waiter is
-// woken. A timeout of 0 means no timeout. On timeout AwaitRoom returns false, and w keeps its place in line.
+// AwaitRoom blocks until the budget has room, MustNotWait is true, or m.ending is set. It then calls take, and returns
+// true. The callback can claim the room before the next waiter is woken.
+//
+// On timeout, AwaitRoom returns false, and w keeps its place in line. A timeout of 0 means no timeout.
 func (m *Monitor) AwaitRoom(w *budget.Waiter, shared *budget.Budget, timeout time.Duration, take func(hasRoom bool)) bool {
 	m.Lock()
 	until := time.Now().Add(timeout)

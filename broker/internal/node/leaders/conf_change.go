@@ -38,11 +38,13 @@ type proposedChange struct {
 // change it proposes an empty entry, because members record a change's commit on disk only together with a later
 // entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
-	// Skip the work if neither the member list nor raft's members have changed since they last matched
-	// (e.stableAt). Don't skip it while a broker that lost its data is connected under a new id: an operator's
-	// approval of that replacement changes neither of the two.
 	version := e.membershipVersion()
-	if e.node.Status().Role != replicate.Leader || (version == e.stableAt && len(e.Peers.Replacements(now)) == 0) {
+	if e.node.Status().Role != replicate.Leader {
+		return
+	}
+	// The version covers the member list and raft's members, which last matched at e.stableAt. It doesn't cover
+	// replacements: brokers that have lost their data, and are connected under a new id.
+	if version == e.stableAt && len(e.Peers.Replacements(now)) == 0 {
 		return
 	}
 	m := e.node.Members()
@@ -102,9 +104,9 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 		}
 		old := e.idOf(name, m)
 		switch {
-		case old == 0: // step 2
+		case old == 0: // The broker is no member yet.
 			return raftpb.ConfChangeAddLearnerNode, id, true
-		// Step 1. The broker is a member under another id. That id is removed only if the wanted one is known to be
+		// The broker is a member under another id. That id is removed only if the wanted one is known to be
 		// newer, because this broker's member list may lag behind the group.
 		case id == replacements[name] || layout.IsLater(id, old):
 			return raftpb.ConfChangeRemoveNode, old, true
@@ -124,11 +126,12 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
 	for _, mirror := range e.mirrors {
 		hasLastChange := mirror.Match >= max(e.node.MembersChangedAt(), 1) // An empty log never counts.
-		if mirror.Learner && hasNearlyAll(mirror, last) && hasLastChange && slices.Contains(slices.Collect(maps.Values(wanted)), mirror.ID) {
-			return raftpb.ConfChangeAddNode, mirror.ID, true // step 3
+		isReadyToVote := mirror.Learner && hasNearlyAll(mirror, last) && hasLastChange
+		if isReadyToVote && slices.Contains(slices.Collect(maps.Values(wanted)), mirror.ID) {
+			return raftpb.ConfChangeAddNode, mirror.ID, true
 		}
 	}
-	// Step 4 needs a member list, and successors that vote and have caught up.
+	// A removal needs a member list, and successors that vote and have caught up.
 	if layout.Members().Version == 0 || !e.awaitedAreVoters(wanted, m) || !e.newReplicasCaughtUp(wanted) {
 		return 0, 0, false
 	}
@@ -219,7 +222,10 @@ func (e *election) newReplicasCaughtUp(ids map[string]uint64) bool {
 	}
 	for _, mirror := range e.node.Mirrors(nil) {
 		name := e.Layout.Name(mirror.ID)
-		if ids[name] == mirror.ID && e.isNew(name) && (!mirror.Heard || mirror.NeedsSnapshot || mirror.Match < e.node.MembersChangedAt()) {
+		if ids[name] != mirror.ID || !e.isNew(name) {
+			continue
+		}
+		if !mirror.Heard || mirror.NeedsSnapshot || mirror.Match < e.node.MembersChangedAt() {
 			return false
 		}
 	}

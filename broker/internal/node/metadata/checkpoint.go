@@ -48,13 +48,13 @@ func (r *replica) adopt(state *topology.State) {
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()
-	added, deleted := missing(state, old), missing(old, state)
+	added, deleted := queuesOnlyIn(state, old), queuesOnlyIn(old, state)
 	r.jobs.memoryQueues.Revive(added)
 	r.jobs.discarder.Discard(deleted, emptiedVhosts(old, state))
 	r.applied.Notify()
 	r.mu.Unlock()
 	r.quorums.change(added, deleted)
-	r.relocated(state.Applied(), differences(old, state))
+	r.relocated(state.Applied(), relocatedBetween(old, state))
 	// The version must rise again after the flush has started: see outdateRoutes.
 	r.version.Add(1)
 	if r.isCurrent() {
@@ -84,27 +84,28 @@ func emptiedVhosts(old, state *topology.State) (names []string) {
 	return names
 }
 
-// missing returns the queues of the first state that the second lacks.
-func missing(from, in *topology.State) (queues []*topology.Queue) {
-	for _, q := range from.Registry().All() {
-		if in.QueueByID(q.ID) == nil {
+// queuesOnlyIn returns the queues of the first state that the second lacks.
+func queuesOnlyIn(state, other *topology.State) (queues []*topology.Queue) {
+	for _, q := range state.Registry().All() {
+		if other.QueueByID(q.ID) == nil {
 			queues = append(queues, q)
 		}
 	}
 	return queues
 }
 
-// differences returns the queues for which a relocation has taken a step between two states. Either the queue's
-// Home has changed, which names its groups, or its Epoch, which identifies its latest relocation. The first loop
-// finds the queues that are still being relocated, and the second loop those whose relocation has ended.
-func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
+// relocatedBetween returns the queues whose relocation has taken a step between two states. A step changes a queue's
+// Home (its groups) or its Epoch (the id of its latest relocation).
+func relocatedBetween(before, now *topology.State) (relocated []topology.RelocatedQueue) {
+	hasChanged := func(old, q *topology.Queue) bool { return old.Home() != q.Home() || old.Epoch != q.Epoch }
 	for _, q := range now.Registry().Relocating() {
-		if old := before.QueueByID(q.ID); old != nil && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
+		if old := before.QueueByID(q.ID); old != nil && hasChanged(old, q) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
+	// Add the queues whose relocation has ended.
 	for _, old := range before.Registry().Unsorted() {
-		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && (old.Home() != q.Home() || old.Epoch != q.Epoch) {
+		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && hasChanged(old, q) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}

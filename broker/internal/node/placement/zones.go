@@ -77,7 +77,7 @@ func byZoneThenReplicas(m *memberlist.Members, brokers []uint64) func(a, b *shar
 func withZonesSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
-		// Pick a broker from the zone with the most replicas of the group. It may stay if it is alone in its zone.
+		// Pick a broker from the zone with the most replicas of the group. Skip the group if no zone has two.
 		from := worstPlaced(m, active, brokers)
 		if from == nil || zoneCost(m, brokers, from.number) < sharedZoneCost {
 			continue

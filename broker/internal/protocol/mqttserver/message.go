@@ -122,12 +122,13 @@ func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 			p.Headers[correlationHeader] = string(v.Data)
 		case id == mqtt.ResponseTopic:
 			p.Headers[responseHeader] = string(form.AppendKey(nil, v.Data))
-		case id != mqtt.UserProperty || len(name) > maxKey || p.Headers[name] != nil:
-			// Only the envelope keeps the other properties, and user properties with long or repeated names.
-
-		// A user property is always a text. The broker interprets these four headers, and would refuse the message
-		// if it got them as texts.
-		case name != producerHeader && name != sequenceHeader && name != "CC" && name != "BCC":
+		case id != mqtt.UserProperty:
+			// Only the envelope keeps the other properties.
+		case len(name) > maxKey || p.Headers[name] != nil:
+			// Only the envelope keeps a user property with a long or repeated name.
+		case name == producerHeader || name == sequenceHeader || name == "CC" || name == "BCC":
+			// A user property is a text, and the broker would refuse the message if it got these headers as texts.
+		default:
 			p.Headers[name] = string(v.Data)
 		}
 	}
@@ -143,7 +144,10 @@ func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	}
 	// One allocation holds the copies of the key and of the payload. Without an envelope, the key's copy is
 	// converted to the topic in place.
-	texts := append(append(append(make([]byte, 0, len(d.RoutingKey)+d.Size), d.RoutingKey...), d.Body...), d.LargeBody...)
+	texts := make([]byte, 0, len(d.RoutingKey)+d.Size)
+	texts = append(texts, d.RoutingKey...)
+	texts = append(texts, d.Body...)
+	texts = append(texts, d.LargeBody...)
 	key, payload := texts[:len(d.RoutingKey)], texts[len(d.RoutingKey):]
 	if m == nil || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
 		m = &message{topic: form.AppendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange, form)}

@@ -66,8 +66,8 @@ type turn struct {
 func (c *Client) TakeTurns(id queue.ConsumerID, t Turn, changed func(active bool, epoch uint64)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.mu.consumers.all[id]; f != nil {
-		f.turn = &turn{Turn: t, changed: changed}
+	if reader := c.mu.consumers.all[id]; reader != nil {
+		reader.turn = &turn{Turn: t, changed: changed}
 		c.toLeader(NewTurn(id, t))
 	}
 }
@@ -76,9 +76,9 @@ func (c *Client) TakeTurns(id queue.ConsumerID, t Turn, changed func(active bool
 func (c *Client) EndTurn(id queue.ConsumerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.mu.consumers.all[id]; f != nil {
-		f.turn.Active, f.turn.ending = false, false
-		c.toLeader(NewTurn(id, f.turn.Turn))
+	if reader := c.mu.consumers.all[id]; reader != nil {
+		reader.turn.Active, reader.turn.ending = false, false
+		c.toLeader(NewTurn(id, reader.turn.Turn))
 	}
 }
 
@@ -86,17 +86,17 @@ func (c *Client) EndTurn(id queue.ConsumerID) {
 // unlocks mu.
 func (c *Client) turnChanged(m *Message) {
 	defer c.mu.Unlock()
-	f, start := c.mu.consumers.all[m.Consumer.ID], m.Turn().Active
+	reader, start := c.mu.consumers.all[m.Consumer.ID], m.Turn().Active
 	// Ignore the message if the consumer is gone, takes no turns, is already stopping, or is in the requested state.
-	if f == nil || f.turn == nil || f.turn.ending || f.turn.Active == start {
+	if reader == nil || reader.turn == nil || reader.turn.ending || reader.turn.Active == start {
 		return
 	}
 	// A consumer that must stop stays active until it calls EndTurn.
-	f.turn.Active, f.turn.ending = true, !start
+	reader.turn.Active, reader.turn.ending = true, !start
 	if start {
-		f.turn.Epoch = m.Turn().Epoch
+		reader.turn.Epoch = m.Turn().Epoch
 	}
-	f.turn.changed(start, f.turn.Epoch)
+	reader.turn.changed(start, reader.turn.Epoch)
 }
 
 // InSession reports whether a leader has accepted the Client, and has confirmed that since the last pause of

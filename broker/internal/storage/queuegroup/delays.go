@@ -71,9 +71,9 @@ func (d *Delays) readEntries(indexes []uint64) {
 	})
 }
 
-// proposeDue proposes to make the delayed messages ready that are due. Only one such submission is
-// under way at a time. An entry of its own would make other clients' publishes wait for the disk. So the submission
-// waits as long as acks do for an entry that it can share, unless the group has fallen behind.
+// proposeDue proposes the ops that make due messages ready, one submission at a time. The submission lingers as acks
+// do, because an entry of its own would make other clients' publishes wait for the disk. It lingers only briefly if
+// the group has fallen behind.
 func (d *Delays) proposeDue() {
 	at, any := d.replica.Dispatcher.NextDue()
 	if !any || d.proposed {

@@ -142,14 +142,13 @@ func (ts *turns) passTurns() {
 	}
 }
 
-// passTurn chooses a member of a team, and takes one step towards making it active. A super stream consists of
-// several streams, its partitions. Partition 1 chooses the first member, partition 2 the second, and so on in a
-// circle, which spreads the load. For any other stream, it chooses the member that is active already, or else the
-// oldest. passTurn first stops any other member, then commits a new epoch, and then starts the chosen one. It
-// returns false if it must run again. Invariant: at most one member is active.
+// passTurn takes one step towards making a team's chosen member active: it stops any other member, then commits a new
+// epoch, and then starts the chosen one. It returns false if it must run again.
+// Invariant: at most one member is active.
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
-	chosen := max(active, 0)
+	chosen := max(active, 0) // the active member, or else the oldest
+	// A super stream consists of several streams, its partitions. They choose different members, to spread the load.
 	if partition := members[0].turn.Partition; partition > 0 {
 		chosen = int((partition - 1) % uint64(len(members)))
 	}
