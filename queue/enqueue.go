@@ -13,18 +13,18 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
-	// Every dead letter has a death's sequence number. If op.kept is set too, its source keeps the original and
-	// repeats the op until all targets have the dead letter.
+	// A kept letter is a dead letter whose source keeps the original, and repeats the op until all targets have it.
 	if op.kept {
 		m.enqueueKeptLetter(ordinal, op, fx)
 		return
 	}
-	if op.Death.Sequence > 0 {
+	if op.Death.Sequence > 0 { // This is any other dead letter.
 		m.enqueueDeadLetter(ordinal, op, fx)
 		return
 	}
+	hasProducer := op.Sequence > 0 // An idempotent producer has numbered the publish.
 	// A producer's publish stops here if it is a repeat, or too old to check. Both calls record the outcome in fx.
-	if op.Sequence > 0 && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
+	if hasProducer && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
 	// A queue that is sealed for a relocation refuses a publish with a sequence number or a deduplication key,
@@ -32,12 +32,12 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if m.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
-	// m.puts counts the stored messages, so it will show whether any queue has stored this one.
-	before := m.puts
+	putsBefore := m.puts // m.puts counts the stored messages.
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
-	refused := op.Sequence > 0 && m.refuses(op)
-	storeNowhere, missing := refused, 0
+	storeNowhere := hasProducer && m.refuses(op)
+	refused := storeNowhere
+	missing := 0
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
 		switch {
@@ -59,7 +59,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		// Another target queue is full, so this queue must not store the message either.
 		case storeNowhere:
 		// The queue got the publish in a former group, before it was relocated.
-		case op.Sequence > 0 && q.hadInFormerGroup(op):
+		case hasProducer && q.hadInFormerGroup(op):
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		default:
@@ -73,7 +73,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	}
 	if refused {
 		m.sessions.refuse(ordinal, op, Full, fx)
-	} else if op.Sequence > 0 && m.puts > before {
+	} else if hasProducer && m.puts > putsBefore {
 		// At least one queue has stored the message, so a retry will be a duplicate.
 		m.producers.remember(op, m.current.now)
 	}
@@ -101,6 +101,7 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 
 // putAt adds a message to a queue under the given id.
 func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
+	// The field place packs the entry's index with a delivery count of 16 bits.
 	q.putRecord(id, record{place: m.current.index<<16 | deliveries, offset: op.Offset, size: op.Size})
 	q.bytes += uint64(op.Size)
 	// The content stays in the log entry, so the message counts as a reference to that entry.

@@ -207,15 +207,18 @@ func (r *received) append(out *blockWriter, b []byte) []byte {
 func (r *received) restore(in *blockReader) {
 	r.forgotten = in.time()
 	for range in.uvarint() {
-		id, s, next := in.uint64(), receivedStream{latest: in.time()}, uint64(1)
+		id := in.uint64()
+		s := receivedStream{latest: in.time()}
+		minFirst := uint64(1)
 		for range in.uvarint() {
 			first, more := in.uvarint(), in.uvarint()
-			if in.failed() || first < next || first > maxSequence || more > maxSequence-first {
+			if in.failed() || first < minFirst || first > maxSequence || more > maxSequence-first {
 				in.fail("sequences of a stream")
 				return
 			}
+			s.runs = append(s.runs, sequenceRun{first, first + more})
 			// Runs are never adjacent, so the next one begins at least 2 after this one's end.
-			s.runs, next = append(s.runs, sequenceRun{first, first + more}), first+more+2
+			minFirst = first + more + 2
 		}
 		if _, twice := r.streams[id]; twice || len(s.runs) == 0 {
 			in.fail("stream")

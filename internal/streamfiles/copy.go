@@ -17,6 +17,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// A stream is a list of segments, and a segment is a file of chunks. "The lists" name each stream's segments with
+// their sizes, and so say what the files must hold. In a catch-up, a mirror fetches the segments of the leader's
+// checkpoint. A gap is a series of chunks that no replica can supply. See doc.go.
+
 // maxPending is how many bytes of chunks may wait for the writer before Apply waits too.
 const maxPending = 32 << 20
 
@@ -246,9 +250,8 @@ func (c *Copy) stream(q entry.QueueID) *chunks.Stream {
 	return c.mu.streams[q]
 }
 
-// enqueueCut hides the messages before an offset. It does so at once, for readers that begin right after the cut. It
-// also adds a job that does it again, because an earlier job of Reset may still be waiting, and would replace the
-// lists and so undo the cut. REQUIRES: mu held.
+// enqueueCut hides the messages before an offset. It does so at once, for new readers, and again in a job. The job
+// is needed because a waiting job of Reset would replace the lists, and so undo the cut. REQUIRES: mu held.
 func (c *Copy) enqueueCut(q entry.QueueID, offset uint64) {
 	c.stream(q).Cut = offset
 	c.enqueue(func() error {

@@ -19,10 +19,9 @@ const (
 	// largeContent is the size from which memory must be reserved before a content is read. A content
 	// is a message's header and body.
 	largeContent = 64 << 10
-	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
-	// reason is that each connection may have one submission in flight even if the group's window, its limit on the
-	// bytes in flight, is full. Without the reservation, many huge submissions could fill the memory before an alarm
-	// fires.
+	// Contents of at least hugeContent bytes keep their reservation until they are committed. A group's window, its
+	// limit on the bytes in flight, is not enough: each connection may send one submission even if the window is full.
+	// Without the reservation, many huge submissions could fill the memory before an alarm fires.
 	hugeContent = 512 << 10
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
@@ -48,9 +47,9 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
 // free the memory, because an alarm stops the clients from sending the rest.
 //
-// A large content is read only after its announced size is reserved in Incoming. Its bytes count in Unfinished too
-// as they arrive. But if Unfinished is exceeded, closeHolders closes only connections that hold more than they have
-// reserved.
+// A large content is read only after its announced size is reserved in the budget Incoming. Its bytes also count in
+// Unfinished as they arrive. If Unfinished is exceeded, closeHolders closes connections. It spares those that hold
+// only reserved bytes.
 type heldMemory struct {
 	budget.Table
 	bodies          bodyMemory
@@ -93,18 +92,19 @@ func (s *Service) closeHolders() {
 	s.held.closing.Lock()
 	defer s.held.closing.Unlock()
 	var holders []holder
-	all, now := int64(0), time.Since(processStart)
+	totalHeld, now := int64(0), time.Since(processStart)
 	for _, c := range s.connections.list() {
 		if c.State() != Running {
 			continue
 		}
 		bytes, unreserved := c.holding.held()
-		all += bytes
+		totalHeld += bytes
 		if unreserved > 0 {
-			holders = append(holders, holder{c, unreserved, c.holding.isQuiet(now) && !c.isHeldUp()})
+			quiet := c.holding.isQuiet(now) && !c.isHeldUp()
+			holders = append(holders, holder{conn: c, bytes: unreserved, quiet: quiet})
 		}
 	}
-	if all <= s.held.Unfinished.Limit {
+	if totalHeld <= s.held.Unfinished.Limit {
 		return
 	}
 	base.Sort(holders, func(a, b holder) int {
@@ -117,10 +117,10 @@ func (s *Service) closeHolders() {
 		return 1
 	})
 	for _, h := range holders {
-		if all <= s.held.Unfinished.Limit {
+		if totalHeld <= s.held.Unfinished.Limit {
 			return
 		}
-		all -= h.bytes
+		totalHeld -= h.bytes
 		if h.conn.outbox.Unread() > outbox.MaxControlBytes/2 {
 			h.conn.Abort(errUnread) // The client wouldn't read the reason either.
 			continue
@@ -135,8 +135,8 @@ func (s *Service) closeHolders() {
 // only if memory is short. Connections that wait for something inside this broker call this method periodically.
 func (s *Service) closeQuietHolders() {
 	// Incoming is the budget for large contents, and Input is the budget for the buffers of large frames.
-	lacksContents, lacksInput := !s.held.Incoming.HasRoom(), !s.held.Input.HasRoom()
-	if !lacksContents && !lacksInput {
+	incomingIsFull, inputIsFull := !s.held.Incoming.HasRoom(), !s.held.Input.HasRoom()
+	if !incomingIsFull && !inputIsFull {
 		return
 	}
 	s.held.closing.Lock()
@@ -147,9 +147,9 @@ func (s *Service) closeQuietHolders() {
 	}
 	s.held.closing.checked = now
 	for _, c := range s.connections.list() {
-		keepsContents := lacksContents && c.holding.trickledFor(now, c.isHeldUp()) >= quietTime
-		keepsInput := lacksInput && c.frameTrickledFor(now) >= quietTime
-		if keepsContents || keepsInput {
+		hasSlowContent := incomingIsFull && c.holding.trickledFor(now, c.isHeldUp()) >= quietTime
+		hasSlowFrame := inputIsFull && c.frameTrickledFor(now) >= quietTime
+		if hasSlowContent || hasSlowFrame {
 			c.Fail(amqp.ResourceError(
 				"client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}

@@ -31,7 +31,9 @@ func (c choices) find(b *binding) int {
 func (c *choices) add(b *binding) {
 	// Only consistentHash uses the weight, and the op that binds has already validated the key for that kind.
 	weight, _ := parseWeight(b.key)
-	*c = slices.Insert(*c, c.find(b), choice{b, StableHash(b.destination()) + uint64(boolInt(b.exchange != nil)), float64(weight)})
+	i := c.find(b)
+	seed := StableHash(b.destination()) + uint64(boolInt(b.exchange != nil))
+	*c = slices.Insert(*c, i, choice{b, seed, float64(weight)})
 }
 
 // remove removes b. REQUIRES: b was added.

@@ -13,6 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
+// This broker's topology may be outdated, so a route may miss a queue. A proof checks that the topology is current:
+// see package freshness. Two kinds of publish are submitted first, and checked before they are answered:
+//
+//   - A "named" publish names its queue, through the default exchange. No binding can matter, so it needs no proof.
+//   - A publish "goes ahead" if it is submitted while its proof is still running.
+
 // ErrOutdated fails a publish that may have missed a queue.
 var ErrOutdated = errors.New("this broker was out of touch with the others, and may have missed a queue or a binding")
 
@@ -99,8 +105,9 @@ func isReplaced(state *topology.State, vhost string, r *Route) bool {
 	return len(now) > 0 && !r.reaches(now[0])
 }
 
-// leadsElsewhere reports whether a route has other queues now. A message's headers are gone by then, so a route that
-// depends on them counts as changed if any part of the topology from which it was computed has changed.
+// leadsElsewhere reports whether a route has other queues now. A route for a single message can't be computed
+// again, because the message's headers are gone. Such a route counts as changed if its basis has changed. The basis
+// is the part of the topology that the route depends on.
 func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	if r.isOfMessage {
 		return !r.basis.IsCurrent()
@@ -112,7 +119,7 @@ func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 
 // routeList holds routes. The reader may still change Route.Relocations, so other goroutines must not read that field.
 type routeList struct {
-	last    *Route // most submissions have only one route, which so needs no slice
+	last    *Route // most submissions have only one route, and so need no slice
 	earlier []*Route
 }
 

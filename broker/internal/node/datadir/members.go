@@ -83,35 +83,35 @@ func isAlone(m *memberlist.Members) bool {
 	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
 }
 
-// Peers returns the addresses of the cluster's brokers, by name. The parameter asked holds the
-// configured addresses. Once the cluster exists, the data directory determines the names, and
-// supplies the addresses that the configuration lacks.
+// Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data directory
+// determines the names, and supplies the addresses that the configuration lacks.
 //
-// If the directory lists several brokers, and has only this one in common with the configuration, it belongs to
-// another cluster. Peers then returns asked unchanged, and OpenLayout will refuse the directory. The parameter
-// joins is true if this broker has joined a cluster or is about to join one. In that case the configuration lists
-// no other brokers.
-func Peers(data Directory, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
+// The parameter joins is true if this broker has joined a cluster or is about to join one. The configuration then
+// lists no other brokers.
+//
+// A directory belongs to another cluster if it lists several brokers, but shares only this one with the
+// configuration. Peers then returns the configured addresses, and OpenLayout will refuse the directory.
+func Peers(data Directory, self string, configured map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := ReadMembers(data)
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if members == nil || isAlone(members) {
-		return asked, nil
+		return configured, nil
 	}
 	// peers gets the addresses of the stored members. inBoth gets the names that are both configured and stored.
 	peers, inBoth := make(map[string]string), make(map[string]bool)
 	allHaveAddresses := true
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		address, given := asked[b.Name]
-		if given {
+		address, isConfigured := configured[b.Name]
+		if isConfigured {
 			inBoth[b.Name] = true // Removed brokers count too.
 		}
 		if b.State == memberlist.Removed {
 			continue
 		}
-		if !given {
+		if !isConfigured {
 			address = b.Backbone
 			allHaveAddresses = allHaveAddresses && address != ""
 		}
@@ -127,21 +127,22 @@ func Peers(data Directory, self string, asked map[string]string, joins bool, log
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(currentNames(members), ", "), self)
 	}
-	same := len(asked) == len(peers) // whether the configuration names exactly the stored members
+	sameNames := len(configured) == len(peers) // whether the configuration names exactly the stored members
 	for name := range peers {
-		_, given := asked[name]
-		same = same && given
+		_, isConfigured := configured[name]
+		sameNames = sameNames && isConfigured
 	}
 	if isMember && len(members.Brokers) == 1 && inBoth[self] { // A cluster of one grows: the other listed brokers join it.
 		return peers, nil
 	}
-	// Keep the configuration if it matches. Keep it too if the stored list can't be used: the list lacks this
-	// broker, shares fewer than two names with the configuration, or lacks an address. OpenLayout then refuses the
-	// mismatch.
-	if same || !isMember || len(inBoth) < 2 || !allHaveAddresses {
-		return asked, nil
+	if sameNames {
+		return configured, nil
 	}
-	warnIgnored(logger, "--cluster", slices.Sorted(maps.Keys(asked)), slices.Sorted(maps.Keys(peers)), "brokers join by --join, and leave by mirrormq remove")
+	isOtherCluster := !isMember || len(inBoth) < 2
+	if isOtherCluster || !allHaveAddresses { // The stored list can't be used. OpenLayout refuses the mismatch.
+		return configured, nil
+	}
+	warnIgnored(logger, "--cluster", slices.Sorted(maps.Keys(configured)), slices.Sorted(maps.Keys(peers)), "brokers join by --join, and leave by mirrormq remove")
 	return peers, nil
 }
 

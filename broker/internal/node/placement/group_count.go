@@ -20,22 +20,22 @@ const leastGroups = 3
 func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 
 // GroupsChooser decides whether the operator or the cluster chooses the number of groups. The result is the value
-// for next.GroupsBy, or "" if that is still open. The first argument is the topology's current member list, or nil
-// in a new cluster. The second is the version that is about to replace it.
+// for next.GroupsBy, or "" if that is still open. The member list next is about to replace current, which is nil in
+// a new cluster.
 //
 // Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
 // from an operator. If an upgraded cluster has that default, the choice stays open until a broker joins, and then
 // goes to the cluster. An upgrade alone must not add groups, because they can't be removed again.
-func (m *Layout) GroupsChooser(known, next *memberlist.Members) memberlist.Chooser {
+func (m *Layout) GroupsChooser(current, next *memberlist.Members) memberlist.Chooser {
 	groups, active := len(next.Groups)-1, len(sharesOf(next)) // sharesOf has one element for each active broker.
 	switch {
 	case next.GroupsBy != "":
 		return next.GroupsBy
 	case m.hasGroupsFlag: // This broker was started with --groups.
 		return memberlist.ByOperator
-	case known == nil && groups == defaultGroups(active): // A new cluster has the default number.
+	case current == nil && groups == defaultGroups(active): // A new cluster has the default number.
 		return memberlist.ByCluster
-	case known != nil && groups == leastGroups && active > len(sharesOf(known)): // One more broker becomes active.
+	case current != nil && groups == leastGroups && active > len(sharesOf(current)): // One more broker becomes active.
 		return memberlist.ByCluster
 	}
 	return ""
@@ -87,7 +87,8 @@ func WithChosenGroups(m *memberlist.Members, groups int, up func(number uint64) 
 // reachable; see WithGroups.
 func Resize(m *memberlist.Members, replicas, groups int, up func(number uint64) bool) (*memberlist.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
-	if replicas != 0 && replicas != int(m.Replicas) && (replicas < 1 || replicas > active) {
+	changesReplicas := replicas != 0 && replicas != int(m.Replicas)
+	if changesReplicas && (replicas < 1 || replicas > active) {
 		return nil, fmt.Errorf("%d replicas: must be from 1 to the %d brokers that are active", replicas, active)
 	}
 	if err := checkGroups(have, groups); err != nil {

@@ -10,6 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// A flight is a message of QoS 1 or 2 whose acknowledgements are not complete. The window is the number of flights
+// that a client accepts at a time.
+//
+// A queue may deliver a flight's message again. Such a redelivery is called a copy. The sender recognizes it by its
+// uid, the random id of a message of QoS 2.
+//
+// An orphan is a flight that expects a copy. Either the flight is from an earlier connection, or the broker's ack
+// may not have removed the message, for example because the queue was relocated.
+
 // step says what a flight waits for. The numbers from awaitsRec on are saved, so never change them.
 //
 //	QoS 1   awaitsAck -PUBACK-> end
@@ -20,16 +29,14 @@ const (
 	awaitsAck  step = iota // PUBACK
 	awaitsRec              // PUBREC
 	awaitsComp             // PUBCOMP
-	// awaitsCopy follows PUBCOMP if the queue may deliver the message again. Such a redelivery is called a copy. The
-	// flight has no packet id any more, and stays only so that the sender can drop the copy.
+	// awaitsCopy follows an orphan's PUBCOMP. The flight has no packet id any more, and stays only so that the sender
+	// can drop the copy.
 	awaitsCopy
 )
 
 const (
-	// An orphan is a flight whose message the queue may deliver again: the flight is from an earlier connection, or
-	// the broker's ack may not have removed the message, for example because the queue was relocated. The sender
-	// keeps it to recognize that copy. But the copy may never come, if the message was settled, has expired or was
-	// purged. So orphans end after orphanTime: see endOrphans.
+	// orphanTime is how long orphans wait for their copies: see endOrphans. A copy never comes if the message was
+	// settled, has expired or was purged.
 	orphanTime = time.Minute
 	// maxOrphans bounds the orphans of a client that keeps reconnecting. It is twice the largest window.
 	maxOrphans = 2000
@@ -85,7 +92,7 @@ func (c *chores) settle() {
 
 // find returns the flight with a packet id, or nil.
 func (f *flights) find(id uint16) *flight {
-	if i := slices.IndexFunc(f.list, func(f *flight) bool { return f.id == id }); i >= 0 {
+	if i := slices.IndexFunc(f.list, func(one *flight) bool { return one.id == id }); i >= 0 {
 		return f.list[i]
 	}
 	return nil
@@ -99,7 +106,7 @@ func (f *flights) end(done *flight) {
 	done.isActive = false
 	done.id = 0
 	if done.step != awaitsCopy {
-		f.list = slices.DeleteFunc(f.list, func(f *flight) bool { return f == done })
+		f.list = slices.DeleteFunc(f.list, func(one *flight) bool { return one == done })
 	}
 }
 

@@ -21,8 +21,12 @@ import (
 // CONNECT stores the will in the session, so it survives the loss of the client's broker. When the will is due, the
 // steward or the client's next CONNECT calls PublishWill. That checks the user's rights again, retains the will if
 // it has the flag RETAIN, and routes it.
+//
+// A session's holder is its current owner: a connection, or the steward.
 
-// encodeWill checks a will as if it were published now, and returns the bytes that the session stores.
+// encodeWill checks a will as if it were published now, and returns the bytes that the session stores:
+//
+//	[ 0 (1 byte) | user ] | exchange | envelope | payload
 func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	m := new(c.messageFrom(p))
 	if _, err := c.check(m); err != nil {
@@ -119,8 +123,8 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	// End the ticket of a retained will, so that the topic's next writer may go on. If the steward holds the session
-	// (Tidying), this commit is needless: the ticket ends when the steward gives the session up.
+	// End the ticket of a retained will, so that the topic's next writer may go on. Tidying means that the steward
+	// holds the session. The ticket then ends when the steward gives the session up.
 	if err == nil && t != nil && !held.Tidying {
 		return t.end(ctx)
 	}
@@ -203,7 +207,10 @@ func (s *Server) routeWill(ctx context.Context, w *will) error {
 	defer client.Close()
 	// Only a will of QoS 2 has a uid. The uid then names an idempotent producer, and the will is that producer's
 	// message 1. So a second attempt adds no copy.
-	producer, sequence := w.uid, min(w.uid, 1)
+	var producer, sequence uint64
+	if w.uid != 0 {
+		producer, sequence = w.uid, 1
+	}
 	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload, w.isRetained)
 	switch {
 	case errors.Is(err, inprocess.ErrRefused):

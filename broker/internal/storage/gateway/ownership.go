@@ -8,6 +8,9 @@ import (
 
 // Ownership says whether a channel still owns a delivery after a pause of this broker's process
 // (SIGSTOP, for example). During the pause, the leader may have given the message to another consumer.
+//
+// After a pause, the Client resumes its session and claims its channels' unacked messages. The leader refuses the
+// claim to a message that the channel has lost.
 type Ownership uint8
 
 const (
@@ -35,8 +38,7 @@ func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived,
 // can wait through several pauses if its AMQP client doesn't read from the socket.
 const maxRefusals = 16
 
-// ownerships records the claims that a leader refused. After a pause, the Client resumes its session
-// and claims its channels' unacked messages. Each pause starts a new epoch.
+// ownerships records the claims that a leader refused.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
 	// partial collects refusals until a leader has answered all claims. The method finish then moves them to the
@@ -104,15 +106,15 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 // reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
 // REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
-	// c.mu.epoch is the epoch in which the Client made its claims, and c.Pause.Epoch() is the current one.
-	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
-		// The process was paused again after the claims, and the method finish would discard a refusal for their
-		// epoch, which is already known. So the Client repeats its claims. The leader's refusal then counts for the
-		// new epoch, and covers the deliveries that the connections hold back now.
+	claimEpoch := c.mu.epoch // the epoch in which the Client made its claims
+	claimsAnswered := c.mu.ownerships.known(claimEpoch)
+	if claimsAnswered && c.Pause.Epoch() != claimEpoch {
+		// The process was paused again. The method finish would discard this refusal, because claimEpoch is answered
+		// already. So repeat the claims: the leader then refuses again, in the new epoch.
 		c.resume()
 		return
 	}
-	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, c.mu.epoch)
+	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, claimEpoch)
 	if ch := c.mu.channels[m.Channel]; ch != nil {
 		for _, r := range m.Ranges {
 			ch.remove(m.Queue, r)
@@ -120,24 +122,24 @@ func (c *Client) reassigned(m *Message) {
 	}
 	// The channel's no-ack consumers also record their unwritten messages. Remove the refused ones there too.
 	for _, id := range c.mu.consumers.keysOf(m.Channel) {
-		f := c.mu.consumers.all[id]
-		if f.Queue != m.Queue || !f.NoAck {
+		consumer := c.mu.consumers.all[id]
+		if consumer.Queue != m.Queue || !consumer.NoAck {
 			continue
 		}
-		n := 0
+		dropped := 0
 		for _, r := range m.Ranges {
-			for id := r.First; id <= r.Last; id++ {
-				if f.unwritten.Has(id) {
-					f.unwritten.Remove(entry.Range{First: id, Last: id})
-					n++
+			for message := r.First; message <= r.Last; message++ {
+				if consumer.unwritten.Has(message) {
+					consumer.unwritten.Remove(entry.Range{First: message, Last: message})
+					dropped++
 				}
 			}
 		}
-		// The connection drops these n deliveries, and gives no credit for them. So give that credit here, or they
+		// The connection drops these deliveries, and gives no credit for them. So give that credit here, or they
 		// would count against the consumer's limit of unwritten deliveries forever.
-		if n = min(n, f.uncredited); n > 0 {
-			f.uncredited -= n
-			c.toLeader(NewCredit(f.ID, n, nil))
+		if credit := min(dropped, consumer.uncredited); credit > 0 {
+			consumer.uncredited -= credit
+			c.toLeader(NewCredit(consumer.ID, credit, nil))
 		}
 	}
 }

@@ -68,7 +68,10 @@ func (e *Expiries) finishExpiries(g *queuegroup.Group) {
 	var selfDeleting []entry.QueueID
 	e.topology.View(func(s *topology.State) {
 		for _, q := range s.Registry().Unsorted() {
-			if q.Group == g.ID() && (q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory())) {
+			if q.Group != g.ID() {
+				continue
+			}
+			if q.Argument("x-expires") != nil || (q.AutoDelete && !q.InMemory()) {
 				selfDeleting = append(selfDeleting, q.ID)
 			}
 		}

@@ -78,11 +78,11 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 // broker has shown. The difference then becomes the offset, so that the totals keep rising from where they were. If
 // this broker has shown 100 and the new leader reports 90, the offset is 10, and a later 95 is shown as 105.
 func (t *total) update(epoch uint64, counted *gateway.QueueTraffic) {
-	changed := epoch != t.epoch
+	isNewEpoch := epoch != t.epoch
 	t.epoch = epoch
 	shown, offset := fieldsOf(&t.traffic), fieldsOf(&t.offset)
 	for i, n := range fieldsOf(counted) {
-		if changed {
+		if isNewEpoch {
 			*offset[i] = max(*shown[i], *n) - *n
 		}
 		*shown[i] = max(*shown[i], *n+*offset[i]) // Concurrent readings arrive in any order.
