@@ -10,15 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// A producer numbers its publishes. Its window records the latest numbers, so that the group can drop duplicates.
+//
 // A link publishes as a producer, and derives each sequence number from the message's id in the source queue. The
 // danger is a source broker that resumes from a snapshot of its memory: it gives old ids to new messages, which
 // this group would drop as duplicates.
 //
 // The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. The
-// source's redelivered flag doesn't tell new messages from repeats either. A new message may have the flag: the
-// resumed source first delivers it to a consumer that no longer exists, and then requeues it. A repeat may lack the
-// flag: if a link is replaced, its successor's redelivered copy may arrive here first, and the old link's unflagged
-// copy second.
+// source's redelivered flag doesn't tell new messages from repeats either:
+//
+//   - A new message has the flag if the resumed source first delivered it to a consumer that no longer exists.
+//   - A repeat lacks the flag if it comes from a replaced link, and arrives after the successor's copy.
 //
 // So a link's publish carries a checksum of its message, and the producer's window keeps that checksum. A publish
 // with a known number and a different checksum is new. If a repeat has a different checksum by mistake, the message
@@ -114,7 +116,8 @@ func (ps *producers) limitLink() {
 		if !p.hasChecksums() {
 			continue
 		}
-		if v, l, u := linkOf(p.key); bytes.Equal(l, link) && bytes.Equal(v, vhost) && bytes.Equal(u, user) {
+		otherVhost, otherLink, otherUser := linkOf(p.key)
+		if bytes.Equal(otherLink, link) && bytes.Equal(otherVhost, vhost) && bytes.Equal(otherUser, user) {
 			count++
 		}
 		if count > maxLinkProducers {

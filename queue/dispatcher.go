@@ -90,7 +90,10 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	if dq == nil {
 		return ErrNoQueue
 	}
-	if dq.exclusive || (spec.Exclusive && (dq.attached > dq.bridges || dq.singleActive())) {
+	if dq.exclusive {
+		return ErrExclusiveUse
+	}
+	if spec.Exclusive && (dq.attached > dq.bridges || dq.singleActive()) {
 		return ErrExclusiveUse
 	}
 	c := &consumer{Consumer: spec, queue: dq, channel: d.channel(spec.Channel)}
@@ -211,7 +214,8 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 	// of delayed messages lie above those of all levels.
 	upto, spared := s.purgeable()
 	if s.delayedTotals().messages > 0 {
-		upto, spared = entry.MessageID(s.delayed.last), append(spared, entry.Range{First: upto + 1, Last: FirstDelayed - 1})
+		spared = append(spared, entry.Range{First: upto + 1, Last: FirstDelayed - 1})
+		upto = entry.MessageID(s.delayed.last)
 	}
 	return upto, append(except, spared...)
 }
@@ -273,12 +277,12 @@ func (d *Dispatcher) channel(id ChannelID) *channel {
 // assigned to the reattached consumer with the given id. If the id is 0 or unknown, they count as
 // answers to Get. RestoreUnacked returns the messages that the channel can't keep because they are
 // gone, dropped, settling, or delivered to another channel.
-func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
+func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
 	dq := d.open(q)
 	if dq == nil {
 		return ranges
 	}
-	c := d.consumers[id]
+	c := d.consumers[consumerID]
 	if c == nil || c.queue != dq {
 		c = d.owners.getter(d.channel(ch), dq)
 	}
@@ -293,13 +297,13 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 		// next is the first id that is neither kept nor refused yet. An id that the callback skips is refused
 		// later, as part of the gap before the next kept message or before the range's end.
 		next := uint64(r.First)
-		dq.state.messages.each(next, func(id uint64, one record) bool {
+		dq.state.messages.each(next, func(id uint64, message record) bool {
 			if id > uint64(r.Last) {
 				return false
 			}
 			owner, owned := dq.owners.get(id)
 			switch {
-			case one.deliveries() == droppedCount: // Its dead letter may already be published.
+			case message.deliveries() == droppedCount: // Its dead letter may already be published.
 				return true
 			case !owned:
 				dq.requeued.delete(id)

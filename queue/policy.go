@@ -23,10 +23,10 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 }
 
 // Configured returns the settings that a queue has after an op Configure, if it had s and the op carries "next".
-// The result is "next", with these exceptions. MaxPriority, SingleActive, AutoDelete, HadConsumer and Extra (the
-// fields that this release doesn't know) keep their values. A queue neither becomes a stream nor stops being one.
-// QuorumPriorities, the fixed priorities of a quorum queue, is never turned off, and is turned on only if the queue
-// has no priorities yet.
+// The result is "next", with these exceptions:
+//   - MaxPriority, SingleActive, AutoDelete, HadConsumer and Extra (fields unknown to this release) keep their values.
+//   - A queue neither becomes a stream nor stops being one.
+//   - QuorumPriorities is never turned off. It is turned on only if the queue has no priorities yet.
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || (next.QuorumPriorities && s.MaxPriority == 0)
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra

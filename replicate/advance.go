@@ -158,10 +158,9 @@ func (n *Node) write(m *raftpb.Message) error {
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
 	}
-	// stateToLog returns raft's hard state, with the term of this member's fence if that is higher.
-	now := n.stateToLog()
-	changed := now.Term != n.loggedState.Term || now.Vote != n.loggedState.Vote
-	if len(m.GetEntries()) == 0 && !changed {
+	current := n.stateToLog()
+	newTermOrVote := current.Term != n.loggedState.Term || current.Vote != n.loggedState.Vote
+	if len(m.GetEntries()) == 0 && !newTermOrVote {
 		// If no earlier write is pending, the responses have nothing to wait for.
 		if !n.writes.attachToNewest(m.GetResponses()) {
 			n.deliver(m.GetResponses())
@@ -187,11 +186,11 @@ func (n *Node) write(m *raftpb.Message) error {
 		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)
 	}
 	// An early write may be reported before its fsync. A new term or vote must always wait for the fsync.
-	early := !changed && n.isEarly(entries)
+	early := !newTermOrVote && n.isEarly(entries)
 	n.proposed, n.proposedEarly = 0, 0
 	var state *HardState
-	if n.loggedState != now {
-		state = n.noteLogged(now)
+	if n.loggedState != current {
+		state = n.noteLogged(current)
 	}
 	n.append(logWrite{number: n.writes.push(entries, m.GetResponses()), entries: entries, state: state, early: early})
 	return nil

@@ -32,27 +32,22 @@ type trail struct {
 	hold    uint64          // the id (Queue.Epoch) of the last hold whose destination has got the settlement
 }
 
-// advance returns the next group that may have the messages, or 0 if the settlement need go no further. It compares
-// the queue's current record with the trail, and finds one of four cases:
-//
-//  1. The queue has not switched groups, and has no hold that the trail has not followed yet. The trail ends.
-//  2. The queue was relocated at an old format level, which could reuse message ids. The trail must end.
-//  3. The queue has switched groups. Its present group is next.
-//  4. The queue has a new hold. The hold's destination is next, because the local topology may not show the switch
-//     yet.
+// advance returns the next group that may have the messages, or 0 if the settlement need go no further.
 func (t *trail) advance() entry.GroupID {
-	now := t.service.routing.CurrentRecord(t.queue)
+	current := t.service.routing.CurrentRecord(t.queue)
+	hasSwitched := current.Arrival != t.queue.Arrival
 	switch {
-	case now.Arrival == t.queue.Arrival && (now.Next == 0 || now.Epoch == t.hold):
-		return 0
-	case now.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs(): // The ids may name other messages now.
-		return 0
-	case now.Arrival != t.queue.Arrival:
-		t.queue = now
-		return now.Group
+	case !hasSwitched && (current.Next == 0 || current.Epoch == t.hold):
+		return 0 // The queue has no hold, or the trail has followed it already.
+	case current.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs():
+		return 0 // The queue was relocated at an old format level, so the ids may name other messages now.
+	case hasSwitched:
+		t.queue = current
+		return current.Group
 	}
-	t.hold = now.Epoch // The queue may have switched already.
-	return now.Next
+	// The queue has a new hold. Its destination is next, because the local topology may not show the switch yet.
+	t.hold = current.Epoch
+	return current.Next
 }
 
 // follow calls send for one group after the other, and then the callback "done". Safe from any goroutine.

@@ -8,14 +8,13 @@ import (
 )
 
 // This file applies the ops that create and delete vhosts, exchanges, queues and bindings. Each type is one decoded
-// op; ops.go encodes and describes them. An op also keeps these counters up to date:
+// op; ops.go encodes and describes them.
+//
+// Publishers cache routes: the queues that a routing key leads to. An op keeps these counters up to date:
 //
 //	State.access     rises when cached checks of permissions become invalid
 //	vhost.additions  rises with each new queue or exchange, which invalidates the cached routes that found none
 //	vhost.size       estimates the vhost's memory; accountOf counts MQTT sessions' queues separately
-//
-// A publisher may cache a route: the queues that a routing key leads to. If that route looked for a queue or an
-// exchange and found none, a later declaration must invalidate it.
 //
 // An op lists the queues that it deletes in Effects. State.carryOut then removes them from the registry.
 

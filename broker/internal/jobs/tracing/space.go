@@ -53,7 +53,8 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 	}
 	for _, d := range all {
 		stream := s.Metadata.Queue(d.Vhost, d.Stream)
-		switch hasReplica := stream != nil && s.Metadata.Groups.Get(stream.Group) != nil; {
+		hasReplica := stream != nil && s.Metadata.Groups.Get(stream.Group) != nil
+		switch {
 		case hasReplica && (isShort || isFillingFast):
 			err = errors.Join(err, s.giveUpSpace(ctx, d, stream, isShort))
 		case d.Shortage.lasts() && time.Since(w.shortAt) >= pauseTime && s.mayEnd(d.Shortage):
@@ -67,7 +68,11 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 // mayEnd reports whether this broker may end a pause. The broker that lacked space ends it. If that broker is gone, the
 // topology's leader does.
 func (s *Service) mayEnd(short shortage) bool {
-	return short.Broker == s.Broker || (s.Metadata.LeadingTerm() != 0 && !slices.Contains(s.Metadata.Cluster.Peers.Living(), short.Broker))
+	if short.Broker == s.Broker {
+		return true
+	}
+	leadsTopology := s.Metadata.LeadingTerm() != 0
+	return leadsTopology && !slices.Contains(s.Metadata.Cluster.Peers.Living(), short.Broker)
 }
 
 // giveUpSpace pauses a trace. If the flag "trims" is set, it also removes the older half of the steps, or all of

@@ -11,6 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
+// A stream consists of chunks, a chunk of entries, and an entry of messages. A run is the chunks that one read
+// returns. A mark is a delivery without a message, which tells a consumer its position.
+
 // Selection says what a consumer gets of a stream.
 type Selection struct {
 	Queue       entry.QueueID
@@ -115,9 +118,9 @@ func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 	decompressed := false // the entry that this call unpacked last was compressed
 	for len(at.Stored) < n {
 		switch {
-		// A batch may not keep a run beyond limit.Run, and gets copies of its small messages instead. Filter values
-		// are always copied. limit.Copies bounds each kind of copy.
-		case at.smallBytes >= limit.Copies && at.Size() > limit.Run, at.valueBytes >= limit.Copies:
+		case at.smallBytes >= limit.Copies && at.Size() > limit.Run:
+			return // The run is too large to keep, and the batch may copy no more small messages from it.
+		case at.valueBytes >= limit.Copies: // Filter values are always copied.
 			return
 		case s.Marks.IsDue(s.Offset):
 			add(s.Marks.Take(s.Queue, s.Offset), s.Bookmark.IDOfMark(s.Offset), 0)

@@ -50,10 +50,14 @@ func (r *Replacements) notifyWiped() {
 // ignores the message: the sender has not yet learned that the earlier broker of this name was
 // removed.
 func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
-	// Ignore the message if this broker is a replacement already, if the message is about another data directory,
-	// or if this broker has joined with this directory.
-	if r.layout.HasReplacementID() || m.Incarnation != r.layout.Incarnation() || r.layout.JoinedIncarnation(r.layout.Self()) == m.Incarnation {
-		return
+	if r.layout.HasReplacementID() {
+		return // This broker is a replacement already.
+	}
+	if m.Incarnation != r.layout.Incarnation() {
+		return // The message is about another data directory.
+	}
+	if r.layout.JoinedIncarnation(r.layout.Self()) == m.Incarnation {
+		return // This broker has joined with this directory.
 	}
 	// If the list can't be decoded, the steps that need it are skipped. A broker with an empty log then fails with
 	// that error, in the last line.

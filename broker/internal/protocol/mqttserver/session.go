@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// A flight is a message of QoS 1 or 2 whose acknowledgements are not complete: see flights.go.
+
 const (
 	// A client may send DISCONNECT, and reconnect before the broker has read that packet. Replacing the former connection
 	// at once would publish its will by mistake. So CONNECT waits up to leaveTime for that connection to end by itself.
@@ -160,14 +162,15 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
-	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too. A kept session gets a
-	// random holder id that belongs to no connection, so the topology refuses a late change of this connection.
-	if c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0 {
+	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too.
+	isKept := c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0
+	if isKept {
+		// The random holder id belongs to no connection, so the topology refuses a late change of this connection.
 		change.Parts = mqttstate.HolderPart
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 		c.addDeparture(change)
 	}
-	// PUBCOMP ends a flight (see flights.go) without a save. So save the flights now, or the next connection would
+	// PUBCOMP ends a flight without a save. So save the flights now, or the next connection would
 	// resume finished ones. Don't save them after a failure. They may then hold the packet id of a PUBLISH whose
 	// batch was never committed, and the client's next attempt would count as a repeat.
 	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {

@@ -55,17 +55,16 @@ func (rel *relocations) isLeaving(c *consumer) bool {
 	return !c.isCarrier() && (departing || rel.isElsewhere(c.Queue))
 }
 
-// attachOrFollow attaches a consumer, or accepts it without deliveries until it follows its queue. The carrier
-// usually consumes exclusively, so it may block a consumer whose broker or connection has not yet followed the queue
-// to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the consumer but marks it as
-// expelled: it gets no deliveries (see expel).
+// attachOrFollow attaches a consumer. The carrier usually consumes exclusively, so it may block a consumer that has
+// not followed the queue yet. Such a consumer is accepted too, but marked as expelled: it gets no deliveries here.
 func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := rel.attacher.attachOrResume(s, m)
-	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.RelocationPriority || !rel.hasCarrier(spec.Queue) {
+	blockedByCarrier := errors.Is(err, queue.ErrExclusiveUse) && spec.Priority != gateway.RelocationPriority && rel.hasCarrier(spec.Queue)
+	if !blockedByCarrier {
 		return err
 	}
-	// Only the carrier blocks this client's consumer. Record the consumer, unless an earlier request has done so.
+	// Record the consumer, unless an earlier request has done so.
 	if rel.consumers.byID[spec.ID] == nil {
 		rel.noteDeparture(spec.Queue)
 		rel.consumers.add(&consumer{
