@@ -44,12 +44,12 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	in.next().Flags(&a.complete, &a.awaitsDelayed, &a.hasEpoch)
 	// Accept a last id only in the lower half of its level's range. That range is smaller in a queue with several
 	// priority levels (q.lower), because the top bits of an id then hold the level's rank.
-	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
+	maxLastID := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
-		most = 1 << (rankShift - 1)
+		maxLastID = 1 << (rankShift - 1)
 	}
 	q.eachLevel(func(_ *Level, base uint64) {
-		a.limits = append(a.limits, entry.MessageID(base+in.atMost(most)))
+		a.limits = append(a.limits, entry.MessageID(base+in.atMost(maxLastID)))
 	})
 	a.restoreArrivedIDs(in)
 	for range in.uvarint() {
@@ -59,7 +59,8 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 		if a.hasEpoch {
 			p.idle = int64(in.atMost(uint64(producerMemory)))
 		}
-		if in.failed() || !validProducer(p.key) || (len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key) {
+		isOutOfOrder := func() bool { return len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key }
+		if in.failed() || !validProducer(p.key) || isOutOfOrder() {
 			in.fail("producer of a former group")
 			return a
 		}
@@ -72,13 +73,13 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 func (a *arrival) restoreArrivedIDs(in *blockReader) {
 	next := uint64(1)
 	for range in.uvarint() {
-		first, more := in.uvarint(), in.uvarint()
-		if in.failed() || first < next || first > maxDelayedID || more > maxDelayedID-first {
+		first, span := in.uvarint(), in.uvarint()
+		if in.failed() || first < next || first > maxDelayedID || span > maxDelayedID-first {
 			in.fail("ids of arrived messages")
 			return
 		}
-		a.arrivedIDs.AddWhole(entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + more)})
-		next = first + more + 1
+		a.arrivedIDs.AddWhole(entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + span)})
+		next = first + span + 1
 	}
 }
 

@@ -70,11 +70,14 @@ func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint6
 	// present. "undone" is how far the wall clock has stepped back in total since g was written.
 	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)
 	for _, g := range slices.Backward(s.Segments) {
-		// A step forward (back < 0) always counts, and cancels out steps back. A fall of the skew counts as a step
-		// back only if the two segments' times overlap. The skew also falls when a restart advances the group's
-		// clock, but the times don't overlap then.
-		if back := g.Skew - later.Skew; isStep(back) && (back < 0 || g.Newest > later.Oldest) {
-			undone += back
+		back := g.Skew - later.Skew
+		if isStep(back) {
+			isForward := back < 0 // A step forward cancels out steps back.
+			// A real step back makes the two segments' times overlap. The skew also falls when a restart advances the
+			// group's clock, but without an overlap.
+			if isForward || g.Newest > later.Oldest {
+				undone += back
+			}
 		}
 		if wanted := since + max(undone, 0); g.Newest >= wanted {
 			offset, chunkTime = g.First, wanted

@@ -116,10 +116,13 @@ func (q *writeQueue) done(number uint64) {
 
 // pop removes the oldest write if its number is at most the given number, or if it is marked as done.
 func (q *writeQueue) pop(upto uint64) (responses []*raftpb.Message, ok bool) {
-	if q.len() == 0 || (q.queue[q.head].number > upto && !q.queue[q.head].done) {
+	if q.len() == 0 {
 		return nil, false
 	}
 	w := &q.queue[q.head]
+	if w.number > upto && !w.done {
+		return nil, false
+	}
 	responses = w.responses
 	q.entries -= w.entries
 	q.bytes -= w.bytes

@@ -49,13 +49,11 @@ type Puller interface {
 // pullCredit is the account of a channel's one consumer that pulls. The writer owns it.
 type pullCredit struct {
 	Puller
-	consumer *consumer // nil until it is attached; a relocation replaces it
-	former   *consumer // a replaced consumer, whose held-back deliveries come first
-	credit   Credit
-	// The first flag says that the latest SetCredit has asked to drain. The second says that the client still waits
-	// for Puller.AppendCredit.
-	drain     bool
-	answerDue bool
+	consumer  *consumer // nil until it is attached; a relocation replaces it
+	former    *consumer // a replaced consumer, whose held-back deliveries come first
+	credit    Credit
+	drain     bool // the latest SetCredit has asked to drain
+	answerDue bool // the client still waits for Puller.AppendCredit
 }
 
 // pulled is a consumer's part of the account. The writer owns it.
@@ -77,7 +75,9 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
 		// An answer that is due for an earlier echo stays due. One for an earlier drain doesn't.
-		l.drain, l.answerDue = drain, drain || echo || (l.answerDue && !l.drain)
+		owesEcho := l.answerDue && !l.drain
+		l.drain = drain
+		l.answerDue = drain || echo || owesEcho
 		if l.consumer != nil {
 			l.consumer.exhausted = false
 		}
@@ -109,7 +109,13 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 // left, and none after a drain. Otherwise an unwanted delivery could follow the answer.
 func (s *consumer) mayAnswer() bool {
 	l := s.channel.pull
-	return l.answerDue && s.isCurrent() && !s.asking && (s.granted == 0 || (!l.drain && s.granted <= l.left()))
+	if !l.answerDue || !s.isCurrent() || s.asking {
+		return false
+	}
+	if s.granted == 0 {
+		return true
+	}
+	return !l.drain && s.granted <= l.left()
 }
 
 // isCurrent reports whether the consumer may get its channel's credit. After a relocation, the new consumer gets
@@ -133,30 +139,37 @@ func (s *consumer) beginPulling() {
 	}
 }
 
-// regulate brings the group's credit in line with the client's:
-//
-//  1. It grants the missing credit, up to maxUnwritten. Each grant is a message to the leader, so it puts a small one off,
-//     unless that is the client's last credit, or the client drains.
-//  2. The same message settles the written deliveries that need no ack.
-//  3. It takes credit back if the client drains, or has lowered its credit.
+// regulate brings the group's credit in line with the client's. It grants the missing credit, up to maxUnwritten.
+// It takes credit back if the client drains, or has lowered its credit.
 func (s *consumer) regulate() {
 	l, grant := s.channel.pull, 0
 	// The group's credit stays as it is while a Reclaim is unanswered, and after a drain has emptied the queue.
 	mayChange := s.isCurrent() && !s.asking && !s.exhausted
-	if wanted := min(l.left(), s.maxUnwritten); mayChange && (wanted == l.left() || wanted-s.granted >= s.maxUnwritten/4 || l.drain) {
-		grant = max(wanted-s.granted, 0)
+	wanted := min(l.left(), s.maxUnwritten)
+	if mayChange {
+		// Each grant is a message to the leader, so a small one is normally put off.
+		missing := wanted - s.granted
+		isLastCredit := wanted == l.left()
+		if isLastCredit || missing >= s.maxUnwritten/4 || l.drain {
+			grant = max(missing, 0)
+		}
 	}
 	s.granted += grant
 	if s.stream != nil {
 		s.stream.grant(grant)
 	} else if grant > 0 || len(s.unsettled) > 0 {
+		// The same message settles the written deliveries that need no ack.
 		s.channelQueue.buffer.group.Credit(s.id, grant, s.unsettled)
 	}
 	s.unsettled = nil
-	// "coming" is the credit for which the group may still deliver. If the group has more credit than the client has
-	// left, it must not drain, because it would deliver too many messages.
-	if coming := s.granted - s.heldBack; mayChange && coming > 0 && (l.drain || s.granted > l.left()) {
-		s.reclaim(l.drain && s.granted <= l.left())
+	coming := s.granted - s.heldBack // the credit for which the group may still deliver
+	if !mayChange || coming <= 0 {
+		return
+	}
+	if l.drain || s.granted > l.left() {
+		// A group with more credit than the client has left must not drain: it would deliver too many messages.
+		mayDrain := l.drain && s.granted <= l.left()
+		s.reclaim(mayDrain)
 	}
 }
 

@@ -23,13 +23,14 @@ type Applied struct {
 // settings the operator's value wins.
 func merge(of [2]*policy) *Applied {
 	a := &Applied{Definition: amqp.Table{}, of: of}
-	if of[0] != nil {
-		a.Policy = of[0].Name
-		maps.Copy(a.Definition, of[0].Definition)
+	ordinary, operator := of[0], of[1]
+	if ordinary != nil {
+		a.Policy = ordinary.Name
+		maps.Copy(a.Definition, ordinary.Definition)
 	}
-	if of[1] != nil {
-		a.Operator = of[1].Name
-		for name, value := range of[1].Definition {
+	if operator != nil {
+		a.Operator = operator.Name
+		for name, value := range operator.Definition {
 			if setting := catalogue.OfPolicyKey(name); setting != nil && setting.Has(catalogue.Limit) {
 				value = smaller(value, a.Definition[name])
 			}
@@ -72,7 +73,9 @@ func (a *Applied) Argument(queueType, name string, own any) any {
 	switch {
 	case !found:
 		return own
-	case own == nil, queueType == "stream", name == "x-overflow" && a.overrules && queueType == "quorum":
+	case own == nil, queueType == "stream":
+		return ofPolicy
+	case name == "x-overflow" && a.overrules && queueType == "quorum":
 		return ofPolicy
 	}
 	return smaller(own, ofPolicy) // For values that are not numbers, smaller returns own.

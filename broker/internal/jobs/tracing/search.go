@@ -10,6 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
+// A trace's stream has two kinds of records. A step has a fingerprint, which is the same in all steps of a message.
+// A mark reports a gap, which is a period whose steps may be missing.
+
 const (
 	// recentSteps is how many of the newest steps Query.Recent selects. It is also how far a search reads back from
 	// Query.From, to find the start of its stories.
@@ -158,7 +161,8 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 	if position >= s.From && (dropped > 0 || r.isInterruption()) {
 		s.gaps.note(r, dropped)
 	}
-	if b == nil || r.isMark() || (!s.rights.maySee(r) && !slices.ContainsFunc(b.steps, r.refuses)) {
+	mayShow := func() bool { return s.rights.maySee(r) || slices.ContainsFunc(b.steps, r.refuses) }
+	if b == nil || r.isMark() || !mayShow() {
 		return s.rights.err // nil unless a permission check has got no answer
 	}
 	if b.body == "" && s.rights.maySeeBody(r) {

@@ -7,6 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
+// A run is the chunks that one read returns. A batch is the deliveries that are taken from a run at one time.
+
 // LargeMessage is the size in bytes from which a message is not copied when a batch gives up its run: see detach.
 const LargeMessage = 64 << 10
 
@@ -32,14 +34,15 @@ type Cursor struct {
 	buffer  []byte
 	chunks  []byte // those after the current chunk
 	entries []byte // those of the current chunk after the current entry
-	// "unpacked" has all messages of the current entry, and "messages" those that are not scanned yet. "next" is the
-	// offset of messages[0], and "end" is the offset after the entry.
-	messages, unpacked [][]byte
-	next, end          uint64
-	isUnpacked         bool // the entry was compressed
-	unpackedBytes      int
-	values             chunks.Values // the filter values of the entries after the current one
-	value              chunks.Value  // the filter value of the current entry
+
+	unpacked      [][]byte // all messages of the current entry
+	messages      [][]byte // those that are not scanned yet
+	next          uint64   // the offset of messages[0]
+	end           uint64   // the offset after the entry
+	isUnpacked    bool     // the entry was compressed, so its messages take memory outside the buffer
+	unpackedBytes int
+	values        chunks.Values // the filter values of the entries after the current one
+	value         chunks.Value  // the filter value of the current entry
 
 	// These fields are the batch. Stored[i] has the bytes of Items[i], and Values[i] its filter value.
 	Items  []Item

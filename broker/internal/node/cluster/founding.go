@@ -80,7 +80,7 @@ func (f *Founding) End() error {
 	return nil
 }
 
-// acceptedBy records that the named broker has accepted this one (step 4). The second argument is that broker's
+// acceptedBy records that the named broker has accepted this one. The second argument is that broker's
 // applied index in the topology's log.
 func (f *Founding) acceptedBy(name string, applied uint64) {
 	if !f.IsActive() {

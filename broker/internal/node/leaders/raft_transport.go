@@ -80,9 +80,13 @@ func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arri
 	if err != nil {
 		return err
 	}
-	// Drop a message for another raft id (m is nil), or from a broker that seems to have lost its data. HearsJoined
-	// makes an exception if the sender's raft id proves that it is a new member with a former member's name.
-	if m == nil || (!s.Peers.AcceptsRaft(from) && !s.Peers.HearsJoined(from, m.GetFrom())) {
+	if m == nil { // The message is for another raft id.
+		received.Consume()
+		return nil
+	}
+	// Drop a message from a broker that seems to have lost its data. HearsJoined makes an exception if the sender's
+	// raft id proves that it is a new member with a former member's name.
+	if !s.Peers.AcceptsRaft(from) && !s.Peers.HearsJoined(from, m.GetFrom()) {
 		received.Consume()
 		return nil
 	}

@@ -90,8 +90,9 @@ func (s *Statuses) Advertised(scheme string) map[string]string {
 	for _, name := range append([]string{s.layout.Self()}, s.layout.Names()...) { // The layout may not have this broker's name yet.
 		urls, _ := s.get(name)
 		for _, u := range urls {
-			if at, is := strings.CutPrefix(u, scheme+"://"); is && (name == s.layout.Self() || s.peers.Trusted(name)) {
-				found[name] = at
+			hostPort, hasScheme := strings.CutPrefix(u, scheme+"://")
+			if hasScheme && (name == s.layout.Self() || s.peers.Trusted(name)) {
+				found[name] = hostPort
 			}
 		}
 	}

@@ -77,23 +77,24 @@ const maxReadings, goodReading = 3, 10 * time.Millisecond
 
 // Ahead returns how many milliseconds the group's clock is ahead of another clock, which the callback reads. Each
 // group has a clock of its own, so the caller adds the result to a message's due time when it brings the message to
-// this group. The group's clock is read second, so the result is never too small, and a due time that is converted
-// with it is never early. The result is too large by up to the duration of the quickest reading. A reading is slow
-// if a group elects a leader meanwhile.
-func (r Requests) Ahead(ctx context.Context, of func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
+// this group.
+//
+// The group's clock is read second, so the result is never too small, and no message becomes due early. The result
+// may be too large by the time that the reading took, for example during an election. So a slow reading is repeated.
+func (r Requests) Ahead(ctx context.Context, otherClock func(context.Context) (time.Time, error)) (milliseconds int64, err error) {
 	milliseconds = math.MaxInt64
 	for range maxReadings {
 		began := time.Now()
-		theirs, err := of(ctx)
+		otherTime, err := otherClock(ctx)
 		if err != nil {
 			return 0, err
 		}
-		ours, err := r.Time(ctx)
+		groupTime, err := r.Time(ctx)
 		if err != nil {
 			return 0, err
 		}
 		// Milliseconds truncates, so add 1 to keep the result from being too small.
-		milliseconds = min(milliseconds, ours.Sub(theirs).Milliseconds()+1)
+		milliseconds = min(milliseconds, groupTime.Sub(otherTime).Milliseconds()+1)
 		if time.Since(began) <= goodReading {
 			break
 		}
