@@ -70,9 +70,10 @@ func RenewDelays(ops []byte, now time.Time) {
 		}
 		// Overwrite the varint of Delay.For with "left", 7 bits in each byte. Each byte keeps its top bit, which
 		// says that another byte follows. So the varint keeps its length, and nothing behind it moves.
-		for i, more := op.delayOffset, true; more; i, left = i+1, left>>7 {
+		for i, more := op.delayOffset, true; more; i++ {
 			more = ops[i] >= 0x80
 			ops[i] = ops[i]&0x80 | byte(left&0x7f)
+			left >>= 7
 		}
 	}
 }
@@ -112,8 +113,9 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	if q.settings.LimitsBytes {
 		details.bodySize = dl.current.bodySizeOf(op) + 1
 	}
-	// The record packs the entry's index with the delivery count, and the due time with the priority's rank.
-	d.add(d.last+1, delayedRecord{record{dl.current.index<<16 | deliveries, op.Offset, op.Size}, due<<8 | int64(rank)}, details)
+	indexAndDeliveries := dl.current.index<<16 | deliveries
+	dueAndRank := due<<8 | int64(rank)
+	d.add(d.last+1, delayedRecord{record{indexAndDeliveries, op.Offset, op.Size}, dueAndRank}, details)
 	// If the queue ignores duplicates of its queued messages, a delayed message counts as queued too.
 	if q.settings.Deduplication.whileQueued() {
 		dl.keys.hold(q, d.last, op)
@@ -128,7 +130,8 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 // dueOf returns the due time of a new delayed message in milliseconds, and records that time for the message's
 // stamp, so that no later publish with the same stamp is due earlier.
 func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
-	due := min((max(dl.current.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
+	batchMillis := (max(dl.current.now, 1)-1)/millisecond + 1 // rounded up
+	due := min(batchMillis+op.Delay.For.Milliseconds(), lastMillisecond)
 	if op.Delay.At > 0 {
 		due = op.Delay.At
 	}
@@ -136,24 +139,24 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 		return due
 	}
 	stamps := &q.delayed.stamps
-	// "earlier" is the due time that was recorded for earlier messages with this stamp, or 0.
-	earlier, known := stamps.get(op.Delay.Stamp)
+	// stampDue is the due time that was recorded for earlier messages with this stamp, or 0.
+	stampDue, known := stamps.get(op.Delay.Stamp)
 	if !op.Delay.Dated || !q.awaitsDelayed() {
-		stamps.put(op.Delay.Stamp, max(due, earlier))
-		return max(due, earlier)
+		stamps.put(op.Delay.Stamp, max(due, stampDue))
+		return max(due, stampDue)
 	}
 	// The queue is being relocated to this group, and new publishes can arrive before the older messages of the
-	// former group. So the first message with a stamp fixes that stamp's due time. Relocated messages (op.Former >
-	// 0) are due one millisecond before that time, so that they stay ahead of the new publishes.
+	// former group. So the first message with a stamp fixes that stamp's due time. Relocated messages
+	// are due one millisecond before that time, so that they stay ahead of the new publishes.
 	var lead int64
-	if op.Former > 0 {
+	if op.Former > 0 { // The message is a relocated one.
 		lead = 1
 	}
 	if !known {
-		earlier = min(due+lead, lastMillisecond)
-		stamps.put(op.Delay.Stamp, earlier)
+		stampDue = min(due+lead, lastMillisecond)
+		stamps.put(op.Delay.Stamp, stampDue)
 	}
-	return max(earlier-lead, 1)
+	return max(stampDue-lead, 1)
 }
 
 // applyDue applies the op Due. A queue that is leaving this group (see AppendDepart) keeps its messages delayed,

@@ -135,16 +135,18 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 		if queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
-		// dq.owners.live counts the messages that are not ready. A report holds the difference from the totals that
-		// the machine will have once all proposed reports are applied. A negative difference wraps around, and the
-		// conversion to int64 restores it.
+		// The machine will have these totals once all proposed reports are applied.
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
-		messages, bytes := uint64(dq.owners.live)-known.messages, dq.unackedBytes-known.bytes
+		actual := totals{uint64(dq.owners.live), dq.unackedBytes}
+		// A report holds the difference. A negative one wraps around, and the conversion to int64 restores it.
+		messages, bytes := actual.messages-known.messages, actual.bytes-known.bytes
 		capacity := dq.capacity()
 		if messages == 0 && bytes == 0 && capacity == dq.proposedCapacity {
 			continue
 		}
-		dq.proposed, dq.proposedCapacity = totals{dq.proposed.messages + messages, dq.proposed.bytes + bytes}, capacity
+		dq.proposed.messages += messages
+		dq.proposed.bytes += bytes
+		dq.proposedCapacity = capacity
 		dst = AppendReportUnacked(dst, dq.state.id, int64(messages), int64(bytes), capacity)
 	}
 	clear(ur.changed)

@@ -53,8 +53,8 @@ func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
 
 // readStreamOp reads the fields of an op that begins with a name.
 func (o *Op) readStreamOp(r *varint.Reader) {
-	// o.Number gets the offset in StoreOffset and StoreInTurn, and in ClaimProducer and AppendClaimed the number
-	// with which a client reserves the producer's name. BeginTurn and DeleteOffset have only the name.
+	// o.Number gets the offset in StoreOffset and StoreInTurn. In ClaimProducer and AppendClaimed, it gets the
+	// client's claim to the producer's name. BeginTurn and DeleteOffset have only the name.
 	o.name = r.Take(r.AtMost(MaxStreamName))
 	switch o.Kind {
 	case StoreOffset, ClaimProducer:

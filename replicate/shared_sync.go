@@ -38,7 +38,8 @@ func (n *Node) ShareSyncs(id uint64) {
 	// suspendTicks is the number of ticks in a second. Further calls within the same tick have nothing to do.
 	if until := n.ticks + suspendTicks; n.sharing[at].until != until {
 		n.sharing[at].until = until
-		n.SendCommits(func(other uint64) bool { return other == id }) // The mirror's entries are no longer delayed either.
+		// The leader may delay its appends to a mirror (see lazy_append.go). Stop that for the same second.
+		n.SendCommits(func(other uint64) bool { return other == id })
 	}
 }
 

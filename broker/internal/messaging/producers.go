@@ -21,7 +21,7 @@ type producers struct {
 	service *Service
 	client  *clientInfo
 
-	unrefreshed bool   // a publish without a confirm was unrefreshed: see Connection.TakeUnrefreshed
+	unrefreshed bool   // a publish without a confirm may have missed a queue: see Connection.TakeUnrefreshed
 	settled     uint64 // an MQTT client repeats no publish up to this sequence number, so queues may forget those
 
 	// One publish may pass through all three buffers, so they can't share their memory.
@@ -43,25 +43,21 @@ func (p *producers) takeUnrefreshed() bool {
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
-// Usually the op has the producer's plain name. The following paragraphs explain when the name gets a suffix. The
-// suffix protects against relocations at format levels below topology.HoldEpochLevel. From that level on, the group
-// itself knows which queues have a publish: see producer_epochs.go in package queue.
+// A group keeps one record per producer name, shared by all its queues. Suppose that group A stored a publish and
+// group B did not. B's queue is then relocated to A, which is called an arrival. A must not drop the retry as a
+// duplicate. So in a publish to several queues, the name gets a suffix that changes with each arrival. The queues that
+// already have the message may then get it twice. A name for each set of queues would also work, but a topic exchange
+// could then need a new producer for each message.
 //
-// A group keeps one record per producer name, shared by all the group's queues. Suppose that one group
-// stored a publish and another did not. If the second group's queue is then relocated to the first
-// group (an "arrival"), the retry must not count as a duplicate there. So a publish to several queues
-// uses a new producer name after each arrival of one of those queues. As a result, the queues that
-// already have the message may get it twice. A separate name for each set of queues would also work,
-// but a topic exchange could then need a new producer for each message.
+// Before the first arrival, the name in such a publish depends on the publisher:
 //
-// Before the first arrival, a client keeps its plain producer name, so that its retry is recognized
-// after an upgrade or a new binding. A link never uses its plain name for a publish to several queues.
-// A link's retry may come days later, when the other queues have been unbound. That retry goes to a
-// single queue, so it has the plain name, and that queue may have missed the first attempt. If the first attempt had
-// used the plain name too, the group would drop the retry.
+//   - An ordinary client has no suffix, so that its retry is recognized after an upgrade or a new binding.
+//   - A link has a suffix. Its retry may come days later, when only one queue is still bound, and then has the plain
+//     name. That queue may have missed the first attempt, so the two names must differ.
+//   - An MQTT client has a suffix. Each queue recognizes its retries under any name: see isTracked.
 //
-// An MQTT client never uses its plain name for several queues either. But each queue records that client's sequence
-// numbers itself (isTracked), and so recognizes a retry under any name.
+// The suffix is needed only at format levels below topology.HoldEpochLevel. From that level on, the group itself
+// knows which queues have a publish: see producer_epochs.go in package queue.
 func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops

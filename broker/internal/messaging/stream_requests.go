@@ -81,7 +81,8 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	c, size, messages := p.parts, 0, uint64(0)
 	c.alarm.willPublish()
 	for i := range entries {
-		size, messages = size+len(entries[i].Entry), messages+uint64(entries[i].Entry.Records())
+		size += len(entries[i].Entry)
+		messages += uint64(entries[i].Entry.Records())
 	}
 	c.tally.appended(p.counts, messages, uint64(size))
 	b := c.submitter.buffer(q.Group)
@@ -93,8 +94,8 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	b.prepare(true, quorum, false)
 	// A filter value is a label by which consumers can select an entry. Of the two ops, only AppendClaimedToStream
 	// stores such values. So a producer without a name uses that op too, with the claim 0, if it has any.
-	keepsValues := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
-	if !keepsValues {
+	needsClaimedOp := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
+	if !needsClaimedOp {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer.Name, entries) })
 	} else {
 		b.addOp(func(ops []byte) []byte {

@@ -196,9 +196,10 @@ func (w *writer) reserveBody(size int, beat time.Duration) error {
 	return w.awaitRoom(memory.Budget, beat, func() { w.growBody(size) })
 }
 
-// awaitRoom waits as reserveBody describes. It calls the function "take" once the given budget has room.
-func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func()) (err error) {
-	end := func(hasRoom bool) {
+// awaitRoom waits until a budget has room, and then calls "take". Meanwhile it sends heartbeats at the interval "beat",
+// unless that is 0. It returns errNoRoom if the connection ends first.
+func (w *writer) awaitRoom(memory *budget.Budget, beat time.Duration, take func()) (err error) {
+	onWaitOver := func(hasRoom bool) {
 		if hasRoom {
 			take()
 		} else {
@@ -209,7 +210,7 @@ func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func(
 	for {
 		isOver := false
 		w.holding.writerWaits.Store(true)
-		w.stalls.wait(&w.slot, func() { isOver = w.outbox.AwaitRoom(place, window, beat, end) })
+		w.stalls.wait(&w.slot, func() { isOver = w.outbox.AwaitRoom(place, memory, beat, onWaitOver) })
 		w.holding.writerWaits.Store(false)
 		if isOver {
 			return err
@@ -217,7 +218,7 @@ func (w *writer) awaitRoom(window *budget.Budget, beat time.Duration, take func(
 		// A heartbeat is due. Send it, and wait again at the same place in the line.
 		w.buffer = w.peer.AppendHeartbeat(w.buffer)
 		if err := w.flush(); err != nil {
-			window.Leave(place)
+			memory.Leave(place)
 			return err
 		}
 	}

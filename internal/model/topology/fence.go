@@ -16,9 +16,14 @@ var ErrFenced = errors.New("another broker has taken over")
 // decision and the write. So it writes the fence before its ops, and the state machine skips those ops if the epoch
 // is over. The zero Fence always holds.
 //
-// The kind of the fence says what an epoch is: a raft term, one assignment of a link to a broker, the time between
-// two repairs of half-created or half-deleted queues, or the time in which a vhost keeps the same queues on disk. A
-// fence has this encoding:
+// The kind of the fence says what an epoch is:
+//
+//   - a raft term
+//   - one assignment of a link to a broker
+//   - the time between two repairs of half-created or half-deleted queues
+//   - the time in which a vhost keeps the same queues on disk
+//
+// A fence has this encoding:
 //
 //	opFence | kind (1 byte) | epoch (uvarint) | for a link: vhost | kind | name | upstream | broker | for queues: vhost
 type Fence struct {

@@ -50,20 +50,20 @@ const beatsToAllEvery = 4
 
 // beatAudience chooses the recipients of a busy leader's heartbeats. Only Heartbeats.Send uses it.
 type beatAudience struct {
-	led, spare []elect.Beat // the groups and terms of the last heartbeat, and a buffer for the next
-	repeats    int          // heartbeats since led changed
-	mirrors    []string
+	led, previous []elect.Beat // the groups and terms of the latest heartbeat, and of the one before
+	repeats       int          // heartbeats since led changed
+	mirrors       []string
 }
 
 // choose returns the brokers that need a heartbeat, or reports that all do. The first heartbeats of a term
 // go to all, so that clients don't wait for the new leader.
 func (a *beatAudience) choose(layout *placement.Layout, datagram []byte) (mirrors []string, all bool) {
-	a.led, a.spare = a.spare[:0], a.led                 // a.spare now holds the previous heartbeat.
+	a.previous, a.led = a.led, a.previous[:0]
 	_ = elect.ParseBeats(datagram, func(b elect.Beat) { // Can't fail: this broker has just made the datagram.
 		a.led = append(a.led, elect.Beat{Group: b.Group, Term: b.Term})
 	})
 	a.repeats++
-	if !slices.Equal(a.led, a.spare) {
+	if !slices.Equal(a.led, a.previous) {
 		a.repeats = 0
 	}
 	if a.repeats < beatsToAllEvery || a.repeats%beatsToAllEvery == 0 {
@@ -129,5 +129,7 @@ func (h *Heartbeats) oldestWrite() time.Time {
 	if !ok {
 		return time.Time{}
 	}
-	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
+	allowed := min(slowWriteFactor*slowest, maxSlowWrite)
+	extra := max(0, allowed-elect.DefaultHang)
+	return since.Add(extra)
 }

@@ -21,12 +21,12 @@ import (
 // client may acknowledge such an id after it has reconnected to a newer broker. The spare ids come first, so that
 // this id doesn't fall into a queue's range.
 const (
-	// spareIDs exceeds the number of flights that a session can have, so freeID always finds an id.
+	// spareIDs exceeds the number of flights (unacknowledged messages) that a session can have, so freeID always finds an id.
 	spareIDs  = 8191
 	queuedIDs = 28669
-	// maxSharedRanges keeps each range larger than the largest window. With more shared queues than that, several
-	// queues use the same range. Smaller ranges would do more harm, because each queue would repeat its ids too
-	// soon.
+	// maxSharedRanges keeps each range larger than the number of flights that a client may have at once. With more
+	// shared queues, several use the same range. Smaller ranges would do more harm, because each queue would repeat
+	// its ids too soon.
 	maxSharedRanges = 16
 )
 
@@ -43,7 +43,9 @@ func sharedIDs(rank, queues int) idRange {
 	if size%2 == 0 {
 		size--
 	}
-	first := spareIDs + 1 + queuedIDs + rank%parts*size
+	const firstShared = spareIDs + 1 + queuedIDs
+	part := rank % parts
+	first := firstShared + part*size
 	return idRange{first: uint16(first), size: uint16(size)}
 }
 

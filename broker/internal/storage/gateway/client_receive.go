@@ -19,8 +19,7 @@ func (c *Client) Receive(from string, m *Message) {
 		// new MsgHello and repeats the call, so the leader answers twice. If the Client accepted the first
 		// answer and ended the call, the delivery in the second answer would reach no AMQP client.
 		//
-		// Results of submissions remain valid. Dropping them would delay their confirms until the session
-		// has resumed.
+		// Results of submissions remain valid. Dropping them would delay their confirms until the session resumes.
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)
 		return
@@ -30,8 +29,9 @@ func (c *Client) Receive(from string, m *Message) {
 		if c.mu.state != disconnected { // If the lane has broken, ignore the answer: a new MsgHello follows.
 			c.mu.state = greeting
 			if m.greeting() == c.mu.greetings { // After the answer to an older MsgHello, the Client keeps waiting.
-				// Give the next MsgHello twice the time that this one took, within the bounds.
-				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
+				took := c.Now().Sub(c.mu.greetedAt)
+				c.mu.state = accepted
+				c.mu.timeout = min(max(helloTimeout, 2*took), maxHelloTimeout) // for the next MsgHello
 			}
 		}
 		c.accepted.Broadcast()

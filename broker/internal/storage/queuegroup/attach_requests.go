@@ -18,10 +18,11 @@ import (
 func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	a.sessions.logSession(s.gateway)
-	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && a.relocations.isArriving(m.Consumer.Queue) {
-		// The queue is still being relocated to this group, and this exclusive consumer brings no rank from the
-		// former group (Precedence is 0). So it counts as new, and waits. Another consumer may have had exclusive
-		// use of the queue before the relocation, and that consumer may be about to attach here.
+	isReattaching := m.Call == 0
+	hasRank := m.Consumer.Precedence != 0 // A consumer that follows its queue brings a rank from the former group.
+	if m.Consumer.Exclusive && !hasRank && !isReattaching && a.relocations.isArriving(m.Consumer.Queue) {
+		// A new exclusive consumer waits until the queue's relocation to this group ends. Another consumer may have had
+		// exclusive use of the queue before, and may be about to attach here.
 		a.relocations.afterArrival(m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
 				a.tryAttach(s, m, reply)
@@ -30,7 +31,7 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 		return
 	}
 	// A consumer doesn't wait if it is reattaching, or if the leader knows it already and the call is a repetition.
-	if m.Call == 0 || a.consumers.byID[m.Consumer.ID] != nil {
+	if isReattaching || a.consumers.byID[m.Consumer.ID] != nil {
 		a.tryAttach(s, m, reply)
 		return
 	}
@@ -104,8 +105,10 @@ func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, don
 		if c := a.consumers.byID[m.Consumer.ID]; c != nil && follows {
 			a.relocations.noteDeparture(c.Queue)
 		}
-		// A consumer that follows its queue to another group was not ended by its client, which matters for
-		// auto-delete. The type parting is a bool that is true for such an end.
-		a.detach(m.Consumer.ID, parting(follows), done)
+		how := byClient
+		if follows {
+			how = withBroker // The consumer goes on in another group, so auto-delete must not count it as cancelled.
+		}
+		a.detach(m.Consumer.ID, how, done)
 	}
 }

@@ -61,7 +61,8 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 		// Either of two times makes a hold overdue. q.Stepped, the time of the relocation's latest step, is stored
 		// in the topology, so a new leader doesn't restart the wait. But q.Stepped may come from a clock that is
 		// ahead, so this leader also measures the wait itself.
-		if now.Sub(held[key]) >= ReleaseAfter || (q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= ReleaseAfter) {
+		seenLongAgo := now.Sub(held[key]) >= ReleaseAfter
+		if seenLongAgo || (q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) >= ReleaseAfter) {
 			overdue = append(overdue, q)
 		}
 	}
