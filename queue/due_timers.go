@@ -119,8 +119,9 @@ func (d *Dispatcher) AppendDue(dst []byte) []byte { return d.timers.appendDue(ds
 
 func (dp *duePlanner) appendDue(dst []byte, now int64) []byte {
 	var due []dueTimer
-	for t := &dp.due; len(due) < maxDueQueues && len(t.list) > 0 && t.list[0].at <= now; {
-		due = append(due, heap.Pop(t).(dueTimer)) // Applying the op sets the timer again.
+	timers := &dp.due
+	for len(due) < maxDueQueues && timers.Len() > 0 && timers.first() <= now {
+		due = append(due, heap.Pop(timers).(dueTimer)) // Applying the op sets the timer again.
 	}
 	for _, t := range due {
 		dst = AppendDue(dst, t.queue, dp.pace.portion(now, t, len(due)))

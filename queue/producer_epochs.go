@@ -65,9 +65,12 @@ func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	if ps.find(op.producer).queueHas(q.id, op) {
 		return true
 	}
-	// Then check the two kinds of window that the top of this file lists. With epoch 0, all target queues have the
-	// same arrival epoch, so the check of producers.isNew has already covered q.
-	return op.epoch > 0 && (ps.findEnqueued(op, q.arrivalEpoch()) != nil || q.hadInFormerGroup(op))
+	// With epoch 0, all target queues have the same arrival epoch, so producers.isNew has already covered q.
+	if op.epoch == 0 {
+		return false
+	}
+	enqueuedSinceArrival := ps.findEnqueued(op, q.arrivalEpoch()) != nil
+	return enqueuedSinceArrival || q.hadInFormerGroup(op)
 }
 
 // highest returns the producer's highest sequence number.
@@ -180,7 +183,9 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 		}
 	}
 	for p := ps.newest; p != nil; p = p.prev {
-		if vhost, _, _ := splitProducer([]byte(p.key)); p.targets&queueBit(q.id) == 0 || string(vhost) != q.settings.Vhost {
+		vhost, _, _ := splitProducer([]byte(p.key))
+		mayBeTarget := p.targets&queueBit(q.id) != 0
+		if !mayBeTarget || string(vhost) != q.settings.Vhost {
 			continue
 		}
 		if q.arrivalEpoch() == 0 {
@@ -219,7 +224,8 @@ func (ps *producers) limitFormer() {
 		if a := q.arrival; a != nil {
 			for _, p := range a.producers {
 				u := use{a.since - p.idle, producerBytes + len(p.key) + p.window.size()}
-				uses, excess = append(uses, u), excess+u.bytes
+				uses = append(uses, u)
+				excess += u.bytes
 			}
 		}
 	}
@@ -230,7 +236,8 @@ func (ps *producers) limitFormer() {
 	// Find the time up to which the producers must be forgotten, so that the others fit.
 	var upTo int64
 	for i := 0; excess > 0; i++ {
-		upTo, excess = uses[i].seen, excess-uses[i].bytes
+		upTo = uses[i].seen
+		excess -= uses[i].bytes
 	}
 	for _, q := range ps.queues.byID {
 		if a := q.arrival; a != nil && len(a.producers) > 0 {

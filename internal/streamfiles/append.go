@@ -28,23 +28,23 @@ type appendJob struct {
 
 // enqueueChunk adds a chunk to its stream's waiting job, or to a new one. REQUIRES: mu held.
 func (c *Copy) enqueueChunk(change chunks.Change) {
-	g, chunk := change.Segment, change.Chunk
+	segment, chunk := change.Segment, change.Chunk
 	job := c.mu.joinable[change.Queue]
-	if job != nil && job.segment.First == g.First && len(job.run.Data)+len(chunk) <= maxJoined {
+	if job != nil && job.segment.First == segment.First && len(job.run.Data)+len(chunk) <= maxJoined {
 		// pending counts the capacity of the jobs' buffers, which the append may change.
 		c.mu.pending -= cap(job.run.Data)
 		job.run.Data = append(job.run.Data, chunk...)
 		c.mu.pending += cap(job.run.Data)
-		job.segment = g
+		job.segment = segment
 		chunk.Recycle()
 		return
 	}
 	if c.mu.pending > maxPending/4 { // shrink allocates, so it runs only while the writer is behind.
 		chunk = shrink(chunk)
 	}
-	// The segment g already counts the new chunk, as its last one.
-	at := chunks.Place{Segment: g.First, Slot: g.Chunks - 1, Position: g.Bytes - uint64(len(chunk))}
-	next := &appendJob{queue: change.Queue, run: chunks.Run{Place: at, Data: chunk}, segment: g}
+	// The segment already counts the new chunk, as its last one.
+	at := chunks.Place{Segment: segment.First, Slot: segment.Chunks - 1, Position: segment.Bytes - uint64(len(chunk))}
+	next := &appendJob{queue: change.Queue, run: chunks.Run{Place: at, Data: chunk}, segment: segment}
 	c.mu.pending += cap(chunk)
 	c.mu.joinable[change.Queue] = next
 	c.addJob(func() error { return c.appendChunks(next) })

@@ -10,6 +10,7 @@
 //
 //   - A group is a replicated log that holds queues, and an op is one change in that log. A group whose id is at
 //     least entry.Volatile is the exception: it holds one broker's in-memory queues, and has no log.
+//   - A publish's route lists its queues. A target is the part of a route that lies in one group.
 //   - A late publish is one that the reader handles after its connection has begun to close. The client may have
 //     sent it without knowing of the close, so some channels accept it: see Channel.TakesLatePublishes.
 //   - A publish is unrefreshed if this broker could not bring its topology up to date in time. Its route may lack a
@@ -24,7 +25,6 @@
 //   - The sections of a message are what a client of AMQP 1.0 has sent besides the body.
 //   - A stream stores its messages in chunks. A pump is the goroutine that reads a stream for one consumer.
 //   - An alarm says that memory or disk space is short. It blocks publishers.
-//   - A publish's route lists its queues. A target is the part of a route that lies in one group.
 //   - A consumer's credit is the number of further deliveries that its group or its pump may queue for it.
 //   - A connection stalls while it waits for something inside this broker, such as memory or a group.
 //

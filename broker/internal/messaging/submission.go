@@ -83,6 +83,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	// CheckNames must rule that out before the confirm.
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	checksNames := lacksQueue && s.unproved.HasNames()
+	// Answer at once after an error, or if none of the goroutine's steps is needed.
 	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.IsProved()) {
 		s.answer(o)
 		return
@@ -95,7 +96,8 @@ func (s *submission) complete(o raftgroup.Outcome) {
 		}
 		if o.Err == nil && !s.unproved.IsProved() {
 			// Wait for the routes' proof. A publish to a group on disk keeps waiting during a network partition.
-			o.Err = s.unproved.CheckAhead(from.verifier, s.buffer.id < entry.Volatile)
+			isOnDisk := s.buffer.id < entry.Volatile
+			o.Err = s.unproved.CheckAhead(from.verifier, isOnDisk)
 		}
 		s.answer(o)
 	}(o.Clone())
@@ -103,7 +105,8 @@ func (s *submission) complete(o raftgroup.Outcome) {
 
 // answer confirms the publishes of a submission, and nacks those that the group refused.
 func (s *submission) answer(o raftgroup.Outcome) {
-	from, err := s.buffer.submitter, o.Err
+	from := s.buffer.submitter
+	err := o.Err // Unlike o.Err, it also reports the refusal of a single publish.
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}

@@ -11,9 +11,15 @@ import (
 // older release would restore them and send them to consumers. So each part goes into an optional section of the
 // backup, which older releases skip.
 
-// hidden holds BCC keys at index 0, and AMQP 1.0 data at index 1. A variable named "parts" holds them for one
+// hidden holds the BCC keys and the AMQP 1.0 data. A variable named "parts" holds them for one
 // message. A variable named "sections" holds them for a series of messages, each part preceded by its length.
 type hidden [len(hiddenKinds)][]byte
+
+// These are the indexes of hidden and hiddenKinds.
+const (
+	bccPart = iota
+	amqp10Part
+)
 
 var hiddenKinds = [...]kind{kindBCC, kindAMQP10}
 
@@ -43,19 +49,23 @@ func (m *Message) cutHidden() (parts hidden, changed bool) {
 // A section is nil if no message has its part. REQUIRES: cutMessage can decode the messages.
 func splitHidden(encoded []byte) (messages []byte, sections hidden) {
 	var m Message
-	var all hidden
+	var isUsed [len(hiddenKinds)]bool
 	for len(encoded) > 0 {
 		encoded, _ = cutMessage(encoded, &m)
 		parts, _ := m.cutHidden()
 		for i, part := range parts {
-			// A section needs an item for every message, even if the part is empty, so all[i] collects every item.
-			// sections[i] stays nil until the first part that is not empty, and equals all[i] from then on.
-			all[i] = append(binary.AppendUvarint(all[i], uint64(len(part))), part...)
-			if len(part) > 0 || sections[i] != nil {
-				sections[i] = all[i]
+			// A section needs an item for every message, even if the part is empty.
+			sections[i] = append(binary.AppendUvarint(sections[i], uint64(len(part))), part...)
+			if len(part) > 0 {
+				isUsed[i] = true
 			}
 		}
 		messages = AppendMessage(messages, &m)
+	}
+	for i := range sections {
+		if !isUsed[i] {
+			sections[i] = nil
+		}
 	}
 	return messages, sections
 }
@@ -73,14 +83,14 @@ func (sections *hidden) join(m *Message) error {
 		}
 		parts[i], sections[i] = section[w:][:size], section[w:][size:]
 	}
-	if len(parts[0])+len(parts[1]) == 0 {
+	if len(parts[bccPart])+len(parts[amqp10Part]) == 0 {
 		return nil
 	}
 	c, err := entry.ParseContent(m.Content)
 	if err != nil {
 		return errMessage
 	}
-	c.BCC, c.Sections = parts[0], parts[1]
+	c.BCC, c.Sections = parts[bccPart], parts[amqp10Part]
 	m.Content = c.Append(nil)
 	return nil
 }

@@ -34,13 +34,16 @@ func (m *Migration) Value(name string) string { return m.progress.Value(name) }
 func (m *Migration) Values() map[string]string { return maps.Collect(m.progress.Values()) }
 
 type swapMigration struct {
-	fence             migrationstate.Fence
-	old, value, owner string
+	fence migrationstate.Fence
+	old   string // the expected record; "" begins a migration
+	value string // the new record; "" deletes the migration
+	owner string
 }
 
 func (o swapMigration) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case s.parameters.MigrationRecord().Value != o.old || (o.old != "" && s.migration.Fence() != o.fence):
+		// The op is late: the record has changed, or belongs to another migration.
 		return OpResult{Code: Missing, Name: migrationstate.RecordName}
 	case o.value == "":
 		s.parameters.DeleteMigrationRecord()

@@ -19,10 +19,9 @@ type grants struct {
 	until time.Time // zero while nothing is fresh
 	// wanted is the question for which check has last returned errMustAsk.
 	wanted login.Question
-	// These fields are shared with the goroutines of recheck. The first counts those goroutines. The second is set
-	// if one of them got a refusal after the client had stopped waiting.
-	asking  atomic.Int64
-	revoked atomic.Bool
+	// These fields are shared with the goroutines of recheck.
+	asking  atomic.Int64 // the number of those goroutines
+	revoked atomic.Bool  // one of them got a refusal after the client had stopped waiting
 }
 
 // errMustAsk is returned by a check that needs a remote backend's answer to grants.wanted. The check runs
@@ -95,7 +94,9 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 		select {
 		case answer <- refusal:
 		case <-waiting.Done():
-			g.revoked.CompareAndSwap(false, refusal != nil)
+			if refusal != nil {
+				g.revoked.Store(true)
+			}
 		}
 	}()
 	select {
@@ -110,10 +111,12 @@ func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 // passed, it marks all answers as old. It returns true after a late refusal or such an expiry.
 func (g *grants) age() (aged bool) {
 	revoked := g.revoked.Load() && g.revoked.Swap(false) // The Load spares the usual call an atomic write.
-	if revoked || len(g.given) >= maxPermits {
+	if revoked {
+		g.forget()
+	} else if len(g.given) >= maxPermits {
 		// A full cache keeps the right to the vhost, whose question has no Kind, because an outage of the backend
 		// would otherwise stop every operation.
-		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return revoked || q.Kind != "" })
+		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return q.Kind != "" })
 	}
 	aged = revoked || (!g.until.IsZero() && time.Now().After(g.until))
 	if aged {

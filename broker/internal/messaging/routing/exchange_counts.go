@@ -27,9 +27,9 @@ const fewExchanges = 1000
 // to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
 // A lookup takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
 type countedExchanges struct {
-	counts sync.Map     // *ExchangeCounts, by unique.Handle[exchangeKey]
-	size   atomic.Int64 // number of entries in the map
-	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
+	counts    sync.Map     // *ExchangeCounts, by unique.Handle[exchangeKey]
+	size      atomic.Int64 // number of entries in the map
+	threshold atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 
 // of is a lookup that returns an exchange's counts. When the exchange is deleted, both the counts
@@ -49,9 +49,9 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *ExchangeCounts {
 // CountExchanges drops such counts too, but it is never called if nobody monitors the broker.
 func (x *countedExchanges) bound(m Metadata, size int64) {
 	// The swap raises the threshold for the time of the cleanup, so that only one goroutine cleans up.
-	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
+	if threshold := x.threshold.Load(); size > threshold && x.threshold.CompareAndSwap(threshold, math.MaxInt64) {
 		x.forgetDeleted(m)
-		x.room.Store(2*x.size.Load() + fewExchanges)
+		x.threshold.Store(2*x.size.Load() + fewExchanges)
 	}
 }
 

@@ -115,10 +115,13 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 		return nil, err
 	}
 	members, err := parseJoinAnswer(reply)
+	if err == nil || !l.AsStandby {
+		return members, err
+	}
 	var answer joinAnswer
 	// A refusal without a Level comes from a release that knows no standbys. Its text would only blame the missing
 	// Identity, so name the real reason.
-	if err != nil && l.AsStandby && json.Unmarshal(reply, &answer) == nil && answer.Level == 0 {
+	if json.Unmarshal(reply, &answer) == nil && answer.Level == 0 {
 		err = fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
 	}
 	return members, err
@@ -211,9 +214,9 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members,
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	isRunning := func() bool { return r.Name == m.name || m.Cluster.Peers.Trusted(r.Name) }
-	// If a running broker has the name but is no member, it was removed and will stop soon, so wait for that. If it
-	// is a member, the wait ends at once.
-	_ = base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return !isRunning() || slices.Contains(m.Layout.BothSites(), r.Name) })
+	isMember := func() bool { return slices.Contains(m.Layout.BothSites(), r.Name) }
+	// If a running broker has the name but is no member, it was removed and will stop soon, so wait for that.
+	_ = base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return !isRunning() || isMember() })
 	if isRunning() {
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 	}

@@ -99,13 +99,13 @@ func (t *Table) Add(name string) {
 // the known one. If no incarnation is known and the broker is not a replacement, this method persists the
 // incarnation and then trusts the broker. The second result is the incarnation that was expected, or 0.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
-	joined := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
+	listed := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
 	t.mu.Lock()
-	if joined != 0 { // The stored incarnation may belong to a removed broker of the same name.
-		t.mu.incarnations[name] = joined
+	if listed != 0 { // The stored incarnation may belong to a removed broker of the same name.
+		t.mu.incarnations[name] = listed
 	}
 	known = t.mu.incarnations[name]
-	first := known == 0 && !placement.IsReplacement(incarnation)
+	first := known == 0 && !placement.IsReplacement(incarnation) // A first contact is trusted.
 	if first {
 		t.mu.incarnations[name] = incarnation
 	}

@@ -104,12 +104,13 @@ func (c *connection) read(ctx context.Context) error {
 		if size == 0 && c.isWithinPublish() {
 			c.WillPublish()
 		}
-		// Admit returns false if the connection is closing, and must handle no further packet.
-		if err == nil && !c.Admit(nextOf(p.Kind), size) {
-			c.countUnread(p)
-			err = errDisconnect
-		} else if err == nil && size > 0 {
-			err = c.handle(ctx, p)
+		if err == nil {
+			if !c.Admit(nextOf(p.Kind), size) { // The connection is closing, and must handle no further packet.
+				c.countUnread(p)
+				err = errDisconnect
+			} else if size > 0 {
+				err = c.handle(ctx, p)
+			}
 		}
 		if err == nil && size > 0 {
 			continue
@@ -199,7 +200,8 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 	}
 	c.expiry = min(expiry, c.server.MaxExpiry)
 	c.hasDisconnected = true
-	if s := c.server.Sessions.Session(c.vhost, c.client); reason == mqtt.Success && s != nil && len(s.Will) > 0 {
+	s := c.server.Sessions.Session(c.vhost, c.client)
+	if reason == mqtt.Success && s != nil && len(s.Will) > 0 {
 		c.batch.parts |= mqttstate.WillPart // Saving this part deletes the will.
 	}
 	return errDisconnect

@@ -51,7 +51,11 @@ func (t *ticket) ask(question func(*mqttstate.Tickets, uint64, uint64) bool) (ye
 func (t *ticket) await() {
 	timeout := time.NewTimer(ticketTime)
 	defer timeout.Stop()
-	for changed := t.server.changed.Next(); t.ask((*mqttstate.Tickets).MustWait); changed = t.server.changed.Next() {
+	for {
+		changed := t.server.changed.Next()
+		if !t.ask((*mqttstate.Tickets).MustWait) {
+			return
+		}
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -84,12 +88,12 @@ func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused 
 		return err
 	}
 	for key, m := range base.InKeyOrder(last) {
-		former := cmp.Or(accepted[key], t.replaced(key))
-		if former == nil { // This broker no longer knows which message the key had before.
+		keep := cmp.Or(accepted[key], t.replaced(key))
+		if keep == nil { // This broker no longer knows which message the key had before.
 			return errNotStored
 		}
-		if former != m { // The key's last message was refused.
-			ops = topology.AppendWithdrawRetained(t.appendFence(ops), m, former)
+		if keep != m { // The key's last message was refused.
+			ops = topology.AppendWithdrawRetained(t.appendFence(ops), m, keep)
 		}
 		if len(ops) >= withdrawalBytes {
 			if err := commit(); err != nil {

@@ -45,10 +45,13 @@ type QueueCounts struct {
 // Messages returns the number of ready, unacked and delayed messages.
 func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed }
 
-// countFields is the number of values in the counts of one queue. Release 0.2.0 knows only the first
-// minCountFields, and release 0.3.0 the first fieldsWithoutReasons. Each request says how many values
-// its sender knows, and the reply has no more.
-const countFields, minCountFields, fieldsWithoutReasons = 43, 13, 20
+// These are the numbers of values in the counts of one queue. Each request says how many values its sender knows,
+// and the reply has no more.
+const (
+	countFields          = 43 // this release
+	fieldsWithoutReasons = 20 // release 0.3.0
+	minCountFields       = 13 // release 0.2.0
+)
 
 // fields lists the counts in their order on the wire. Add a new one at the end, and raise countFields.
 func (c *QueueCounts) fields() [countFields]any {
@@ -147,13 +150,14 @@ func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 
 // NewCountReply returns the reply to a MsgCount. The error is nil or queue.ErrNoQueue.
 func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err error) *Message {
+	m := NewReply(err)
 	// request.m is the number of values that the sender knows for each queue.
-	m, fields := NewReply(err), min(max(request.m, minCountFields), countFields)
-	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(fields))
+	perQueue := min(max(request.m, minCountFields), countFields)
+	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(perQueue))
 	for _, q := range request.Queues() {
 		c := count(q)
 		all := c.fields()
-		for _, field := range all[:fields] {
+		for _, field := range all[:perQueue] {
 			m.numbers = append(m.numbers, encodeCount(field))
 		}
 	}
@@ -164,19 +168,19 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 // The values that an older leader does not know are 0.
 func (m *Message) Counts(counts []QueueCounts) error {
 	// The reply doesn't say how many values it has for each queue, so derive that from its length.
-	fields := max(len(m.numbers)/max(len(counts), 1), minCountFields)
-	if len(m.numbers) != fields*len(counts) {
+	perQueue := max(len(m.numbers)/max(len(counts), 1), minCountFields)
+	if len(m.numbers) != perQueue*len(counts) {
 		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))
 	}
 	for i := range counts {
 		c := &counts[i]
 		*c = QueueCounts{}
 		all := c.fields()
-		for at, field := range all[:min(fields, countFields)] {
-			decodeCount(field, m.numbers[i*fields+at])
+		for at, field := range all[:min(perQueue, countFields)] {
+			decodeCount(field, m.numbers[i*perQueue+at])
 		}
 		// Release 0.3.0 doesn't count removed messages by reason. Four of the reasons follow from its other counts.
-		if fields == fieldsWithoutReasons {
+		if perQueue == fieldsWithoutReasons {
 			c.Removed = figures.Removed{
 				figures.Acked: c.Acked, figures.TakenWithoutAck: c.DeliveredNoAck + c.GotNoAck,
 				figures.OverDeliveryLimit: c.OverDeliveryLimit, figures.Duplicate: c.Deduplicated,

@@ -52,10 +52,11 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 			}
 			continue
 		}
-		fence := repairFence(d.topology)
+		fence := repairFence(d.topology) // It keeps unregister from removing a queue that a repair has recreated.
 		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
 		ready += n // n is 0 after an error. The sum covers all attempts.
-		if _, isRefusal := errors.AsType[*amqp.Error](err); isRefusal && current(d.topology, q).Epoch != q.Epoch {
+		_, isRefusal := errors.AsType[*amqp.Error](err)
+		if isRefusal && current(d.topology, q).Epoch != q.Epoch {
 			continue // A relocation has begun since, and a sealed queue fails every if-unused or if-empty check.
 		}
 		if err != nil {
@@ -65,8 +66,11 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		if current(d.topology, q).Group != q.Group || d.isHeld(q) {
 			continue
 		}
-		if err := d.removals.unregister(ctx, q, fence); err != nil || d.topology.QueueByID(q.ID) == nil {
+		if err := d.removals.unregister(ctx, q, fence); err != nil {
 			return ready, err
+		}
+		if d.topology.QueueByID(q.ID) == nil {
+			return ready, nil
 		}
 		// The queue is still registered: the Reconciler has assumed a crash between the two steps, and has
 		// recreated the queue. Clients may have used the queue since, and the request did not cover their messages.
