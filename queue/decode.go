@@ -246,7 +246,8 @@ func (o *Op) readProducer(r *varint.Reader) {
 		if user := r.Bytes(); len(user) == 0 || len(user) > maxProducerName {
 			r.Fail("user of a producer")
 		}
-		o.producer, o.withoutUser = key[:r.Offset()-start], o.producer
+		o.withoutUser = o.producer
+		o.producer = key[:r.Offset()-start]
 	}
 	o.Sequence = readSequence(r)
 	o.checksum, o.forEachQueue = 0, false

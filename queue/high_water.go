@@ -6,8 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// The high-water mark is the highest id that a queue may deliver. Raising the mark takes a commit to
-// the log. So that deliveries don't wait for that commit, the mark runs ahead of them by a margin.
+// The high-water mark is the highest id that a queue may deliver. Each priority of a queue, called a
+// level, has its own ids and its own mark. The op Reserve raises a mark, which takes a commit to the log.
+//
+// So that deliveries don't wait for that commit, the mark runs ahead of them by a margin.
 // The ideal margin is the number of messages delivered during one commit. A smaller margin stalls
 // deliveries. With a larger margin, more messages are needlessly flagged as redelivered after a
 // broker is lost. So the margin starts small and doubles whenever a delivery has to wait.

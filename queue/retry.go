@@ -9,6 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// With delayed retry, a requeued message pauses before its next delivery. A "return" here means any requeue.
+//
 // This file has the settings and the ops of delayed retry. retry_state.go has the replicated state,
 // and retry_dispatch.go has the leader's part. doc.go explains the rules.
 

@@ -50,7 +50,12 @@ func (n *Node) chooseLazyMirrors() {
 	}
 	upToDate := 1 // this member
 	n.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		if id == n.config.ID || kind != raft.ProgressTypePeer || p.State != tracker.StateReplicate || !n.isReachable(id) || p.Match < commit {
+		isOtherVoter := id != n.config.ID && kind == raft.ProgressTypePeer
+		if !isOtherVoter {
+			return
+		}
+		keepsUp := p.State == tracker.StateReplicate && n.isReachable(id) && p.Match >= commit
+		if !keepsUp {
 			return
 		}
 		upToDate++
@@ -61,9 +66,11 @@ func (n *Node) chooseLazyMirrors() {
 		}
 	})
 	slices.Sort(n.lazyMirrors)
-	surplus := upToDate - (max(n.config.Copies, len(members.Voters))/2 + 1)
-	// Keep only the last "surplus" candidates, which have the highest ids.
-	n.lazyMirrors = n.lazyMirrors[max(0, len(n.lazyMirrors)-max(0, surplus)):]
+	majority := max(n.config.Copies, len(members.Voters))/2 + 1
+	surplus := max(0, upToDate-majority)
+	if len(n.lazyMirrors) > surplus {
+		n.lazyMirrors = n.lazyMirrors[len(n.lazyMirrors)-surplus:] // Keep the highest ids.
+	}
 }
 
 // isLazy reports whether an append may be delayed. That is the case if the append is small and goes

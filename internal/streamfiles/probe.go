@@ -23,15 +23,15 @@ var (
 )
 
 // Probe returns this replica's chunks from the chunk boundary p.At on, or the gap that begins there. A replica that
-// is catching up answers too, for the segments that it is fetching (awaited). Otherwise two replicas that catch up
+// is catching up answers too, for the segments that it is fetching. Otherwise two replicas that catch up
 // would wait for each other.
 func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	key := segmentKey{p.Queue, p.At.Segment}
 	c.mu.Lock()
-	listed, _ := segmentOf(c.mu.streams, key)
-	awaited, _ := segmentOf(c.mu.awaited, key)
+	stored, _ := segmentOf(c.mu.streams, key)
+	fetching, _ := segmentOf(c.mu.awaited, key)
 	c.mu.Unlock()
-	for _, g := range [...]chunks.Segment{listed, awaited} {
+	for _, g := range [...]chunks.Segment{stored, fetching} {
 		// Oldest, the time of the segment's first chunk, tells the stream from an earlier one with the same id.
 		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
 			return c.reader.look(key, g, p.At)

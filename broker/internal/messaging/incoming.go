@@ -58,9 +58,10 @@ func (in *incoming) grow(n int) {
 // holdContent adds the memory of the partly received publish to the connection's held memory.
 func (p *Publisher) holdContent() {
 	in := &p.incoming
-	if now := cap(in.properties) + cap(in.assembled) + in.RouteBytes; now > smallContent && now != in.held {
-		p.parts.holding.addPartial(now - in.held)
-		in.held = now
+	used := cap(in.properties) + cap(in.assembled) + in.RouteBytes
+	if used > smallContent && used != in.held {
+		p.parts.holding.addPartial(used - in.held)
+		in.held = used
 	}
 }
 

@@ -25,8 +25,8 @@ func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, 
 	}
 	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}
 	m.Client = tr.client.clientID
-	// A link may pass on one of the firehose's copies, which must not be copied again. Any other publisher could
-	// only imitate such a copy, so IsOfFirehose is false if IsArriving is set.
+	// The firehose must not copy its own copies. Only a link can publish one: a message from any other client
+	// (IsArriving) never counts as a copy.
 	if m.IsOfFirehose() {
 		return
 	}
@@ -60,7 +60,8 @@ func (tr *tracer) stepOfPublish(in *incoming, tx *transaction, r *routing.Route,
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating): // It is dropped, and no nack will report that.
+	// A publish with a sequence number is dropped if its route may be outdated. Without confirms, no nack reports that.
+	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating):
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
 	case in.Options.Delay.For > 0:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "with a delay of " + in.Options.Delay.For.String()}

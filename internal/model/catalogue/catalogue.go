@@ -118,13 +118,15 @@ func (a *Argument) In(queueType string) Use {
 // derive fills Of and Types. It leaves no list nil, so that readers of the JSON need no check for null.
 func (a *Argument) derive() {
 	a.Types, a.Choices = []string{}, append([]string{}, a.Choices...)
+	queueTypes := [...]string{"classic", "quorum", "stream"}
 	for i, use := range []Use{a.Classic, a.Quorum, a.Stream} {
 		if use >= Taken {
-			a.Of, a.Types = []string{Queue}, append(a.Types, []string{"classic", "quorum", "stream"}[i])
+			a.Of = []string{Queue}
+			a.Types = append(a.Types, queueTypes[i])
 		}
 	}
-	// An empty list stands for all types: the three of queues, or all those of exchanges.
-	if len(a.Types) == 3 || a.Exchange == anyType {
+	// An empty list stands for all types of queues, or of exchanges.
+	if len(a.Types) == len(queueTypes) || a.Exchange == anyType {
 		a.Types = []string{}
 	}
 	if a.Exchange != "" {

@@ -122,7 +122,7 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 	}
 	rebalancing := false
 	for g, p := range m.Groups {
-		if len(p.Before) == 0 {
+		if len(p.Before) == 0 { // Before holds a group's former brokers while its replicas move.
 			continue
 		}
 		rebalancing = true
@@ -244,22 +244,24 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 	}
 	free := sharesExcept(active, brokers)                            // the active brokers without a replica of the group
 	taker := bestReachable(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
-	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
+	unreachable := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
+	hasGiver := giver >= 0
+	hasTooMany := len(brokers) > int(m.Replicas)
 	wanted := slices.Clone(brokers)
 	switch {
-	case len(brokers) > int(m.Replicas) && away >= 0: // Of too many replicas, an unreachable one goes first.
-		wanted = slices.Delete(wanted, away, away+1)
-	case giver >= 0 && len(brokers) > int(m.Replicas):
+	case hasTooMany && unreachable >= 0:
+		wanted = slices.Delete(wanted, unreachable, unreachable+1)
+	case hasGiver && hasTooMany:
 		wanted = slices.Delete(wanted, giver, giver+1)
-	case giver >= 0 && taker != nil:
+	case hasGiver && taker != nil:
 		wanted[giver] = taker.number
 	// The broker leaves the cluster, and all active brokers have a replica already. The group shrinks, but not to
 	// nothing.
-	case giver >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[giver]).Leaves:
+	case hasGiver && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[giver]).Leaves:
 		wanted = slices.Delete(wanted, giver, giver+1)
 	case taker != nil && len(brokers) < int(m.Replicas):
 		wanted = append(wanted, taker.number)
-	case giver < 0 && len(brokers) > int(m.Replicas):
+	case !hasGiver && hasTooMany:
 		wanted = withoutBroker(brokers, worstPlaced(m, active, brokers).number)
 	default:
 		return nil

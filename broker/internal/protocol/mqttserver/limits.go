@@ -81,8 +81,9 @@ func (c *connection) admitSubscription(s *subscription) bool {
 	return true
 }
 
-// record commits a batch's changes. If a limit refuses one, record removes that packet and the later ones from the
-// batch, saves the session without them, and returns the refusal.
+// record commits a batch, which holds the changes of several packets: ops for retained messages, and the changed parts
+// of the session (b.parts). If a limit refuses a packet's change, record removes that packet and the later ones from
+// the batch. It then saves the session without them, and returns the refusal.
 func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) {
 	ops, limits := b.ops, b.limits(c.server.Store.MQTTLimits())
 	if b.parts != 0 {
@@ -95,7 +96,7 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	}
 	refusal, err = err, nil
 	if b.ticket != nil {
-		accepted -= ticketOps // Without the ticket's leading ops, this counts the retained messages.
+		accepted -= ticketOps // The ticket's ops come first. Count only the retained messages.
 	}
 	// Free the packet ids of the refused messages. A repeated PUBLISH with a known id would be acknowledged, but not
 	// retained.

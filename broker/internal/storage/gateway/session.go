@@ -90,8 +90,12 @@ func (s *Session) expired() bool {
 // Server.LaneBroken for the same break. That call then suspends the new session. Without a reminder, the Client
 // would wait for its results forever.
 func (s *Session) remind() {
-	// The suspension began suspendTimeout before suspendedUntil, so the time left tells how long it has lasted.
-	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= s.server.suspendTimeout()-remindAfter {
+	if s.reminded || s.suspendedUntil.IsZero() {
+		return
+	}
+	timeLeft := s.suspendedUntil.Sub(s.server.loop.Now())
+	suspendedFor := s.server.suspendTimeout() - timeLeft
+	if suspendedFor >= remindAfter {
 		s.reminded = true
 		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package lanes repeats it.
 	}
@@ -173,8 +177,13 @@ func (s *Session) finishResume() {
 func (s *Session) mustAwaitOthers(m *Message) bool {
 	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)
-	// Once one message waits, all later ones wait behind it, so that they keep their order.
-	return s.state != ready && (len(s.claims) > 0 || (claims && s.server.handler.MayBeReassigned(s.id)))
+	if s.state == ready {
+		return false
+	}
+	if len(s.claims) > 0 {
+		return true // An earlier message waits, and m must not overtake it.
+	}
+	return claims && s.server.handler.MayBeReassigned(s.id)
 }
 
 // RefuseClaim notes that the session claimed messages for a channel, but the channel no longer owns
@@ -192,7 +201,9 @@ func (s *Session) Send(m *Message) {
 	}
 	m.Group, m.Term = s.server.group, s.term
 	// If a delivery lacks its body, the Client's broker reads the body from its own replica, if it has one.
-	if len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, func(b []byte) bool { return b == nil })) {
+	isMissing := func(body []byte) bool { return body == nil }
+	lacksBody := len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, isMissing))
+	if lacksBody {
 		s.server.peers.TellCommits(s.broker) // The Client's broker must apply an entry before it can read the body.
 	}
 	if !s.send(m) {

@@ -125,16 +125,19 @@ func (c Configured) Updates(s *topology.State) (ops []byte) {
 	records := staticRecords(s)
 	for _, r := range records {
 		_, isConfigured := c.Values[r.Name]
-		// Keep the records of the other members, and those of this broker that its configuration still has.
-		if isMember(s, r.Broker) && (r.Broker != c.Broker || isConfigured) {
-			continue
+		if isMember(s, r.Broker) {
+			isOwn := r.Broker == c.Broker
+			if !isOwn || isConfigured {
+				continue // The record stays.
+			}
 		}
 		ops = AppendDelete(ops, r.parameter())
 		isShared := slices.ContainsFunc(records, func(other staticRecord) bool { return other.Name == r.Name && other != r })
 		// If this was the shovel's last record, and this broker adds none below, delete the shovel's position too.
 		// forgetStaticPosition is not enough, because it is called only if some broker runs the shovel.
 		if !isConfigured && !isShared {
-			ops = topology.AppendSwapRecord(ops, s.Parameters().Record("", positionParameter(linkstate.LinkID{Name: r.Name}).Name), "")
+			stored := s.Parameters().Record("", positionParameter(linkstate.LinkID{Name: r.Name}).Name)
+			ops = topology.AppendSwapRecord(ops, stored, "")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Values)) {

@@ -38,7 +38,10 @@ const maxUnregistered = 1000
 //
 // The ops that unregister these queues must not wait in a gateway for a new leader. By the time a
 // leader is elected, a queue may have been recreated (see Reconciler) and may have messages.
-// So each attempt asks the group again whether it has the queue. A fence stops an attempt that arrives late.
+// So each attempt asks the group again whether it has the queue.
+//
+// An attempt may still arrive late, so its ops carry a condition, called a fence. They take effect only if no queue
+// was repaired since the attempt began.
 type Removals struct {
 	base.Runtime
 	topology Topology
@@ -224,8 +227,11 @@ func (r *Removals) removeMissing(queues []*topology.Queue) (n int, err error) {
 	defer cancel()
 	fence := repairFence(r.topology)
 	var missing []*topology.Queue
-	// Check at least one queue, and more until maxUnregistered or maxQueryTime is reached.
-	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < maxQueryTime); n++ {
+	began := time.Now()
+	for ; n < min(len(queues), maxUnregistered); n++ {
+		if n > 0 && time.Since(began) >= maxQueryTime { // At least one queue is checked.
+			break
+		}
 		q := queues[n]
 		_, err := r.contents.counted(ctx, q)
 		switch {

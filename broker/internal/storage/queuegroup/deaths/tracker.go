@@ -202,7 +202,8 @@ func (d *Tracker) StartJobs() {
 		lacks := d.Room.Lacks(d.sourceOf(l.queue))
 		if l.mustHoldBack(lacks) {
 			ops = l.holdBack(ops)
-			answers, l.answers = append(answers, l.answers...), nil
+			answers = append(answers, l.answers...)
+			l.answers = nil
 		}
 		// Start the jobs in order, as far as the limits allow. If the ops fill a batch, submit them and begin
 		// another.
@@ -213,7 +214,8 @@ func (d *Tracker) StartJobs() {
 			}
 			j := l.jobs[l.started]
 			l.messages += j.size
-			ops, jobs = l.appendDeaths(ops, j), append(jobs, j)
+			ops = l.appendDeaths(ops, j)
+			jobs = append(jobs, j)
 		}
 	}
 	d.handOverAfter(ops, jobs)
@@ -284,7 +286,9 @@ func (d *Tracker) finishJobs(q entry.QueueID) {
 	for len(l.jobs) > 0 && l.jobs[0].isHandled {
 		j := l.jobs[0]
 		l.jobs[0] = nil
-		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-j.size
+		l.jobs = l.jobs[1:]
+		l.started--
+		l.messages -= j.size
 		if j.isRetry {
 			j.retried()
 		} else {
