@@ -187,18 +187,18 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 // from an applied Requeue op. The op may be stale: it may have been proposed to an earlier leader, or on behalf of
 // a broker that has since been declared lost. A message that has a new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
-	type given struct {
+	type ownedMessage struct {
 		id    uint64
 		owner uint32
 	}
 	// deleteRange removes every owner in a range. The owners other than "requeuing" are collected here, and put
 	// back.
-	var kept []given
+	var kept []ownedMessage
 	d.reports.noteChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 			if owner != requeuing {
-				kept = append(kept, given{id, owner})
+				kept = append(kept, ownedMessage{id, owner})
 				return
 			}
 			d.reports.subtractBytes(dq, id)

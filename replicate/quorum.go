@@ -79,6 +79,7 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 	case count == majority:
 		return n.hardState.Commit
 	case count < majority && (n.transferred || n.hardState.Term < n.fence || n.membersUncertain() || (q == QuorumLeader && !n.HeardFromMajority())):
+		// The next election might miss an entry that only a minority has, so wait for the commit.
 		return n.hardState.Commit
 	case count < majority:
 		match := n.durable()

@@ -26,10 +26,11 @@ func newSegmentReader(dir *directory) *segmentReader {
 // log2(chunks) records of the index.
 func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query) (at chunks.Place, err error) {
 	at.Segment = g.First
-	switch {
-	case q.Offset <= g.First && q.Time <= g.Oldest:
+	if q.Offset <= g.First && q.Time <= g.Oldest {
 		return at, nil // the segment's first chunk
-	case q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes && q.Time == 0:
+	}
+	hintIsInside := q.Hint.Segment == g.First && q.Hint.Position > 0 && q.Hint.Position < g.Bytes
+	if hintIsInside && q.Time == 0 {
 		return q.Hint, nil
 	}
 	path := s.dir.path(key) + indexSuffix
@@ -46,8 +47,10 @@ func (s *segmentReader) locate(key segmentKey, g chunks.Segment, q chunks.Query)
 			return at, &Damage{path, slot * recordSize, err, key, g.Next}
 		}
 		// A record has the offset after its chunk at byte 0, the time at byte 8, and the position at byte 16.
-		if binary.BigEndian.Uint64(r[:]) > q.Offset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
-			high, at.Slot, at.Position = slot, slot, uint64(binary.BigEndian.Uint32(r[16:]))
+		endsAfterOffset := binary.BigEndian.Uint64(r[:]) > q.Offset
+		if endsAfterOffset && int64(binary.BigEndian.Uint64(r[8:])) >= q.Time {
+			high = slot
+			at.Slot, at.Position = slot, uint64(binary.BigEndian.Uint32(r[16:]))
 		} else {
 			low = slot + 1
 		}
@@ -88,7 +91,8 @@ type readInto struct {
 // readAt reads and verifies chunks. It fails only if the first of them is damaged.
 func (s *segmentReader) readAt(key segmentKey, g chunks.Segment, at chunks.Place, q chunks.Query, into readInto) (chunks.Run, error) {
 	path := s.dir.path(key) + segmentSuffix
-	data, err := s.readChunks(path, at.Position, g.Bytes-min(at.Position, g.Bytes), q.MaxBytes, into)
+	remaining := g.Bytes - min(at.Position, g.Bytes)
+	data, err := s.readChunks(path, at.Position, remaining, q.MaxBytes, into)
 	if err == nil {
 		first := chunks.Chunk(data)
 		// The first chunk must hold the wanted offset. Only a query by time may get a later chunk.

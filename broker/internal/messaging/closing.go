@@ -14,6 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// A late publish is read after its channel was released. The client sent it without knowing that the connection
+// ends. A channel without confirms or transactions still takes it, because the client could not notice its loss.
+
 // releaseTimeout bounds how long a closing channel or connection waits for its acks to be stored, for its
 // messages to be requeued or dead-lettered, and for its exclusive queues to be deleted.
 const releaseTimeout = 10 * time.Second
@@ -85,8 +88,6 @@ func (c *Connection) Release() {
 	c.awaitWritten(withoutAcks)
 	for _, ch := range channels {
 		ch.release(wait.Done)
-		// Without confirms or transactions, a client could not notice that its late publishes were dropped. So such
-		// a channel takes them, if the client may have published without knowing of the close.
 		ch.Publisher.late = ch.Publisher.mode.Load() == modePlain && c.life.takesLatePublishes()
 		if !ch.Publisher.late {
 			ch.Forget()

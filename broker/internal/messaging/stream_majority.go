@@ -46,10 +46,9 @@ func (l *lastLoss) grace() time.Duration {
 // endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It either cancels
 // the reader or closes its connection. It costs O(connections + consumers).
 func (s *Service) endPartitionedReaders() {
-	// A connection that owns exclusive queues usually stays open, and only its reader is cancelled. But a
-	// partitioned broker with PausesMinority is about to close all connections anyway. A cancel would then do harm,
-	// because a client library doesn't restore a cancelled reader when it reconnects.
-	keepsOwners := !s.config.PausesMinority || !s.routing.IsPartitioned()
+	// If the broker is about to close all connections, a cancel would save no exclusive queue. It would even do
+	// harm: a client library doesn't restore a cancelled reader when it reconnects.
+	closesAllSoon := s.config.PausesMinority && s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
 			continue // After a restart, a shovel would begin at its configured offset, and so skip or repeat messages.
@@ -57,7 +56,7 @@ func (s *Service) endPartitionedReaders() {
 		for _, reader := range c.consumers.allConsumers() {
 			switch {
 			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
-			case reader.stream.WholeChunks, keepsOwners && c.exclusive.mayExist():
+			case reader.stream.WholeChunks, !closesAllSoon && c.exclusive.mayExist():
 				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
 				// their connection, so its client gets only a cancel.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)

@@ -121,11 +121,11 @@ func (u *unacked) take(tag uint64) (unackedDelivery, bool) {
 
 // chunk returns the chunk that has an unacked delivery with the tag, or nil. REQUIRES: mu held.
 func (u *unacked) chunk(tag uint64) *chunk {
-	word := tag/unackedChunk - u.mu.base
-	if tag/unackedChunk < u.mu.base || word >= uint64(len(u.mu.chunks)) {
+	word := tag / unackedChunk
+	if word < u.mu.base || word-u.mu.base >= uint64(len(u.mu.chunks)) {
 		return nil
 	}
-	c := u.mu.chunks[word]
+	c := u.mu.chunks[word-u.mu.base]
 	if c == nil || c.live&(1<<(tag%unackedChunk)) == 0 {
 		return nil
 	}
@@ -177,8 +177,8 @@ func (u *unacked) takeUpTo(tag uint64, fn func(uint64, unackedDelivery)) bool {
 		c, word := u.mu.chunks[0], u.mu.base
 		live := c.live
 		// If the tag lies within this chunk, take only the bits up to the tag's own.
-		if over := tag - word*unackedChunk; over < unackedChunk-1 {
-			live &= 1<<(over+1) - 1
+		if lastBit := tag - word*unackedChunk; lastBit < unackedChunk-1 {
+			live &= 1<<(lastBit+1) - 1
 		}
 		for ; live != 0; live &= live - 1 {
 			bit := uint64(bits.TrailingZeros64(live))

@@ -21,7 +21,9 @@ import (
 func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 	_, hasNeeded := arguments[a.Needs]
 	switch {
-	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v): // OrDigits allows a number as text.
+	case a.Has(catalogue.AnyValue):
+		return ""
+	case a.Has(catalogue.OrDigits) && isDigits(v): // OrDigits allows a number as text.
 		return ""
 	case a.Has(catalogue.AckQuorum):
 		if _, ok := AckQuorum(v); !ok {
@@ -109,7 +111,10 @@ func allowsText(a *catalogue.Argument, v any) bool {
 		_, valid := ParseAge(text)
 		return valid
 	}
-	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || (a.Also != "" && text == a.Also)
+	if a.Kind != catalogue.Choice {
+		return true
+	}
+	return slices.Contains(a.Choices, text) || (a.Also != "" && text == a.Also)
 }
 
 func isDigits(v any) bool {

@@ -22,10 +22,8 @@ const (
 	maxGaps = 500
 	// maxStoryGaps bounds the gaps that one story lists.
 	maxStoryGaps = 5
-	// An unreachable broker can't report its own gap. So the topology's leader writes a mark for it. That mark
-	// borrows the kind leadLost, which usually says that a broker has stopped leading a group. This constant in the
-	// field Detail tells the two uses apart. A record has no field for a second broker, so the field User carries
-	// the absent broker's name.
+	// An unreachable broker can't report its own gap, so the topology's leader writes a record for it, called a mark.
+	// The mark's Kind is leadLost, its Detail is this constant, and its User is the absent broker's name.
 	unreachable = "unreachable"
 )
 
@@ -136,7 +134,11 @@ func (p *path) isComplete() bool {
 	for i, r := range p.steps[1:] {
 		before := p.steps[i].Kind
 		isAnswer := r.Kind == traces.Acked || r.Kind == traces.Rejected || r.Kind == traces.Requeued
-		if isAnswer != (before == traces.Delivered) || (r.Redelivered && before != traces.Requeued) {
+		followsDelivery := before == traces.Delivered
+		if isAnswer != followsDelivery {
+			return false
+		}
+		if r.Redelivered && before != traces.Requeued {
 			return false
 		}
 	}

@@ -7,6 +7,9 @@ import (
 
 // Outbox owns the ordered queue of a connection's output. D is the type of a delivery, and B that of a large body. The outbox
 // looks into neither. Call Init first. The other methods are safe from any goroutine.
+//
+// Control bytes are output that the protocol has encoded already. The queue is a list of segments. Each segment is a
+// run of control bytes, a run of deliveries, a large body, or a function that the writer calls.
 type Outbox[D, B any] struct {
 	Monitor
 	started time.Time  // of the connection
@@ -106,8 +109,7 @@ func (o *Outbox[D, B]) putSegment(s Segment[B], size int) {
 		return
 	}
 	o.next.Segments = append(o.next.Segments, s)
-	// The segment counts as unread output, for which the reader may have to pause. Despite its name, the field
-	// "ends" counts such segments as well as consumers' ends, in units of endBytes.
+	// Count the segment as unread output, in units of endBytes. The reader pauses if there is too much of it.
 	o.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()

@@ -39,12 +39,10 @@ type election struct {
 	// followed holds the same string as leader, for other goroutines to read.
 	followed atomic.Value
 
-	// voters is the list of voters last passed to the elector. changes is raft's count of membership
-	// changes at that time. proposed is this broker's latest proposed change.
-	voters   []string
+	voters   []string                 // the voters last passed to the elector
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
-	changes  int
-	proposed proposedChange
+	changes  int                      // raft's count of membership changes when the voters were passed
+	proposed proposedChange           // this broker's latest proposed change
 	// Both fields identify a version of raft's members and of the cluster's layout. The field told holds the
 	// version last passed to the elector. stableAt holds the latest version that needed no membership change.
 	told, stableAt membershipVersion
@@ -197,7 +195,10 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 		if a.Term > 1 {
 			err = e.node.RaiseTerm(a.Term - 1)
 		}
-		if err == nil && (a.Term == 0 || e.node.Status().Term < a.Term) { // Skip a term that raft has reached already.
+		if err != nil {
+			break
+		}
+		if a.Term == 0 || e.node.Status().Term < a.Term { // Skip a term that raft has reached already.
 			err = e.node.Campaign()
 		}
 	case elect.TransferLeader:

@@ -18,7 +18,7 @@ import (
 //
 // When a relocation begins, publishes may still be in flight to the queue's old group. That group must not seal the
 // queue before they arrive. So each broker waits for its own publishes, and then tells the others. That is a flush.
-// It is step 2 of a relocation: see package grouping.
+// Package grouping describes the whole relocation.
 type Flushes struct {
 	base.Runtime
 	loop     *raftgroup.Loop
@@ -78,9 +78,8 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
 	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from
-	// group A to B, and now returns to A. The first relocation may still have messages in flight to B, and settles
-	// them in A only after they have arrived. So the wait for A (the destination) can cover those settles only if
-	// it follows the wait for B.
+	// group A to B, and now returns to A. Its messages may still be in flight to B, and are settled in A only after
+	// they have arrived. A wait for A that came first would miss those settles.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
@@ -94,10 +93,9 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	// Compact only saves repeated waits for the same group. The list is not sorted, because its order matters.
 	for _, g := range slices.Compact(groups) {
-		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes. AwaitAll waits
-		// until every replica has them. A majority would not be enough, because a publish may be resent after the
-		// relocation. It is then recognized as a duplicate, and confirmed without being stored again. So the
-		// original must already satisfy every ack quorum.
+		// AwaitAll waits until every replica has this broker's earlier publishes, which satisfies any ack quorum. A
+		// majority is not enough: a publish that is resent after the relocation is confirmed as a duplicate, without
+		// being stored again.
 		//
 		// A replica may be down for a long time, so the wait times out and starts again. Without the timeout, the
 		// wait would keep all later submissions in memory.
@@ -112,7 +110,7 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 }
 
-// awaitEverywhere waits until all brokers have flushed (step 2) for the entry at the given index.
+// awaitEverywhere waits until all brokers have flushed for the entry at the given index.
 func (f *Flushes) awaitEverywhere(ctx context.Context, index uint64) bool {
 	if f.cluster.Alone() {
 		return f.awaitHere(ctx, index)

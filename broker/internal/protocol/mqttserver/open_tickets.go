@@ -20,10 +20,11 @@ import (
 //  1. The reader commits a batch that begins a ticket and retains the messages (openTickets.begin).
 //  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
 //  3. A goroutine waits for the queues' confirms, and withdraws the messages that they have refused (finishTicket).
+//     The ticket is then "finished".
 //  4. The connection's next batch ends the ticket. If none comes soon, the goroutine ends it (openTickets.end).
 
 const (
-	// lingerTime is how long step 4 waits for a next batch, which saves a commit.
+	// lingerTime is how long a finished ticket waits for a next batch to end it, which saves a commit.
 	lingerTime = 10 * time.Millisecond
 	// maxOpenBytes bounds the memory of a connection's open tickets. Above it, the reader waits before it opens another.
 	maxOpenBytes = 1 << 20
@@ -37,18 +38,16 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64        // the sum of their sizes
 	messages uint32       // the number of the latest retained message: see nextNumber
-	// A withdrawal takes a refused message out of the retained messages again. It finds that message by its content,
-	// so it could also remove an equal message of a later ticket. To make the two differ, a message without a uid
-	// gets the current stamp in that field. The stamp is a counter that advances with each ticket, so no two open
-	// tickets have the same one.
+	// stamp differs for each open ticket, and serves as the uid of a message that has none. A refused message is
+	// withdrawn by its content. Without the stamp, that could remove an equal message of a later ticket.
 	stamp uint64
-	// finished is the number of the latest ticket that has passed step 3. A batch that ends this ticket (step 4)
+	// finished is the number of the latest finished ticket. A batch that ends this ticket
 	// resets the field to 0, so that the goroutine doesn't end the ticket too.
 	finished atomic.Uint64
 }
 
 type openTicket struct {
-	finished chan struct{} // closed when this ticket and all earlier ones have passed step 3
+	finished chan struct{} // closed when this ticket and all earlier ones are finished
 	bytes    int64         // the size of its messages, plus the retained messages that they have replaced
 }
 
@@ -73,7 +72,7 @@ func (o *openTickets) nextNumber() uint32 {
 func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []byte) (ops []byte) {
 	o.await(reader, mqttstate.MaxTickets-1)
 	fence := t.appendFence(nil)    // The next op applies only if the connection still holds its session.
-	finished := o.finished.Swap(0) // This batch takes over step 4.
+	finished := o.finished.Swap(0) // This batch ends the ticket, so the goroutine need not.
 	return append(topology.AppendEndTicket(fence, finished), beginOp...)
 }
 
@@ -92,7 +91,8 @@ func (o *openTickets) await(reader *messaging.Connection, most int) {
 	}
 }
 
-// routeInOrder takes step 2 for a committed batch, and starts the goroutine for steps 3 and 4.
+// routeInOrder waits for earlier writers, and routes a committed batch. It starts the goroutine that finishes and
+// ends the batch's ticket.
 func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 	t, retains, o := b.ticket, b.retains, &c.tickets
 	if t.ask((*mqttstate.Tickets).MustWait) {

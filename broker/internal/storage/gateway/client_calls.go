@@ -37,25 +37,31 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 }
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is unreachable.
-// The calls need not be sent, because the Client resumes its session without those consumers and channels. If the
-// leader stays the same, the leader drops those consumers and channels when the session resumes. A new leader never
-// learns of them. The result also has the pending MsgAttach calls of those consumers, which no leader will get. The
-// caller must answer all returned calls with success, after it has unlocked mu. REQUIRES: mu held.
-func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
+// It also takes the pending MsgAttach calls of the detached consumers. No leader needs these calls, because the Client
+// resumes its session without those consumers and channels.
+//
+// The caller must unlock mu, and then answer each call with success. REQUIRES: mu held.
+func (c *Client) takeDetachAndCloseCalls() (taken []*call) {
 	if c.mu.state != disconnected {
 		return nil
 	}
 	for _, n := range c.mu.calls.order {
-		if w := c.mu.calls.all[n]; w != nil && (w.message.Kind == MsgDetach || w.message.Kind == MsgClose) {
-			c.mu.calls.remove(n)
-			if w.message.Kind == MsgDetach {
-				ends = append(ends, c.mu.calls.takeAttach(c.mu.consumers.all[w.message.Consumer.ID])...)
-				c.mu.consumers.forget(w.message.Consumer.ID) // Otherwise resuming the session would attach the consumer again.
-			}
-			ends = append(ends, w)
+		pending := c.mu.calls.all[n]
+		if pending == nil {
+			continue
 		}
+		m := pending.message
+		if m.Kind != MsgDetach && m.Kind != MsgClose {
+			continue
+		}
+		c.mu.calls.remove(n)
+		if m.Kind == MsgDetach {
+			taken = append(taken, c.mu.calls.takeAttach(c.mu.consumers.all[m.Consumer.ID])...)
+			c.mu.consumers.forget(m.Consumer.ID) // Otherwise resuming the session would attach the consumer again.
+		}
+		taken = append(taken, pending)
 	}
-	return ends
+	return taken
 }
 
 // callAndWait sends a call and waits for its answer. The answer is empty if there is an error. If ctx

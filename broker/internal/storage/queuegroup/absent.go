@@ -17,8 +17,8 @@ import (
 // exist.
 //
 // The log doesn't say which queues they consume from. So during the grace, x-expires treats every queue as used.
-// Auto-delete and deletions with if-unused spare only the queues in absence.missed. A new leader that lacks a
-// broker's report puts all its queues there.
+// Auto-delete and deletions with if-unused spare only the queues that may have such a consumer (absence.missed). For
+// a new leader that lacks a broker's report, that means all its queues.
 
 // absenceGrace is how long the leader counts on the consumers of an absent broker. RabbitMQ
 // keeps the consumers of a silent node for up to 75 s.
