@@ -50,7 +50,7 @@ func (c *Client) takeDetachAndCloseCalls() (taken []*call) {
 		if pending == nil {
 			continue
 		}
-		m := pending.message
+		m := &pending.message
 		if m.Kind != MsgDetach && m.Kind != MsgClose {
 			continue
 		}
