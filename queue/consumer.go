@@ -30,9 +30,8 @@ type Consumer struct {
 	// NeedsDurable is set if the consumer must not get a message before its fsync. The dispatcher ignores
 	// the field, and brokers don't send it to each other, because a cluster delivers only durable messages.
 	NeedsDurable bool
-	// Pulls is set if the consumer gets nothing until its client asks for messages. To that end it begins at its
-	// limit MaxUnwritten, and each request of the client makes room below that limit. Only its own broker's gateway
-	// reads the field.
+	// Pulls is set if the consumer gets nothing until its client asks for messages. The consumer starts as if it had
+	// reached MaxUnwritten, and each request makes room. Only its own broker's gateway reads the field.
 	Pulls bool
 }
 
@@ -63,8 +62,10 @@ type consumer struct {
 
 // canReceive reports whether the consumer's own limits allow one more delivery.
 func (c *consumer) canReceive() bool {
-	return !c.detached && !c.forGet && c.pauses == 0 && !c.channel.suspended &&
-		(c.queue.active == nil || c.queue.active == c) &&
+	if c.detached || c.forGet || c.pauses > 0 || c.channel.suspended {
+		return false
+	}
+	return (c.queue.active == nil || c.queue.active == c) && // No other consumer is the single active one.
 		(c.MaxUnwritten == 0 || c.unwritten < c.MaxUnwritten) &&
 		(c.NoAck || c.Prefetch == 0 || c.unacked < c.Prefetch)
 }
@@ -201,8 +202,8 @@ type dispatchQueue struct {
 	hasRemovable bool                      // the queue is listed in remover.removable
 }
 
-// These constants are the owners of messages that are not ready. Consumers have slots, which are
-// numbered from firstSlot on.
+// A message that is not ready has an owner: a number that says what holds the message. The low numbers are these
+// states, with one settling state for each figures.Removal up to Moved. The higher numbers are consumers' slots.
 const (
 	requeuing     = 1 // the message awaits a Requeue op that this leader proposed
 	pausing       = 2 // the message waits for a delayed retry

@@ -138,5 +138,6 @@ func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
 		}
 		head = d.Head
 	}
-	return entry.Thin(payload, binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(head))), keep)
+	shortHead := binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(head)))
+	return entry.Thin(payload, shortHead, keep)
 }

@@ -9,6 +9,8 @@ import (
 
 // The package elect uses these methods, through the Node's owner, to control elections. The methods don't
 // change raft's rules. They only decide when an election begins and which leaders a member listens to.
+//
+// A member's fence is a term. The member refuses the leaders of all lower terms: see Fence.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may call Campaign repeatedly until a leader is known.
@@ -169,9 +171,8 @@ func (n *Node) noteLogged(state HardState) *HardState {
 	return &state
 }
 
-// isBelowFence reports whether m comes from a leader whose term is below the fence. As an exception, it returns
-// false if that leader's term is also below this member's raft term. Such a message is still passed to raft,
-// because raft's response makes the old leader step down.
+// isBelowFence reports whether m comes from a leader that raft would accept, but that the fence refuses. A leader
+// below raft's own term is left to raft, whose response makes that leader step down.
 func (n *Node) isBelowFence(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow:

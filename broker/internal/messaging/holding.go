@@ -67,19 +67,19 @@ func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))
 // already receiving a large content doesn't wait, because the parts of the two contents may be
 // interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
 func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
-	contents := &h.service.held.Incoming
-	// count also runs if the wait ends without room, because the connection is ending. It ignores the argument that
-	// says so.
-	count := func(bool) { // A client that has left needs no room, because it sends no more than its socket holds.
+	incoming := &h.service.held.Incoming
+	// count ignores its argument, which says whether there is room. A wait ends without room only if the connection
+	// is ending, and a client that has left sends no more than its socket holds.
+	count := func(bool) {
 		h.contents.Add(int64(size))
-		contents.Add(int64(size))
+		incoming.Add(int64(size))
 	}
-	reserved = contents.HasRoom()
+	reserved = incoming.HasRoom()
 	// A further content of the same connection is counted even without room, but then has no reservation.
 	if reserved || h.contents.Load() > 0 {
 		count(reserved)
 	} else {
-		cpu.wait(func() { out.AwaitRoom(&budget.Waiter{Wake: out.Wake}, contents, 0, count) })
+		cpu.wait(func() { out.AwaitRoom(&budget.Waiter{Wake: out.Wake}, incoming, 0, count) })
 		reserved = true
 	}
 	if reserved {
@@ -91,12 +91,12 @@ func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserve
 // freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
 // the result of awaitContents.
 func (h *holding) freeContents(size int, reserved bool) {
-	contents := &h.service.held.Incoming
+	incoming := &h.service.held.Incoming
 	if reserved {
 		h.reserved.Add(int64(-size))
 	}
 	h.contents.Add(int64(-size))
-	contents.Free(int64(size))
+	incoming.Free(int64(size))
 }
 
 // held returns all held bytes, and the part of them that has no reservation.
@@ -135,10 +135,10 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since the counter (the argument count) last grew significantly; the argument least is
-// the smallest significant growth. If the flag "counts" is false, the measurement restarts.
-func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
-	if !counts || count >= p.count+least || p.since.IsZero() {
+// stalledFor returns the time since count last grew by minGrowth or more. Unless expectsGrowth is set, the
+// measurement restarts.
+func (p *progress) stalledFor(count, minGrowth uint64, now time.Time, expectsGrowth bool) time.Duration {
+	if !expectsGrowth || count >= p.count+minGrowth || p.since.IsZero() {
 		p.count, p.since = count, now
 	}
 	return now.Sub(p.since)

@@ -10,6 +10,10 @@ import (
 	"math"
 )
 
+// A backup is the magic, a version byte, and sections. Each checksum continues the previous one.
+//
+//	section = kind(1) | size(4) | checksum(4) | payload | checksum(4)
+
 const (
 	backupMagic = "MQBACKUP"
 	// backupVersion is the newest version. A backup is written in the oldest version that can hold it
@@ -105,7 +109,7 @@ func (r *sectionReader) begin() error {
 	}
 	// The input may have ended early. If the bytes so far match the magic, it is a truncated backup, which the last
 	// line reports.
-	if known := min(n, len(backupMagic)); n == 0 || string(head[:known]) != backupMagic[:known] {
+	if magicRead := min(n, len(backupMagic)); n == 0 || string(head[:magicRead]) != backupMagic[:magicRead] {
 		return ErrNoBackup
 	}
 	if version := head[len(backupMagic)]; version > backupVersion {

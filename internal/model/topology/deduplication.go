@@ -32,20 +32,24 @@ type Deduplication struct {
 // zero value with the name and the fault of that argument. A new object is refused for that. But an earlier release
 // may have stored an object with an invalid argument, and that object works without deduplication.
 func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
-	d.Header = keyHeaderArgument
+	d.Header = keyHeaderArgument // The default header has the same name as the argument.
 	if v := argument(keyHeaderArgument); v != nil {
 		if fault := fieldvalue.CheckHeaderName(v); fault != "" {
 			return Deduplication{}, keyHeaderArgument, fault
 		}
 		d.Header, _ = v.(string)
 	}
-	for i, number := range []*int64{&d.Size, &d.TTL} {
-		name := [...]string{cacheSizeArgument, cacheTTLArgument}[i]
-		if v := argument(name); v != nil {
-			*number = integerOrDigits(v)
-			if *number < 1 {
-				return Deduplication{}, name, `"expected a positive integer"`
-			}
+	const notPositive = `"expected a positive integer"`
+	if v := argument(cacheSizeArgument); v != nil {
+		d.Size = integerOrDigits(v)
+		if d.Size < 1 {
+			return Deduplication{}, cacheSizeArgument, notPositive
+		}
+	}
+	if v := argument(cacheTTLArgument); v != nil {
+		d.TTL = integerOrDigits(v)
+		if d.TTL < 1 {
+			return Deduplication{}, cacheTTLArgument, notPositive
 		}
 	}
 	return d, "", ""
@@ -118,14 +122,14 @@ func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Dedu
 		reached[q] = true
 	}
 	for _, x := range exchanges {
-		before, next := len(w.dst), w.exchanges.Len()
+		firstNewQueue, nextExchange := len(w.dst), w.exchanges.Len()
 		// Visit x, and then each exchange that these visits add to the walk.
 		v.visit(x, w)
-		for ; next < w.exchanges.Len(); next++ {
-			v.visit(w.exchanges.At(next), w)
+		for ; nextExchange < w.exchanges.Len(); nextExchange++ {
+			v.visit(w.exchanges.At(nextExchange), w)
 		}
 		behind := Deduplicated{Exchange: x.Name, Deduplication: *x.deduplication}
-		for _, q := range w.dst[before:] {
+		for _, q := range w.dst[firstNewQueue:] {
 			if !reached[q] {
 				reached[q] = true
 				behind.Queues = append(behind.Queues, q)

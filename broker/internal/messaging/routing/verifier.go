@@ -6,6 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// An answer promises a publish if it tells the client that the queues have the message, as a confirm does. Before
+// that, the broker must know that its topology is current. A proof shows that it has all answered changes. A refresh,
+// which is slower, waits for all committed changes. Either one covers the publishes that arrived before it began.
+
 // Verifier owns a connection's latest proof and its latest refresh. With them it makes sure that no answer promises a
 // publish whose route was outdated. Only the connection's reader may call its methods.
 type Verifier struct {
@@ -58,9 +62,11 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 	return r, err
 }
 
-// Complete gives a publish its final route, in one of the three ways that the package's comment lists. The argument
-// "more" has the routing keys of the publish's headers. isAnswered says that its channel has confirms or
-// transactions.
+// Complete gives a publish its final route. If the route must be verified, Complete either leaves the check for
+// later, in Publish.Unproved, or waits for a proof or a refresh.
+//
+// The argument "more" has the routing keys of the publish's headers. isAnswered says that its channel has confirms
+// or transactions.
 func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
 	r := in.Route
 	hasMoreKeys := len(more) > 0
@@ -69,7 +75,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 	case !v.isNeeded(isAnswered):
 		return v.routeByHeaders(in, more, properties)
 	case len(r.Exchange) == 0 && r.Fanout == 1 && !r.mayOutliveName && !hasMoreKeys:
-		// The publish names an existing queue, so no new binding can matter.
+		// The publish names an existing queue, so no new binding can matter. If the queue is deleted, its group
+		// reports that. The exception is mayOutliveName: the topology may delete such a queue without its group.
 		in.Unproved = UnprovedRoute{route: r}
 		return nil
 	case len(r.Exchange) == 0:

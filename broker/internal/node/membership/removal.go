@@ -27,12 +27,13 @@ const removalInterval = 3 * time.Second
 // this broker's knowledge. Usually the leader's log brings that news. But a new member may be the only broker that
 // can become the leader, and it may need this broker's vote.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
-	var lackedLeader bool
+	var lastCheckHadNoLeader bool
 	for isFirst := true; isFirst || base.Sleep(m.Life.Context(), removalInterval) == nil; isFirst = false {
 		leader, _ := m.Gateways.Get(entry.Topology).Known()
-		isStuck := lackedLeader && leader == ""
-		lackedLeader = leader == ""
-		if !isFirst && !isStuck && m.Life.Partitioned() == nil {
+		isStuck := lastCheckHadNoLeader && leader == ""
+		lastCheckHadNoLeader = leader == ""
+		mustAsk := isFirst || isStuck || m.Life.Partitioned() != nil
+		if !mustAsk {
 			continue
 		}
 		// With Member set, the request doesn't ask to join. It asks whether that raft id was removed.

@@ -29,8 +29,13 @@ type LayoutConfig struct {
 // Layout describes a cluster's brokers, their raft ids, and which groups each broker holds. Its
 // methods always reflect the current members. A standalone broker is a cluster of one.
 //
-// A broker that joins an existing cluster derives its raft id from its data directory (see JoinedID). There are two
-// other kinds of raft ids:
+// A founder is a broker that the cluster was created with. Each broker has a number, which is never reused. Its
+// slot follows from that number, and is unique among the current brokers. Its identity is the id of its data
+// directory.
+//
+// There are three kinds of raft ids:
+//
+//   - A broker that joins an existing cluster derives its id from its data directory (see JoinedID).
 //
 //   - A founder's initial id is a hash of two settings with which the cluster was created: the broker names
 //     and the number of replicas. So brokers that have never connected agree on all ids, and brokers
@@ -38,7 +43,7 @@ type LayoutConfig struct {
 //
 //   - A replacement id belongs to a broker that has lost its data. The broker has forgotten the
 //     votes and acks that it gave under its initial id, so it must never use that id again. The
-//     replacement id is built from the identity (the id of the new data directory):
+//     replacement id is built from the new identity:
 //
 //     binary 10, 2 bits | slot of the broker, 6 bits | low 56 bits of the identity
 //
@@ -83,8 +88,7 @@ const (
 	replacementBits = 0b10 << 62
 	slotShift       = 56
 	identityMask    = 1<<slotShift - 1
-	// slots is the maximum number of brokers in a cluster at one time. Each current broker has its own slot, a
-	// number below slots that follows from its broker number.
+	// slots is the maximum number of brokers in a cluster at one time.
 	slots = 64
 	// brokerNumberShift is the bit offset of the broker's number within the ids that UniqueID returns. It
 	// applies only to a broker that joined an existing cluster.

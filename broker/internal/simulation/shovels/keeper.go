@@ -18,8 +18,10 @@ const quietTime = 2 * time.Second
 
 // keeper plays the operator of one line: a source, a destination, and the links between them. It disturbs the links
 // through the HTTP API, and checks their status. One disturbance is an obstacle: a change that stops a link until it
-// is removed, such as a full destination. Reach counts an event that the run has covered, and Progress records that
-// the cluster has served the keeper.
+// is removed, such as a full destination.
+//
+// A run has faults in the phase Stormy. In the phase Calm the brokers are healthy again, and in Ending the publishers
+// stop. Reach counts an event that the run has covered. Progress records that the cluster has served the keeper.
 type keeper struct {
 	line
 	route *ledger.Route
@@ -175,7 +177,8 @@ func (k *keeper) pollStatus() bool {
 		// No link may stop for good. A running link must report exactly-once, unless its line has the excuse
 		// InexactLink for repeats, as a shovel over AMQP 1.0 has.
 		wantsExactlyOnce := k.repeats != losses.InexactLink
-		if link.State == apitypes.LinkStopped || (link.State == apitypes.LinkRunning && link.ExactlyOnce != wantsExactlyOnce) {
+		hasWrongGuarantee := link.State == apitypes.LinkRunning && link.ExactlyOnce != wantsExactlyOnce
+		if link.State == apitypes.LinkStopped || hasWrongGuarantee {
 			k.Failf("the status of a link is %+v", link)
 		}
 		ranElsewhere := func(old apitypes.Link) bool { return old.Kind == link.Kind && old.Node != "" && old.Node != link.Node }

@@ -8,6 +8,10 @@ import (
 // A new leader doesn't know which messages the clients hold unacked. If it delivered at once, a second consumer
 // could get such a message. So the leader first waits until each broker's session has resumed, that is, has reported
 // its consumers and unacked messages. That wait is the recovery. This file decides when it ends.
+//
+// A session that has sent its whole report may still wait, in one of two states. It is "applying" until its
+// resubmissions are applied. It is "contesting" if it claims messages that an earlier leader may have given to
+// others, and then waits for all other sessions.
 
 const (
 	// RecoveryTimeout is how long a new leader waits for a silent broker's session to resume. After
@@ -117,13 +121,15 @@ func (srv *Server) giveUpNeverReached() {
 // alive reports whether a broker was heard from so recently that the leader still waits for that broker's session.
 // The wait ends MaxRecoveryTimeout after the recovery began, however alive the broker is.
 func (srv *Server) alive(broker string, now time.Time) bool {
-	// recovery.until lies RecoveryTimeout after the start of the recovery.
-	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
+	if now.Sub(srv.peers.Heard(broker)) > AliveTime {
+		return false
+	}
+	began := srv.recovery.until.Add(-RecoveryTimeout)
+	return now.Before(began.Add(MaxRecoveryTimeout))
 }
 
-// hasReportedAll reports whether a broker's session has sent all its state but is not ready yet. It then waits for
-// its resubmissions ("applying") or for other sessions ("contesting"). Its broker doesn't cause that delay, so no
-// timeout applies.
+// hasReportedAll reports whether a broker's session has sent all its state but is not ready yet. Its broker doesn't
+// cause that delay, so no timeout applies.
 func (srv *Server) hasReportedAll(broker string) bool {
 	s := srv.find(broker)
 	return s != nil && (s.state == applying || s.state == contesting) && !s.isClosedOrSuspended()
@@ -149,9 +155,8 @@ func (srv *Server) runDeferred() {
 	}
 }
 
-// othersResumed reports whether all sessions that are still awaited are in the state "contesting". Such a session
-// has reported its state, but claims messages that an earlier leader may have given to others. So it waits for all
-// other sessions. If only such sessions are left, their claims can be decided.
+// othersResumed reports whether all sessions that are still awaited are contesting. Their claims can then be
+// decided.
 func (srv *Server) othersResumed() bool {
 	// This call only serves to drop the overdue sessions.
 	srv.awaitingSessions()

@@ -56,9 +56,11 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 		case s.Requeued:
 			st.replica.Dispatcher.Requeue(s.Channel, s.Queue, s.Ranges)
 			st.requeueUnwritten(s)
-		// The queue has no dead-letter exchange, so the messages are dropped. SettleAs returns their number.
+		// The queue has no dead-letter exchange, so the messages are dropped.
 		case s.Rejected:
-			st.recorder.CountDropped(st.replica.Record(s.Queue), queue.Rejected, st.replica.Dispatcher.SettleAs(s.Channel, s.Queue, s.Ranges, figures.Rejected))
+			record := st.replica.Record(s.Queue)
+			dropped := st.replica.Dispatcher.SettleAs(s.Channel, s.Queue, s.Ranges, figures.Rejected)
+			st.recorder.CountDropped(record, queue.Rejected, dropped)
 		// The messages were delivered with no-ack, and are now written to the socket.
 		case s.NotByAck:
 			st.replica.Dispatcher.SettleAs(s.Channel, s.Queue, s.Ranges, figures.TakenWithoutAck)

@@ -166,7 +166,8 @@ func (s *shovel) parseReconnectDelay(k *linkkeys.Reader) {
 		}
 		s.reconnectDelay = 0
 		if seconds > 0 {
-			s.reconnectDelay = max(time.Duration(min(seconds, maxShovelDelay.Seconds())*float64(time.Second)), link.MinReconnectDelay)
+			seconds = min(seconds, maxShovelDelay.Seconds())
+			s.reconnectDelay = max(time.Duration(seconds*float64(time.Second)), link.MinReconnectDelay)
 		}
 	}
 }

@@ -32,7 +32,9 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 	if err != nil {
 		return nil, err
 	}
-	// An import without queues has no step in a group that a repair could undo. Its zero fence always holds.
+	// Reconcile, the repair job, may remove a queue that is created but not registered yet. The fence is a condition
+	// that makes the topology skip the ops if such a repair has begun meanwhile. An import without queues keeps the
+	// zero fence, which always holds.
 	var fence topology.Fence
 	if len(queues) > 0 {
 		fence = repairFence(d.topology)
@@ -59,8 +61,8 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 	d.counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
 	d.dropUnregistered(unregistered)
 	fenced := len(results) > 0 && results[0].Code == topology.Fenced
-	// If a repair has come between the two steps, begin again. The caller's ops may contain a fence of their own.
-	// If only that fence has failed, the caller gets the result Fenced.
+	// If a repair has come between creating and registering, begin again. The caller's ops may contain a fence of
+	// their own. If only that fence has failed, the caller gets the result Fenced.
 	if fenced && !d.topology.Holds(fence) {
 		return d.Import(ctx, queues, size, ops)
 	}
