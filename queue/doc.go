@@ -52,6 +52,7 @@
 //   - A message "returns" when it goes back to its queue. In this package, that never means basic.return.
 //   - A relocated queue has "departed" in its former group once its messages are being copied to the new group. It
 //     is "arriving" in the new group until its ready messages have come. Its "arrival" is its extra state there.
+//   - For dead letters and tracked publishes, a "stream" is a series of sequence numbers, not the queue type.
 //   - An op's ordinal is its position in its submission. A result names its op by that number.
 //   - To touch a queue is to list it in Effects.Touched, so that the dispatcher looks at it after the entry.
 //   - A queue "awaits a reserve" while its next message waits for an op Reserve to raise the high-water mark.

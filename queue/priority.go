@@ -10,7 +10,8 @@ const rankShift = 54
 // HighestPriority is the highest priority that a queue can have.
 const HighestPriority = 255
 
-// Level holds the ids of one priority of a queue. A queue without priorities has one level.
+// Level holds the ids of one priority of a queue. A queue without priorities has one level. queueState.Level is
+// the level of rank 0, and queueState.lower holds the ranks from 1 on.
 type Level struct {
 	Last        entry.MessageID // the newest message's id, or the id from baseOf if the level never had a message
 	HighWater   entry.MessageID // the delivery high-water mark: the highest id that may be delivered
@@ -82,7 +83,11 @@ func (q *queueState) lowerOf(id uint64) *Level {
 // assigned reports whether the queue has ever given this id to a message. A level's ids begin after its base id.
 func (q *queueState) assigned(id uint64) bool {
 	l := q.levelOf(id)
-	return id > 0 && id <= uint64(l.Last) && (l == &q.Level || id != baseOf(int(id>>rankShift)))
+	if id == 0 || id > uint64(l.Last) {
+		return false
+	}
+	isBaseID := l != &q.Level && id == baseOf(int(id>>rankShift))
+	return !isBaseID
 }
 
 // inLogOrder reports whether id order is guaranteed to match log order in a checkpoint of the given version. Three

@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue may be relocated while clients use it: see package relocation. Connections then:
-//   - hold back publishes to the queue while the queue is being relocated, that is, while the
-//     queue's field Next is set (submitter.AwaitRelocation);
+// A queue may be relocated while clients use it: see package relocation. A relocation begins with a hold, which
+// sets the queue's field Next. Connections then:
+//   - keep back their publishes to the queue while the hold lasts (submitter.AwaitRelocation);
 //   - report when they have submitted all publishes that they routed before the relocation
 //     (Service.SettleRelocations);
 //   - reattach the queue's consumers to the new group (supervisor.attend).
@@ -32,7 +32,8 @@ const relocationRecheck = 50 * time.Millisecond
 func (s *Service) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
-		if base.Await(ctx, c.cpu.settled.Next, func() bool { return c.submitter.isSettled(count) || c.State() == Ended }) != nil {
+		isDone := func() bool { return c.submitter.isSettled(count) || c.State() == Ended }
+		if base.Await(ctx, c.cpu.settled.Next, isDone) != nil {
 			return
 		}
 	}
@@ -40,17 +41,17 @@ func (s *Service) SettleRelocations(ctx context.Context, count uint64, queues []
 
 // follow tells connections to reattach the consumers whose queues have changed group.
 func (s *Service) follow(queues []topology.RelocatedQueue) {
-	gone := make(map[entry.QueueID]bool)
+	switched := make(map[entry.QueueID]bool)
 	for _, q := range queues {
 		if q.Now.Group != q.Before.Group {
-			gone[q.Now.ID] = true
+			switched[q.Now.ID] = true
 		}
 	}
-	if len(gone) == 0 {
+	if len(switched) == 0 {
 		return
 	}
 	for _, c := range s.connections.unsorted() {
-		if c.consumers.consumesFrom(gone) {
+		if c.consumers.consumesFrom(switched) {
 			c.supervisor.attendSoon()
 		}
 	}
@@ -85,14 +86,14 @@ func (s *consumer) followQueue() {
 	ch.Await() // A waiting request may be about to cancel the consumer.
 	q := c.service.routing.CurrentRecord(s.queue)
 	hasTag := c.consumers.consumerByTag(ch, s.tag) == s
-	b := c.submitter.buffer(q.Group)
-	if !hasTag || !ch.IsOpen() || b == nil || b == s.channelQueue.buffer {
+	newBuffer := c.submitter.buffer(q.Group)
+	if !hasTag || !ch.IsOpen() || newBuffer == nil || newBuffer == s.channelQueue.buffer {
 		return
 	}
 	next := &consumer{
 		id: c.service.newConsumerID(), tag: s.tag, channel: ch, queue: q,
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
-		channelQueue: ch.newChannelQueue(q, b, s.channelQueue.subscription.consumer, s.arguments),
+		channelQueue: ch.newChannelQueue(q, newBuffer, s.channelQueue.subscription.consumer, s.arguments),
 	}
 	// The unacked deliveries from the former group still count toward the prefetch.
 	next.channelQueue.window = s.channelQueue.window
@@ -115,7 +116,7 @@ func (s *consumer) followQueue() {
 			leave(func() {})
 			return
 		}
-		b.group.Attach(spec, &b.receiver, func(err error) {
+		newBuffer.group.Attach(spec, &newBuffer.receiver, func(err error) {
 			if err != nil {
 				c.supervisor.consumerCancelled(next.id, false) // The queue was deleted, or has an exclusive consumer.
 			}
@@ -151,11 +152,11 @@ func (s *consumer) retarget(err error) bool {
 		c.supervisor.attendSoon()
 		return false
 	}
-	b := c.submitter.buffer(q.Group)
-	if b == nil || (!errors.Is(err, queue.ErrNoQueue) && !errors.Is(err, queue.ErrExclusiveUse)) {
+	newBuffer := c.submitter.buffer(q.Group)
+	if newBuffer == nil || (!errors.Is(err, queue.ErrNoQueue) && !errors.Is(err, queue.ErrExclusiveUse)) {
 		return false
 	}
-	to := s.channel.newChannelQueue(q, b, s.id, s.arguments)
+	to := s.channel.newChannelQueue(q, newBuffer, s.id, s.arguments)
 	to.window = s.channelQueue.window
 	c.consumers.setPlace(s, q, to)
 	return true

@@ -150,7 +150,8 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 		return invalidArgument("x-cancel-on-ha-failover", what, fieldvalue.Unacceptable(v))
 	}
 	// An offset that is a text must be one of three words, or an age such as 7D.
-	if text, isText := arguments["x-stream-offset"].(string); isText && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
+	text, isText := arguments["x-stream-offset"].(string)
+	if isText && q.IsStream() && !slices.Contains([]string{"first", "last", "next"}, text) {
 		if _, isAge := fieldvalue.ParseAge(text); !isAge {
 			return invalidArgument("x-stream-offset", what, fmt.Sprintf("{invalid_stream_offset_arg,{longstr,%s}}", fieldvalue.AppendTerm(nil, text)))
 		}

@@ -90,7 +90,8 @@ func (s *Service) scannerOf(ctx context.Context, stream *topology.Queue) scanner
 			if len(run) == 0 { // The steps before reader.End were removed meanwhile.
 				from = max(from, reader.End())
 			}
-			for c, rest := chunks.Chunk(nil), run; len(rest) > 0 && from < before; from = c.Next() {
+			var c chunks.Chunk
+			for rest := run; len(rest) > 0 && from < before; from = c.Next() {
 				c, rest = chunks.Split(rest)
 				if !containsAll(c, needles) {
 					continue

@@ -48,11 +48,11 @@ func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queue
 	case queueargs.StartOffset:
 		return start, nil
 	case queueargs.StartTime:
-		offset, since, err := s.Leader.SearchStream(ctx, s.Queue.ID, start.Time)
-		if since == 0 { // The leader has found the exact offset.
+		offset, chunkTime, err := s.Leader.SearchStream(ctx, s.Queue.ID, start.Time)
+		if chunkTime == 0 { // The leader has found the exact offset.
 			start.Kind = queueargs.StartOffset
 		}
-		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: since}, err
+		return queueargs.StreamStart{Kind: start.Kind, Offset: offset, Time: chunkTime}, err
 	}
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
 	if start.Kind == queueargs.StartLast {

@@ -89,7 +89,9 @@ func (r *Roster) SetMembers(m *memberlist.Members) {
 	before := r.layout.Members()
 	for i := range before.Brokers {
 		b := &before.Brokers[i]
-		if now := m.Member(b.Number); b.State != memberlist.Removed && now != nil && now.State == memberlist.Removed {
+		updated := m.Member(b.Number)
+		isNewlyRemoved := b.State != memberlist.Removed && updated != nil && updated.State == memberlist.Removed
+		if isNewlyRemoved {
 			r.startDisconnect(*b)
 		}
 	}
@@ -163,7 +165,9 @@ func (r *Roster) finishDisconnect(removed memberlist.Member) (next memberlist.Me
 	}
 	// The backbone knows a peer by its name and by a small number, its slot. If a new member has the removed
 	// broker's name and slot, the peer stays, and the new member keeps the connection.
-	if m, b := r.member(name); b == nil || placement.BackboneSlot(m, b) != placement.BackboneSlot(m, &removed) {
+	members, successor := r.member(name)
+	peerStays := successor != nil && placement.BackboneSlot(members, successor) == placement.BackboneSlot(members, &removed)
+	if !peerStays {
 		r.changingPeers.Unlock() // A backbone callback may be waiting for this lock.
 		r.lanes.Backbone().RemovePeer(name)
 		r.changingPeers.Lock()

@@ -97,9 +97,9 @@ func (s *standing) sighting(config backbone.Config) sighting {
 	_, isListed := config.Peers[s.Name]
 	hasOtherList := !slices.Equal(s.Founders, slices.Sorted(maps.Keys(config.Peers)))
 	switch {
-	// The answer comes from an unrelated cluster: that cluster has no member with this broker's name, or it has
-	// other founders and only shares the external NATS servers.
-	case s.IsStranger, config.NATS != "" && hasOtherList:
+	case s.IsStranger: // That cluster has no member with this broker's name.
+		return sighting{}
+	case config.NATS != "" && hasOtherList: // That cluster only shares the external NATS servers.
 		return sighting{}
 	case s.IsEmpty: // The answering broker is empty too, and passes on its own sighting, if any.
 		return sighting{witness: s.Witness}

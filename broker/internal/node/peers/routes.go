@@ -44,8 +44,8 @@ const (
 	busyFor = 10 * time.Second
 )
 
-// brokenRoute says that the broker in the field "by" misses the broker in the field "name".
-type brokenRoute struct{ by, name string }
+// brokenRoute says that one broker is missed by another.
+type brokenRoute struct{ by, missed string }
 
 // Routes owns the brokers' reports of broken routes. Only one goroutine may call Tick.
 type Routes struct {
@@ -163,27 +163,27 @@ func (r *Routes) isEstablished(now time.Time, name string) bool {
 	return peer.state != peerAway && now.Sub(peer.since) > meetTime && now.Sub(r.silentAt[name]) > meetTime
 }
 
-// missedFor returns the datagram of reports for one recipient. It contains:
-//   - the brokers that this broker misses
-//   - the reports of every broker that misses the recipient, and so can't send them itself
-//   - for each established broker that the recipient misses, a report in that broker's name that it misses the
-//     recipient. This tells the recipient that the broker is alive.
-//
+// missedFor returns the datagram of reports for one recipient.
 // Only direct reports are relayed, so no report travels in a circle.
 //
 // REQUIRES: mu held.
 func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
 	tell := func(route brokenRoute) {
-		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: r.layout.VolatileGroup(route.name), Name: route.by})
+		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: r.layout.VolatileGroup(route.missed), Name: route.by})
 	}
 	routes := r.mu.routes
 	for route, heard := range routes {
 		_, missesRecipient := routes[brokenRoute{route.by, to}]
 		switch {
-		case route.by == r.layout.Self(), heard.directly && missesRecipient:
+		case route.by == r.layout.Self(): // This is this broker's own report.
 			tell(route)
-		case route.by == to && heard.directly && route.name != r.layout.Self() && r.isEstablished(now, route.name):
-			tell(brokenRoute{route.name, to})
+		case heard.directly && missesRecipient: // The reporter can't tell the recipient itself.
+			tell(route)
+		case route.by == to && heard.directly: // This is the recipient's own report.
+			if route.missed != r.layout.Self() && r.isEstablished(now, route.missed) {
+				// A report in the missed broker's name tells the recipient that the missed broker is alive.
+				tell(brokenRoute{route.missed, to})
+			}
 		}
 	}
 	return datagram
@@ -191,10 +191,12 @@ func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
 
 // Receive handles another broker's report of a broken route.
 func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
-	// A report says that m.Name misses the owner of the in-memory group m.Group. Ignore all other messages, reports
-	// of unknown brokers, and reports in the name of this broker.
+	// A report says that m.Name misses the owner of the in-memory group m.Group.
 	names := r.layout.Names()
-	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == r.layout.Self() {
+	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile {
+		return // The message is no such report.
+	}
+	if !slices.Contains(names, m.Name) || m.Name == r.layout.Self() {
 		return
 	}
 	missed := r.layout.BrokersOf(m.Group) // An in-memory group has one broker.
@@ -219,9 +221,9 @@ func (r *Routes) countMissed(now time.Time) {
 			delete(r.mu.routes, route)
 			continue
 		}
-		counts[route.name]++
-		_, mutual := r.mu.routes[brokenRoute{route.name, route.by}]
-		if !mutual && r.isEstablished(now, route.name) {
+		counts[route.missed]++
+		_, mutual := r.mu.routes[brokenRoute{route.missed, route.by}]
+		if !mutual && r.isEstablished(now, route.missed) {
 			counts[route.by]++
 		}
 	}

@@ -16,9 +16,8 @@ type answer struct {
 	reason   mqtt.Reason
 }
 
-// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has stored that message as
-// its topic's retained message before a queue refused it. The connection must undo that, or withdraw the message,
-// before it sends the answer.
+// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has already stored it as
+// its topic's retained message. To withdraw the message is to undo that, which must precede the answer.
 func (a answer) needsWithdrawal() bool { return a.retained > 0 && a.reason == errNotStored.Reason }
 
 // answers holds each answer until its message has a confirm, and all earlier messages have their answers.
@@ -35,16 +34,16 @@ type answers struct {
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
-// appendAnswers notes that the queues have confirmed the publish with this tag (isStored), or have nacked it. With
+// appendAnswers notes that the queues have confirmed the publish with this tag (isConfirm), or have nacked it. With
 // "multiple", that holds for all earlier publishes too. It appends the answers that are no longer held up.
 // TakeInOrder passes each of them to the callback, oldest first, with the result of its own message.
-func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isStored bool) []byte {
+func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isConfirm bool) []byte {
 	if c.State() != messaging.Running {
 		return dst
 	}
 	s := &c.answers
 	from := len(dst)
-	s.due.TakeInOrder(tag, multiple, isStored, func(a answer, isStored bool) (answered bool) {
+	s.due.TakeInOrder(tag, multiple, isConfirm, func(a answer, isStored bool) (answered bool) {
 		switch {
 		case s.broken:
 			return false

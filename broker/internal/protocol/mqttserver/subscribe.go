@@ -109,7 +109,8 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	for _, s := range wantRetained {
 		before := len(retained)
 		retained = c.appendRetained(retained, s)
-		if size += sizeOf(retained[before:]); size > maxWaiting {
+		size += sizeOf(retained[before:])
+		if size > maxWaiting {
 			return errBacklog
 		}
 	}
@@ -303,11 +304,11 @@ func (c *connection) declare(ctx context.Context, ch *channel, name string) erro
 		return nil
 	}
 	q := declare.QueueSpec{Name: name, Durable: true, SkipCounts: true}
-	// Both constants are in seconds. x-expires exceeds the longest expiry of a session by the margin. The queue gets
-	// none if sessions may last for ever (MaxUint32), or if it would reach ten years, the broker's limit for that
-	// argument.
+	// Both constants are in seconds. Ten years is the broker's limit for x-expires.
 	const margin, tenYears = 60, 315_360_000
-	if seconds := int64(c.server.MaxExpiry) + margin; c.server.MaxExpiry != math.MaxUint32 && seconds < tenYears {
+	seconds := int64(c.server.MaxExpiry) + margin
+	allSessionsExpire := c.server.MaxExpiry != math.MaxUint32
+	if allSessionsExpire && seconds < tenYears {
 		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}
 	}
 	return ch.finish(ch.Declarer.DeclareQueue(ctx, q, func(declare.QueueInfo) {}))

@@ -57,12 +57,11 @@ func (rel *relocations) isArriving(q entry.QueueID) bool {
 }
 
 // getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's former group.
-// basic.get doesn't wait if the queue is ordered by key. (GroupHeader names the message header with that key, and
-// has nothing to do with replicated groups.) That queue's relocation waits for unacked messages, and the client that
-// is asking may hold one, so each would wait for the other.
+// basic.get doesn't wait if the queue is ordered by key. That queue's relocation waits for unacked messages. The
+// asking client may hold one, so each would wait for the other.
 func (rel *relocations) getAwaitsArrival(q entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(q)
-	return info.Arriving && info.Settings.GroupHeader == ""
+	return info.Arriving && info.Settings.GroupHeader == "" // GroupHeader names the header with the key.
 }
 
 // isSealed reports whether a queue has begun to leave this group, so that the consumers of clients get nothing more
