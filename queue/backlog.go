@@ -163,9 +163,14 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	}
 	m.Annotations = c.queue.annotationsOf(c.id)
 	m.Retry = c.queue.retryState(c.id, b.now)
-	// A client may have seen the message if it has returned to the queue, or lies within its level's redelivery
-	// mark. While gateways may hold deliveries, the same is true of every message up to the high-water mark.
-	m.Redelivered = m.Deliveries > 0 || m.Retry.Acquired > 0 || c.id <= uint64(c.level.RedeliverTo) || (b.recipients && c.id <= uint64(c.level.HighWater))
+	switch {
+	case m.Deliveries > 0 || m.Retry.Acquired > 0: // The message has returned to the queue.
+		m.Redelivered = true
+	case c.id <= uint64(c.level.RedeliverTo): // All messages up to that id are marked as redelivered.
+		m.Redelivered = true
+	default: // A gateway may hold any message up to the high-water mark.
+		m.Redelivered = b.recipients && c.id <= uint64(c.level.HighWater)
+	}
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
 		m.Redelivered = true // A client saw the message, even if that client's session no longer gets deliveries.
 	}

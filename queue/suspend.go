@@ -77,7 +77,7 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 // Resume costs O(unacked messages) for each queue from which the channels hold a message.
 func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []Change) {
 	resumed := map[*channel]bool{}
-	left := map[*dispatchQueue]uint32{} // how many messages the channels hold, per queue
+	held := map[*dispatchQueue]uint32{} // how many messages the channels hold, per queue
 	for _, id := range ids {
 		ch := d.channels[id]
 		if ch == nil || !ch.suspended {
@@ -87,15 +87,13 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 		resumed[ch] = true
 		for _, c := range ch.consumers {
 			if has != nil {
-				// Forget the old list of lost answers to Get, because d.resume rebuilds it for the queues in
-				// "left".
-				c.lostAnswers = nil
-				left[c.queue] += c.unacked
+				c.lostAnswers = nil // d.resume rebuilds this list of lost answers to Get.
+				held[c.queue] += c.unacked
 			}
 		}
 	}
-	for _, dq := range inOrder(left) {
-		if ranges := d.resume(dq, left[dq], resumed, has, resend); len(ranges) > 0 {
+	for _, dq := range inOrder(held) {
+		if ranges := d.resume(dq, held[dq], resumed, has, resend); len(ranges) > 0 {
 			requeued = append(requeued, Change{dq.state.id, ranges})
 		}
 	}
@@ -112,21 +110,23 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 // resume implements Resume for one queue. The resumed channels hold n of its messages.
 func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bool, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []entry.Range) {
 	dq.owners.update(0, ^uint64(0), func(id uint64, owner *uint32) bool {
-		// Skip the messages that no consumer holds, and stop once all n messages were seen.
-		if *owner < firstSlot || n == 0 {
+		if *owner < firstSlot { // No consumer holds this message.
 			return n > 0
+		}
+		if n == 0 { // All messages of the resumed channels were seen, so stop.
+			return false
 		}
 		c := d.owners.consumerAt(*owner)
 		if !resumed[c.channel] {
 			return true
 		}
 		n--
-		if message := entry.MessageID(id); has(c.Consumer.Channel, dq.state.id, message) {
+		if has(c.Consumer.Channel, dq.state.id, entry.MessageID(id)) {
 			return true
 		}
+		// The delivery was lost.
 		switch {
-		// The delivery was lost. A consumer with forGet is the placeholder that holds a channel's answers to Get.
-		case c.forGet:
+		case c.forGet: // c is the placeholder that holds a channel's answers to Get.
 			c.lostAnswers = append(c.lostAnswers, id)
 		case c.detached:
 			*owner = requeuing
@@ -174,8 +174,8 @@ func (c *consumer) nextLostAnswer() (id uint64, r record, ok bool) {
 }
 
 // inOrder returns the queues with a nonzero count, sorted by id.
-func inOrder(left map[*dispatchQueue]uint32) (queues []*dispatchQueue) {
-	for dq, n := range left {
+func inOrder(held map[*dispatchQueue]uint32) (queues []*dispatchQueue) {
+	for dq, n := range held {
 		if n > 0 {
 			queues = append(queues, dq)
 		}

@@ -43,13 +43,15 @@ type Place struct {
 	Arrival uint64
 }
 
-// PlaceBeforeEpochs returns a value that changes whenever the queue's message ids may begin to repeat. That can
-// happen only in a relocation below the format level HoldEpochLevel, which has no epoch. So the result is the place
-// that the queue had before its first relocation with an epoch, or its present place if there was none.
+// PlaceBeforeEpochs returns the queue's place before its first relocation with an epoch, or its present place if
+// there was none.
+//
+// A relocation below the format level HoldEpochLevel has no epoch. Only after such a relocation may the queue's
+// message ids repeat, and only then does the result change.
 //
 // That matters to a job that passes messages on to another queue. The target detects duplicates by the job's
 // producer name and the message's id, so it would drop a new message with a reused id. Such a job therefore puts
-// the place into its producer name. A relocation with an epoch doesn't change the result.
+// the place into its producer name.
 func (q *Queue) PlaceBeforeEpochs() Place {
 	if q.Epoch == 0 {
 		return Place{q.Group, q.Arrival}
@@ -70,7 +72,10 @@ type relocateQueue struct {
 // From HoldEpochLevel on, the op can only end a relocation that began below that level.
 func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.registry.byID[o.id]
-	if old == nil || old.Home() != o.from || old.Epoch != 0 || (s.formatLevel >= HoldEpochLevel && !o.ends()) {
+	if old == nil || old.Home() != o.from || old.Epoch != 0 {
+		return OpResult{Code: Missing}
+	}
+	if s.formatLevel >= HoldEpochLevel && !o.ends() {
 		return OpResult{Code: Missing}
 	}
 	q := *old

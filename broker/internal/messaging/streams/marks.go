@@ -69,7 +69,13 @@ func (m *Marks) IsLocated() bool { return m != nil && m.located }
 
 // IsDue reports whether a mark must precede the message at an offset.
 func (m *Marks) IsDue(offset uint64) bool {
-	return m != nil && (m.due || (m.located && !m.ended && offset >= m.end))
+	if m == nil {
+		return false
+	}
+	if m.due {
+		return true
+	}
+	return m.located && !m.ended && offset >= m.end // The consumer has reached the end, and no mark has said so yet.
 }
 
 // Take returns the encoded properties of the mark for a consumer that is about to read the given offset.

@@ -118,13 +118,15 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, received lanes.A
 	server := c.Servers.Get(m.Group)
 	if m.Kind == gateway.MsgFetch {
 		c.bodies.Serve(from, m)
-		server = nil
+		received.Consume()
+		return nil
 	}
 	if m.Kind == gateway.MsgCopy {
 		c.bodies.ServeCopy(from, m)
-		server = nil
+		received.Consume()
+		return nil
 	}
-	if server == nil { // The request was served above, or this broker has no replica of the group.
+	if server == nil { // This broker has no replica of the group.
 		received.Consume()
 		return nil
 	}

@@ -76,14 +76,15 @@ func (e *election) voterNames(m replicate.Members) []string {
 			return others
 		}
 	}
-	byName := make(map[string]uint64)
-	var others []string // the voters that the group's placement doesn't list
+	idByName := make(map[string]uint64)
+	var unlisted []string // the voters that the group's placement doesn't list
 	preferred := slices.Clone(layout.BrokersOf(e.group))
 	base.SortStable(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
-		switch drains := layout.IsDraining(a); {
-		case drains == layout.IsDraining(b):
+		aDrains, bDrains := layout.IsDraining(a), layout.IsDraining(b)
+		switch {
+		case aDrains == bDrains:
 			return 0
-		case drains:
+		case aDrains:
 			return 1
 		}
 		return -1
@@ -93,18 +94,18 @@ func (e *election) voterNames(m replicate.Members) []string {
 		if name == "" || layout.WasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
 			name = fmt.Sprintf("%x", id)
 		}
-		if byName[name] != 0 { // If a broker has two ids, the first counts.
+		if idByName[name] != 0 { // If a broker has two ids, the first counts.
 			continue
 		}
-		byName[name] = id
+		idByName[name] = id
 		if !slices.Contains(preferred, name) {
-			others = append(others, name)
+			unlisted = append(unlisted, name)
 		}
 	}
-	slices.Sort(others)
+	slices.Sort(unlisted)
 	var names []string
-	for _, name := range slices.Concat(preferred, others) {
-		id := byName[name]
+	for _, name := range slices.Concat(preferred, unlisted) {
+		id := idByName[name]
 		if id == 0 { // The placement lists the broker, but it has no vote.
 			continue
 		}

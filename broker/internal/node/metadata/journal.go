@@ -47,7 +47,8 @@ func (m *Store) Audit(session entry.SessionID) { m.replica.effects.Audited = ses
 // audit logs entries. It runs on the topology's loop, which must not wait long. So another goroutine logs the many
 // entries of a large import.
 func (j *Journal) audit(entries []journal.Entry) {
-	if len(entries) < 100 || !j.Spawn(func() { j.logEntries(entries) }) {
+	isSpawned := len(entries) >= 100 && j.Spawn(func() { j.logEntries(entries) })
+	if !isSpawned {
 		j.logEntries(entries)
 	}
 }

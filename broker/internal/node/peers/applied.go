@@ -65,10 +65,10 @@ func (a *AppliedIndexes) PeerDown(name string) {
 
 // await waits until every broker returned by the callback has reached the index in the given map,
 // which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
-func (a *AppliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
+func (a *AppliedIndexes) await(ctx context.Context, reached map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
+	return a.waitUntil(ctx, func() bool { return !isBehind(reached, index, living()) })
 }
 
 // waitUntil calls the callback after each change, with mu held, until the callback returns true.
@@ -91,8 +91,8 @@ func (a *AppliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 }
 
 // isBehind reports whether any of the brokers has not reached index yet. REQUIRES: mu held.
-func isBehind(in map[string]uint64, index uint64, names []string) bool {
-	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
+func isBehind(reached map[string]uint64, index uint64, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return reached[name] < index })
 }
 
 // Announce sends this broker's applied index, flushed index and startup phase to all other brokers. Only trusted
@@ -114,8 +114,8 @@ func (a *AppliedIndexes) AwaitApplied(ctx context.Context, index uint64) {
 	a.awaitPunctual(ctx, index, a.peers.Living)
 }
 
-// awaitPunctual implements AwaitApplied. It waits only for the punctual brokers: those that have applied the entry
-// of the last wait that timed out for them, if any.
+// awaitPunctual implements AwaitApplied. A broker is punctual unless it still lacks the entry that a.overdue
+// names for it. The function waits only for the punctual brokers.
 func (a *AppliedIndexes) awaitPunctual(ctx context.Context, index uint64, living func() []string) {
 	punctual := func() []string {
 		return slices.DeleteFunc(slices.Clone(living()), func(name string) bool { return a.byName[name] < a.overdue[name] })

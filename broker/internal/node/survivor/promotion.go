@@ -21,9 +21,10 @@ import (
 // is the only voter. The checkpoint lies beyond the log's end, so it replaces the entries that had arrived after
 // the cut.
 //
-// The standby's record supplies the cut, and the new cluster's member list (Promoted). It also lists the groups
-// that a leader's checkpoint has taken beyond the cut (Saved). Their states at the cut are saved in separate files.
-// Such a transfer of a checkpoint to a lagging replica is called a catch-up.
+// The standby's record supplies the cut, and the new cluster's member list (Promoted).
+//
+// A catch-up is the transfer of a leader's checkpoint to a lagging replica. It may take a group beyond the cut. The
+// record lists such groups (Saved), and separate files hold their states at the cut.
 type promotion struct {
 	data   datadir.Directory
 	log    *log.Log

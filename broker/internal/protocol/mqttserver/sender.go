@@ -29,6 +29,8 @@ var (
 
 // sender sends a client its messages, in order and within its window. It is safe for concurrent use.
 //
+// Messages come from queues or from the hub, which serves all clean sessions of a vhost on this broker.
+//
 // This file takes the messages. pump.go has the states of a waiting message, outgoing.go makes its packet, and
 // flights.go follows it from then on.
 type sender struct {
@@ -90,7 +92,7 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 
 // offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
-	if s.conn.hasOldKeys { // The message may be older than a change of the form.
+	if s.conn.hasOldKeys { // The message may be older than a change in how topics become routing keys.
 		d.RoutingKey = s.conn.keyInCurrentForm(d)
 	}
 	m := queuedMessageOf(d, s.conn.form)
@@ -241,15 +243,17 @@ func (s *sender) close() {
 
 // holdOutput charges the broker's budget for output with the memory that the sender keeps for this client alone. It
 // delays nothing. The sum leaves out the waiting messages from the hub, which clean sessions share, and large
-// payloads, which are not copied. Properties are copied, and can make a write buffer grow beyond writeSize. So the
-// largest properties count once for each buffer, until all packets are written. REQUIRES: mu held.
+// payloads, which are not copied. REQUIRES: mu held.
 func (s *sender) holdOutput() {
 	const step = 4 << 10 // Rounding to this step spares most messages an update of the broker's counter.
 	// The connection fills one buffer while it writes the other. Both keep their size until it is idle.
 	const outputBuffers = 2
 	held := 0
 	if !s.mu.closed {
-		held = (s.mu.queued + min(s.mu.unwritten, s.mu.writeSize) + outputBuffers*s.mu.maxProperties) / step * step
+		packets := min(s.mu.unwritten, s.mu.writeSize)
+		// Properties are copied, and can make each buffer grow beyond writeSize.
+		properties := outputBuffers * s.mu.maxProperties
+		held = (s.mu.queued + packets + properties) / step * step
 	}
 	if held != s.mu.held {
 		s.conn.HoldOutput(held - s.mu.held)

@@ -119,11 +119,7 @@ type shortcuts struct {
 	lease    bool // the ReadIndex round, for counts and get-empty
 }
 
-// shortcutsFor returns the shortcuts that a queue allows. The forecast needs a queue on disk (its group is below
-// entry.Volatile) that is neither a stream nor auto-delete, and is not being relocated or deleted. The read lease
-// has two further conditions: the queue's type is not "quorum", and it has no x-expires. The reason for the latter
-// is that a question restarts the timer of x-expires. If a deposed leader answered, the real leader's timer would
-// run on, and could delete a queue in use.
+// shortcutsFor returns the shortcuts that a queue allows. A queue that is being relocated or deleted allows none.
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
@@ -132,8 +128,13 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	hasXExpires := info.Settings.UnusedFor != 0
 	qs.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
-		allowed.forecast = q != nil && !q.IsStream() && !q.AutoDelete &&
-			q.Group < entry.Volatile && staysIn(q, qs.replica.ID)
+		if q == nil || q.IsStream() || q.AutoDelete {
+			return
+		}
+		isOnDisk := q.Group < entry.Volatile
+		allowed.forecast = isOnDisk && staysIn(q, qs.replica.ID)
+		// A question restarts the timer of x-expires. If a deposed leader answered, the real leader's timer would
+		// run on, and could delete a queue in use.
 		allowed.lease = allowed.forecast && q.Type != "quorum" && !hasXExpires
 	})
 	return allowed

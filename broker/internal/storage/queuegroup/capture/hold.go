@@ -88,7 +88,8 @@ func (h *hold) advance(owner *Capture, from uint64) (released []uint64) {
 		return nil
 	}
 	// Both branches release the chunks below "end". Walk the range of chunks or the map, whichever is shorter.
-	if first, end := h.from/HoldChunk, from/HoldChunk; end-first < uint64(len(h.postponed)) {
+	first, end := h.from/HoldChunk, from/HoldChunk
+	if end-first < uint64(len(h.postponed)) {
 		for n := first; n < end; n++ {
 			released = append(released, h.postponed[n]...)
 			delete(h.postponed, n)
