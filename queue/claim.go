@@ -27,9 +27,12 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 	}
 	dq.state.messages.each(uint64(from), func(id uint64, r record) bool {
 		// Each message that is not ready has a number called its owner. That number stands for a state, or, from
-		// firstSlot on, for a consumer. The special delivery count droppedCount marks a dropped message.
+		// firstSlot on, for a consumer.
 		owner, owned := dq.owners.get(id)
-		if (owned && (isSettling(owner) || owner == pausing)) || r.deliveries() == droppedCount {
+		if owned && (isSettling(owner) || owner == pausing) {
+			return true
+		}
+		if r.deliveries() == droppedCount { // This special count marks a dropped message.
 			return true
 		}
 		m, l := r.message(id), dq.levelOf(id)

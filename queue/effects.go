@@ -179,9 +179,9 @@ type SequencedPublish struct {
 
 // Reset empties fx. It keeps the memory for reuse, unless a large entry has made the slices too large.
 func (fx *Effects) Reset() {
-	const keep = 1 << 16
-	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Relocated) > keep ||
-		cap(fx.Deduplicated) > keep || cap(fx.Removed) > keep {
+	const maxKept = 1 << 16
+	if cap(fx.ranges) > maxKept || cap(fx.Released) > maxKept || cap(fx.Results) > maxKept || cap(fx.TooOld) > maxKept ||
+		cap(fx.Overflowed) > maxKept || cap(fx.Relocated) > maxKept || cap(fx.Deduplicated) > maxKept || cap(fx.Removed) > maxKept {
 		*fx = Effects{ListPut: fx.ListPut, Losses: fx.Losses}
 		return
 	}
@@ -218,7 +218,8 @@ func (fx *Effects) notePut(q entry.QueueID, id entry.MessageID, op *Op) {
 // Settle: a submission that enqueues dead letters and then settles messages has its source queue in this group. The
 // backup gets the original message from that queue, so it doesn't need the dead letter too.
 func (fx *Effects) forgetOwnDeadLetters() {
-	for len(fx.Put) > 0 && fx.Put[len(fx.Put)-1].deadLetterOf == len(fx.Results)+1 {
+	currentSubmission := len(fx.Results) + 1
+	for len(fx.Put) > 0 && fx.Put[len(fx.Put)-1].deadLetterOf == currentSubmission {
 		fx.Put = fx.Put[:len(fx.Put)-1]
 	}
 }

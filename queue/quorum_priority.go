@@ -2,6 +2,8 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/model/entry"
 
+// A level holds the messages of one priority. Its number is called its rank, and forms the top bits of their ids.
+//
 // A queue with Settings.QuorumPriorities has the priorities 0 to 31, and a message without a priority
 // counts as 4. Most such queues never see another priority. So rank 0 is the level of priority 4, and
 // the other levels exist only once a message needs one of them:
@@ -60,7 +62,7 @@ func (qs *queueSet) addQuorumLevels(op *Op, fx *Effects) {
 		for i := range q.lower {
 			// If a queue is recreated after a crash, its ids contain a number called the generation, so that they
 			// differ from its earlier ids: see recreate.go. Copy those bits from rank 0 to the new level.
-			q.lower[i].Last += q.Last & (generations << generationShift) // A recreated queue repeats no id.
+			q.lower[i].Last += q.Last & (generations << generationShift)
 			// A relocated queue records, for each level, the last id that may come from its former group.
 			if q.arrival != nil {
 				q.arrival.limits = append(q.arrival.limits, q.lower[i].Last)
@@ -116,10 +118,11 @@ func (d *Dispatcher) BrowseInOrder(q entry.QueueID, after entry.MessageID, fn fu
 		from = max(from, after+1)
 		after = 0 // The later runs are browsed from their start.
 		d.Browse(q, from, func(m Browsed) bool {
-			if m.ID < end {
-				more = fn(m)
+			if m.ID >= end {
+				return false
 			}
-			return more && m.ID < end
+			more = fn(m)
+			return more
 		})
 		if !more {
 			return

@@ -42,13 +42,13 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 
 // fillAll fetches what the files lack of a checkpoint's segments, and notes its progress.
 func (c *Copy) fillAll(ctx context.Context, streams Streams, index uint64) error {
-	var before, total uint64 // the bytes of the finished segments, and of all
+	var finished, total uint64 // the bytes of the finished segments, and of all
 	for _, s := range streams {
 		for _, g := range s.Segments {
 			total += g.Bytes
 		}
 	}
-	reached := func(position uint64) { c.setProgress(Progress{Done: before + position, Total: total}) }
+	reached := func(position uint64) { c.setProgress(Progress{Done: finished + position, Total: total}) }
 	// needsAll accepts a gap only if all other replicas have answered.
 	why := purpose{index: index, needsAll: true, reached: reached}
 	for q, s := range base.InKeyOrder(streams) {
@@ -61,7 +61,7 @@ func (c *Copy) fillAll(ctx context.Context, streams Streams, index uint64) error
 			if err := c.fill(ctx, key, have, g, why, func(error) {}); err != nil && !errors.Is(err, ErrGone) {
 				return err
 			}
-			before += g.Bytes
+			finished += g.Bytes
 		}
 	}
 	return nil

@@ -59,12 +59,13 @@ type Group interface {
 	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
 	CountStreamAcks(id queue.ConsumerID, n uint64)
-	// TakeTurns, EndTurn and InSession serve the single active consumers of streams. TakeTurns puts a consumer in
-	// line, and the callback tells it to start or to stop; there, "epoch" is the number of the turn. EndTurn says
-	// that the consumer has stopped. InSession reports whether a leader has accepted this broker's gateway, and has
-	// confirmed that since the last pause of this process. If not, the turns may have gone to other consumers.
+	// TakeTurns puts a consumer in line to be a stream's single active consumer. The callback tells it to start or
+	// to stop; "epoch" is the number of the turn.
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
+	// EndTurn says that such a consumer has stopped.
 	EndTurn(id queue.ConsumerID)
+	// InSession reports whether a leader has accepted this broker's gateway, and has confirmed that since the last
+	// pause of this process. If not, the turns may have gone to other consumers.
 	InSession() bool
 	// Known returns the leader that has accepted this broker's gateway, or "" if none has, and the last known term.
 	Known() (leader string, term uint64)

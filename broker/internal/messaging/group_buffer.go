@@ -102,10 +102,11 @@ func (b *groupBuffer) enqueue(from *Publisher, r *routing.Route, t *routing.Targ
 func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared *sharedConfirm) {
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
-		last := &b.confirms[n-1]
-		// Extend the last range if this publish continues it, both in its tags and in its ops.
-		if last.to == to && last.shared == nil && last.mandatory == mandatory && last.last+1 == tag && last.op+int(tag-last.first) == op {
-			last.last = tag
+		prev := &b.confirms[n-1]
+		isAlike := prev.to == to && prev.shared == nil && prev.mandatory == mandatory
+		// Extend the previous range if this publish continues it, both in its tags and in its ops.
+		if isAlike && tag == prev.last+1 && op == prev.op+int(tag-prev.first) {
+			prev.last = tag
 			return
 		}
 	}
@@ -129,10 +130,10 @@ func (b *groupBuffer) flush() {
 	// Requeues must not be delayed, because a requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
 	// The submission may take effect before its fsync only if each of its publishes and settlements may.
-	early := b.early == b.published && !b.submitter.promises
+	allEarly := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
 		s.listed = false
-		early = early && s.early
+		allEarly = allEarly && s.early
 		ackers = s.appendAcker(ackers)
 		mayLinger = mayLinger && len(s.requeued)+len(s.nacked)+len(s.released) == 0
 		if b.ops == nil {
@@ -157,7 +158,7 @@ func (b *groupBuffer) flush() {
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,
-		MayLinger: mayLinger, MayWait: b.submitter.inFlight.arePipelining(confirms), Delays: delays, Early: early,
+		MayLinger: mayLinger, MayWait: b.submitter.inFlight.arePipelining(confirms), Delays: delays, Early: allEarly,
 	}}
 	if !b.submitter.promises {
 		b.pace.begin(s) // The publishes may also linger if the client redeclares its queue before each.

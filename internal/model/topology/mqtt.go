@@ -76,8 +76,9 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 			applied := d.Apply(&c)
 			// If the change was applied, c.IfHolder was the session's holder. Report that holder if it has lost the
 			// session.
-			after := d.Session(c.Client) // after.ID is the present holder, and not an id of the session.
-			if applied && c.IfHolder != 0 && (after == nil || after.ID != c.IfHolder) {
+			after := d.Session(c.Client)
+			wasHeld := applied && c.IfHolder != 0
+			if wasHeld && (after == nil || after.Holder.ID != c.IfHolder) {
 				fx.FormerHolders = append(fx.FormerHolders, c.IfHolder)
 			}
 			return applied

@@ -67,8 +67,11 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 	}
 	// Try the last route, and then the cache. A route's basis is the parts of the topology from which it was
 	// computed, and it holds while none of them has changed.
-	if r := rt.last; r != nil && string(r.Exchange) == string(exchange) && string(r.Key) == string(key) && r.basis.Holds(rt.version) {
-		return r, nil
+	if r := rt.last; r != nil {
+		matches := string(r.Exchange) == string(exchange) && string(r.Key) == string(key)
+		if matches && r.basis.Holds(rt.version) {
+			return r, nil
+		}
 	}
 	rt.scratch = append(append(append(rt.scratch[:0], exchange...), 0), key...)
 	if r := rt.routes[string(rt.scratch)]; r != nil {
@@ -223,8 +226,10 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	}
 	for i := range r.Targets {
 		if t := &r.Targets[i]; t.Buffer == b {
-			t.Arrival, t.Early = max(t.Arrival, arrival), t.Early && PromisesNothing(q)
-			t.Queues, t.Quorum = append(t.Queues, q.ID), rt.Broker.Quorums.Load().Stronger(t.Quorum, quorum)
+			t.Arrival = max(t.Arrival, arrival)
+			t.Early = t.Early && PromisesNothing(q)
+			t.Queues = append(t.Queues, q.ID)
+			t.Quorum = rt.Broker.Quorums.Load().Stronger(t.Quorum, quorum)
 			return nil
 		}
 	}
@@ -240,19 +245,19 @@ func (rt *Router) Follow(r *Route) *Route {
 		next := *r
 		next.Relocations = rt.Broker.Metadata.Relocations()
 		next.Relocating, next.Targets, next.Movable = false, nil, 0
-		same := true
+		allStay := true
 		for i := range r.Targets {
 			for _, id := range r.Targets[i].Queues {
 				group := r.Targets[i].Buffer.GroupID()
 				// For a deleted queue, CurrentRecord returns its argument, so that queue keeps its group.
 				q := rt.Broker.CurrentRecord(&topology.Queue{ID: id, Group: group})
-				same = same && q.Group == group && q.Next == 0
+				allStay = allStay && q.Group == group && q.Next == 0
 				if rt.addQueue(&next, q) != nil {
 					return r // This broker can't reach the group. That error is reported elsewhere.
 				}
 			}
 		}
-		if same {
+		if allStay {
 			r.Relocations = next.Relocations
 			return r
 		}

@@ -26,19 +26,19 @@ const (
 )
 
 // OpenLayout reads the layout (the cluster's brokers and their groups) from the data directory. In a new directory,
-// it records the requested layout. The argument identity is the directory's id. The argument logged is the highest
+// it records the requested layout. The argument identity is the directory's id. The argument topGroup is the highest
 // group id in the directory's log, or -1 if the log has no group, and so is still unused.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of replicas and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
 // differences are logged and ignored.
-func OpenLayout(data Directory, asked placement.LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*placement.Layout, error) {
+func OpenLayout(data Directory, asked placement.LayoutConfig, identity uint64, topGroup int, logger *slog.Logger) (*placement.Layout, error) {
 	// An earlier process may have exited before syncing the directory. The directory's files decide
 	// which raft ids vote, so these files must survive a power failure.
 	if err := data.sync(); err != nil {
 		return nil, err
 	}
-	m, toWrite, err := ReadLayout(data, asked, identity, logged, logger)
+	m, toWrite, err := ReadLayout(data, asked, identity, topGroup, logger)
 	if err != nil || toWrite == "" {
 		return m, err
 	}
@@ -47,7 +47,7 @@ func OpenLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 
 // ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
 // write to membersFile, or "" if no write is needed.
-func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *placement.Layout, toWrite string, err error) {
+func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, topGroup int, logger *slog.Logger) (m *placement.Layout, toWrite string, err error) {
 	if recovering, _ := data.has(recoveryFile); recovering { // If the directory can't be read, the next data.has fails too.
 		return nil, "", fmt.Errorf("%s: %w", data.Path, errRecovering)
 	}
@@ -59,18 +59,18 @@ func ReadLayout(data Directory, asked placement.LayoutConfig, identity uint64, l
 	if err != nil {
 		return nil, "", err
 	}
-	// path names the file that the members come from, for error messages.
-	path, alone := data.pathOf(stateFile), known != nil && isAlone(known)
+	path := data.pathOf(stateFile) // the file that the members come from, for error messages
+	alone := known != nil && isAlone(known)
 	if known == nil { // No member list is stored yet, so compute the one with which the cluster was founded.
 		if replacement {
-			logged = max(logged, 0) // Treat the empty log as used, so that flags can't override the cluster's numbers.
+			topGroup = max(topGroup, 0) // Treat the empty log as used, so that flags can't override the cluster's numbers.
 		}
 		path = data.pathOf(membersFile)
 		content, err := data.read(membersFile)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, "", err
 		}
-		founding := foundingConfig(asked, string(content), logged)
+		founding := foundingConfig(asked, string(content), topGroup)
 		known, alone = placement.FoundingMembers(founding, identity), len(founding.Cluster) == 0
 		toWrite = fileContent(known, alone)
 		if toWrite == string(content) {
@@ -108,15 +108,15 @@ func IsStandalone(data Directory) bool {
 }
 
 // foundingConfig returns the configuration that the cluster was created with, given the content of membersFile.
-// While the log has no group (logged < 0), the requested replicas and groups override the file.
+// While the log has no group (topGroup < 0), the requested replicas and groups override the file.
 //
 // Earlier releases wrote only the brokers' names to the file. With such a file, every broker has a replica of each
 // group, and the number of groups comes from the log.
-func foundingConfig(c placement.LayoutConfig, content string, logged int) placement.LayoutConfig {
+func foundingConfig(c placement.LayoutConfig, content string, topGroup int) placement.LayoutConfig {
 	if content == "" {
 		return c
 	}
-	founding := placement.LayoutConfig{Self: c.Self, Groups: max(logged, 1)}
+	founding := placement.LayoutConfig{Self: c.Self, Groups: max(topGroup, 1)}
 	for line := range strings.Lines(content) {
 		line = strings.TrimSpace(line)
 		key, value, _ := strings.Cut(line, " ")
@@ -134,7 +134,7 @@ func foundingConfig(c placement.LayoutConfig, content string, logged int) placem
 	if slices.Equal(founding.Cluster, []string{"alone"}) {
 		founding.Cluster = nil
 	}
-	if logged < 0 {
+	if topGroup < 0 {
 		founding.Replicas, founding.Groups = cmp.Or(c.Replicas, founding.Replicas), cmp.Or(c.Groups, founding.Groups)
 	}
 	return founding

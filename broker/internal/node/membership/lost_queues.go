@@ -48,8 +48,9 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 		if !removed && m.Cluster.Peers.Trusted(name) {
 			return
 		}
-		switch gone := removed || m.isGone(name, &waited); {
-		case !gone:
+		gone := removed || m.isGone(name, &waited)
+		switch {
+		case !gone: // Keep waiting.
 		case m.Metadata.MemoryQueues.GiveUpIfEmpty(group): // If no queue is left, this ends the pending requests.
 			return
 		case term != 0:

@@ -18,21 +18,23 @@ const (
 	replaceTimeout = 30 * time.Second
 )
 
+// hasNewID reports whether a wiped peer is a replacement, or has joined under a former member's name. Its raft id is
+// then new.
+func hasNewID(p *peer) bool { return placement.IsReplacement(p.incarnation) || p.joined }
+
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
-// sender is trusted, is a replacement, or has joined under a former member's name. In the last two
-// cases the sender need not be trusted, because its raft id is new. Refusing its messages would also
-// do harm: the sender may already lead the topology, while this broker has been down and has not yet
-// learned that the sender is a member.
+// sender is trusted, or has a new raft id. Refusing a new id would do harm: the sender may already lead
+// the topology, while this broker has been down and has not yet learned that the sender is a member.
 func (t *Table) AcceptsRaft(from string) bool {
 	p := t.get(from)
-	return p.state == peerTrusted || (p.state == peerWiped && (placement.IsReplacement(p.incarnation) || p.joined))
+	return p.state == peerTrusted || (p.state == peerWiped && hasNewID(&p))
 }
 
 // MayReceiveRaft reports whether raft messages may be sent to a broker. A wiped broker that still
 // has its initial raft id must get no messages, or it would act as a member.
 func (t *Table) MayReceiveRaft(name string) bool {
 	p := t.get(name)
-	return p.state != peerWiped || placement.IsReplacement(p.incarnation) || p.joined
+	return p.state != peerWiped || hasNewID(&p)
 }
 
 // ToNotify returns the brokers that need a peermsg.Wiped now, as a map from name to incarnation (the id of
@@ -43,7 +45,7 @@ func (t *Table) ToNotify() map[string]uint64 {
 	defer t.mu.Unlock()
 	now := time.Now()
 	for name, peer := range t.mu.byName {
-		if peer.state == peerWiped && !placement.IsReplacement(peer.incarnation) && !peer.joined && now.Sub(peer.notified) >= notifyInterval {
+		if peer.state == peerWiped && !hasNewID(peer) && now.Sub(peer.notified) >= notifyInterval {
 			peer.notified = now
 			incarnations[name] = peer.incarnation
 		}
@@ -86,7 +88,11 @@ func (t *Table) Admit(m replicate.Members) (admitted []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, name := range t.layout.BothSites() {
-		if peer := t.mu.byName[name]; peer.state == peerWiped && (m.Has(peer.incarnation) || peer.incarnation == t.layout.JoinedIncarnation(name)) {
+		peer := t.mu.byName[name]
+		if peer.state != peerWiped {
+			continue
+		}
+		if m.Has(peer.incarnation) || peer.incarnation == t.layout.JoinedIncarnation(name) {
 			peer.state, peer.since, peer.isForeign = peerTrusted, time.Now(), false
 			t.mu.incarnations[name] = peer.incarnation
 			admitted = append(admitted, name)

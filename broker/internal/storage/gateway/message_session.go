@@ -52,10 +52,11 @@ func NewSubmit(s *Submission) *Message {
 // loop apply the ops before their fsync. KeepOps tells the loop that the Client still needs the ops, to resubmit
 // them to the next leader.
 func (m *Message) submission(from entry.SessionID) (s *raftgroup.Submission, weak bool) {
+	weak, mayLinger, mayWait := m.flag(0), m.flag(1), m.flag(2)
 	return &raftgroup.Submission{
-		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: m.flag(1), MayWait: m.flag(2),
+		Session: from, Seq: m.seq, Quorum: replicate.Quorum(m.quorum), Ops: m.data, KeepOps: true, MayLinger: mayLinger, MayWait: mayWait,
 		Early: m.early,
-	}, m.flag(0)
+	}, weak
 }
 
 // SubmittedSeq and SubmittedOps read parts of a MsgSubmit.

@@ -90,16 +90,15 @@ func (rs *resumptions) Suspend(from *gateway.Session) {
 	}
 }
 
-// BeginResume suspends a gateway's old session and transfers its channels to the new session. The
-// argument "was" is the old session, and the argument "from" is the new one.
-func (rs *resumptions) BeginResume(from, was *gateway.Session) {
-	rs.Suspend(was)
-	s, ok := was.Data().(*sessionChannels)
+// BeginResume suspends a gateway's old session and transfers its channels to the new session.
+func (rs *resumptions) BeginResume(next, old *gateway.Session) {
+	rs.Suspend(old)
+	s, ok := old.Data().(*sessionChannels)
 	if !ok {
 		return
 	}
-	from.SetData(s)
-	s.gateway = from
+	next.SetData(s)
+	s.gateway = next
 	s.resuming = make(map[queue.ChannelID]*resumingChannel)
 	for channel := range s.open {
 		s.resuming[channel] = &resumingChannel{held: make(map[entry.QueueID]*idset.Set), consumers: make(map[queue.ConsumerID]struct{})}
@@ -125,41 +124,42 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	if len(s.open) > 0 {
 		rs.sessions.logSession(from)
 	}
-	resuming := s.resuming
+	reports := s.resuming
 	s.resuming = nil
 	var opened []queue.ChannelID // channels opened while the lane was broken; they lost nothing
 	for _, channel := range s.sorted() {
-		if resuming[channel] == nil {
+		if reports[channel] == nil {
 			opened = append(opened, channel)
 		}
 	}
 	rs.replica.Dispatcher.Resume(opened, nil, nil)
 	var resumed []queue.ChannelID
-	for _, channel := range slices.Sorted(maps.Keys(resuming)) {
+	for _, channel := range slices.Sorted(maps.Keys(reports)) {
 		switch {
 		case !s.isOpen(channel): // A MsgClose has closed it already.
-		case !resuming[channel].reported: // The channel was closed meanwhile.
+		case !reports[channel].reported: // The channel was closed meanwhile.
 			delete(s.open, channel)
 			rs.closings.closeChannel(channel, withBroker, func() {})
 		default:
 			resumed = append(resumed, channel)
-			rs.removeCancelled(channel, resuming[channel])
+			rs.removeCancelled(channel, reports[channel])
 		}
 	}
 	rs.closings.finishClosing()
 	has := func(channel queue.ChannelID, q entry.QueueID, id entry.MessageID) bool {
-		return resuming[channel].has(q, id)
+		return reports[channel].has(q, id)
 	}
 	var lost []queue.Delivery
-	// Resume passes the lost deliveries that can be sent again to the callback. It returns the lost deliveries of
+	resend := func(d queue.Delivery) { lost = append(lost, d) }
+	// Resume passes the lost deliveries that can be sent again to resend. It returns the lost deliveries of
 	// detached consumers, which must be requeued.
 	unreceived := rs.requeues.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
-		return rs.replica.Dispatcher.Resume(channels, has, func(d queue.Delivery) { lost = append(lost, d) })
+		return rs.replica.Dispatcher.Resume(channels, has, resend)
 	})
 	rs.requeues.requeue(unreceived, rs.requeues.requeueUnreceived)
 	// The dispatcher doesn't track no-ack deliveries, so add the lost ones from the consumers' records.
 	for _, channel := range resumed {
-		lost = rs.appendUnwritten(lost, channel, resuming[channel])
+		lost = rs.appendUnwritten(lost, channel, reports[channel])
 	}
 	if len(lost) > 0 {
 		rs.deliveries.send(s.gateway, lost)

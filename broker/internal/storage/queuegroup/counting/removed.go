@@ -77,10 +77,11 @@ func (rec *Recorder) CountKept(n uint64) { rec.counters.kept.Add(n) }
 // WarnOfDead logs why a queue's dead messages reach no target. The log line begins with the argument "fate".
 func (rec *Recorder) WarnOfDead(fate string, record *topology.Queue, why queue.Cause, cause figures.Discard) {
 	details := []any{"vhost", record.Vhost, "queue", record.Name, "reason", why.Removal().String(), "cause", cause.String()}
-	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); keyed && ok {
-		details = append(details, "exchange", exchange, "routing_key", key)
-	} else if ok {
+	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); ok {
 		details = append(details, "exchange", exchange)
+		if keyed {
+			details = append(details, "routing_key", key)
+		}
 	}
 	rec.replica.Loop.Logger().Warn(fate+": "+cause.Explanation(), details...)
 }
