@@ -93,11 +93,12 @@ func (m *Machine) repeatResults(fx *Effects) {
 		// The session remembers only its latest refusals. known is false if it has forgotten those of this
 		// submission.
 		refused, known := s.refused.has(m.current.batch.Seq, uint32(ordinal))
+		mayBeRefused := refused || !known
 		// The op RestoreStream reports every refusal with the code Full.
-		if m.op.Kind == RestoreStream && (refused || !known) {
+		if m.op.Kind == RestoreStream && mayBeRefused {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
 		}
-		if m.op.Kind == SettleIfStored && (refused || !known) {
+		if m.op.Kind == SettleIfStored && mayBeRefused {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Skipped})
 		}
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
@@ -236,14 +237,14 @@ func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
 	// backup, which has their originals. The second lists the discarded messages for traces.
 	fx.forgetOwnDeadLetters()
 	fx.Losses.settling(q, ranges)
-	// "length" includes the delayed messages. "before" omits them, because they never count as unacked.
-	before, length := totals{uint64(q.messages.live), q.bodyBytes}, q.length()
+	before := totals{uint64(q.messages.live), q.bodyBytes} // without delayed messages, which never count as unacked
+	lengthBefore := q.length()                             // with delayed messages
 	for _, r := range ranges {
 		m.remove(q, uint64(r.First), uint64(r.Last), fx)
 	}
 	q.subtractUnacked(before.messages-uint64(q.messages.live), before.bytes-q.bodyBytes)
 	fx.Settled = append(fx.Settled, Change{q.id, fx.keep(ranges)})
-	fx.settledCounts = append(fx.settledCounts, length-q.length())
+	fx.settledCounts = append(fx.settledCounts, lengthBefore-q.length())
 	m.current.touch(q, fx)
 }
 
@@ -330,7 +331,8 @@ func (m *Machine) delete(ordinal int, q *queueState, op *Op, fx *Effects) {
 		m.streams.seal(q, fx) // Finish the open chunk, so that q.length includes this entry's earlier messages.
 	}
 	result := OpResult{Op: ordinal, Kind: op.Kind, N: q.length()}
-	if (op.Kind == Delete && op.IfEmpty && result.N > 0) || (op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges)) ||
+	if (op.Kind == Delete && op.IfEmpty && result.N > 0) ||
+		(op.Kind == DeleteEmpty && q.hasOtherThan(op.Ranges)) ||
 		(op.Kind == DeleteOwn && q.everEnqueued() > op.Number) {
 		result.Code = NotEmpty
 		fx.ops = append(fx.ops, result)

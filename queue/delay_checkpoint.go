@@ -44,7 +44,8 @@ func (d *delayedImage) append(out *blockWriter, b []byte) []byte {
 func (dl *delayer) restore(in *blockReader, q *queueState) {
 	d := dl.newDelayed(q)
 	q.delayed = d
-	last, anyKey := in.atMost(maxDelayedID), func(uint64) bool { return true }
+	lastIssued := in.atMost(maxDelayedID) // the highest id ever given out; its message may be gone
+	anyKey := func(uint64) bool { return true }
 	// Details are a message's optional values: its expiration, its body's size and its key. They come before the
 	// messages, so they wait in a temporary table. restoreMessages copies them to d.details. If the two tables then
 	// differ in size, some details belong to no message.
@@ -53,17 +54,16 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
 	})
 	dl.restoreMessages(in, q, &details)
-	// d.last is now the highest id that was read. "last" is the highest id ever given out, whose message may be
-	// gone.
-	if last < d.last || details.live != d.details.live {
+	lastRead := d.last
+	if lastIssued < lastRead || details.live != d.details.live {
 		in.fail("delayed messages")
 	}
 	// Ids are divided into blocks of delayBlock, and d.lastDue must be the earliest due time in the block of
-	// "last". If the highest id that was read lies in an earlier block, the block of "last" has no message left.
-	if last/delayBlock != d.last/delayBlock {
+	// lastIssued. If lastRead lies in an earlier block, the block of lastIssued has no message left.
+	if lastIssued/delayBlock != lastRead/delayBlock {
 		d.lastDue = never
 	}
-	d.last = last
+	d.last = lastIssued
 	readTable(in, &d.stamps, anyKey, func() int64 { return min(in.time(), lastMillisecond) })
 	readTable(in, &d.readySince, q.has, in.time)
 }
@@ -73,44 +73,44 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 // end, which is faster than adding the messages one by one.
 func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *table[delayDetails]) {
 	d := q.delayed
-	var id, index uint64 // id and entry index of the previous message
-	var run uint32       // messages in that entry that dl.entries.retain has not counted yet
+	var id, previousIndex uint64 // id and entry index of the previous message
+	var uncounted uint32         // messages in that entry that dl.entries.retain has not counted yet
 	for range in.uvarint() {
 		r := in.next()
 		id += r.Uvarint()
-		at := index + r.AtMost(dl.current.index-index)
+		index := previousIndex + r.AtMost(dl.current.index-previousIndex)
 		offsetAndSize, deliveries := r.Uint64(), r.AtMost(maxDeliveries-1)
 		// A record packs its entry's index with its delivery count. The last field packs the due time with the
 		// rank.
-		one := delayedRecord{record{at<<16 | deliveries, uint32(offsetAndSize >> 32), uint32(offsetAndSize)}, int64(r.Uint64())}
-		if r.Failed() || id <= d.last || at == 0 || one.due() <= 0 || one.due() > lastMillisecond || one.rank() > len(q.lower) {
+		message := delayedRecord{record{index<<16 | deliveries, uint32(offsetAndSize >> 32), uint32(offsetAndSize)}, int64(r.Uint64())}
+		if r.Failed() || id <= d.last || index == 0 || message.due() <= 0 || message.due() > lastMillisecond || message.rank() > len(q.lower) {
 			in.fail("delayed message")
 			return
 		}
 		// Each message is a reference to its log entry. Consecutive messages of one entry are counted in one call.
-		if at != index && run > 0 {
-			dl.entries.retain(index, run)
-			run = 0
+		if index != previousIndex && uncounted > 0 {
+			dl.entries.retain(previousIndex, uncounted)
+			uncounted = 0
 		}
-		index, run = at, run+1
+		previousIndex, uncounted = index, uncounted+1
 		// If the message lies far into its log entry, list that entry, so that the leader reads it before the
 		// message is due: see Machine.TakeCrowdedEntries.
-		dl.noteCrowded(index, one.offset)
-		var of delayDetails
+		dl.noteCrowded(index, message.offset)
+		var ownDetails delayDetails
 		if details.live > 0 {
-			of, _ = details.get(id)
+			ownDetails, _ = details.get(id)
 		}
 		// A block's first message gets a new element of the heap. A message of that block that is due sooner
 		// replaces it.
 		if n := len(d.earliest); n == 0 || id/delayBlock != d.last/delayBlock {
-			d.earliest, d.lastDue = append(d.earliest, dueMessage{one.due(), id}), one.due()
-		} else if one.due() < d.lastDue {
-			d.earliest[n-1], d.lastDue = dueMessage{one.due(), id}, one.due()
+			d.earliest, d.lastDue = append(d.earliest, dueMessage{message.due(), id}), message.due()
+		} else if message.due() < d.lastDue {
+			d.earliest[n-1], d.lastDue = dueMessage{message.due(), id}, message.due()
 		}
-		d.store(id, one, of)
+		d.store(id, message, ownDetails)
 	}
 	heap.Init(&d.earliest)
-	if run > 0 {
-		dl.entries.retain(index, run)
+	if uncounted > 0 {
+		dl.entries.retain(previousIndex, uncounted)
 	}
 }

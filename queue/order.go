@@ -45,17 +45,14 @@ const noOwner = 0
 // track tells the index of keys that a message has a new owner. REQUIRES: dq.order is not nil.
 func (ow *ownership) track(dq *dispatchQueue, id uint64, owner uint32) {
 	var c *consumer
-	// There are four cases. A consumer has the message, and so holds its key. Or the message is in no line (state
-	// 0), because it is leaving or not scanned yet. Or it is ready. Or it is requeuing or paused, and blocks its
-	// line (rule 3).
-	var state lineState
+	var state lineState // 0 if the message is in no line
 	switch {
-	case owner >= firstSlot:
+	case owner >= firstSlot: // A consumer has the message, and so holds its key.
 		c = ow.consumerAt(owner)
-	case isSettling(owner), id >= dq.levelOf(id).scanned:
+	case isSettling(owner), id >= dq.levelOf(id).scanned: // The message is leaving, or not scanned yet.
 	case owner == noOwner:
 		state = lineReady
-	default:
+	default: // The message is requeuing or paused, so the later messages of its key wait.
 		state = lineAway
 	}
 	dq.order.track(id, dq.state.orderKeyOf(id), c, state)
@@ -91,8 +88,10 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
 		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of
-		// delivery. Lines take memory, so the scan pauses while the group has no room for more.
-		if more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id)) && d.pendingUse.hasRoom(dq) {
+		// delivery.
+		needsScan := more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id))
+		// Lines take memory, so the scan pauses while the group has no room for more.
+		if needsScan && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
 			}

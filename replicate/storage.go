@@ -14,6 +14,8 @@ import (
 // includes entries that were handed to the log and are not durable yet. That is safe: raft takes
 // such entries from its own unstable log, and asks the storage only for entries whose write has
 // completed.
+//
+// The "floor" is the index up to which the log has dropped its entries.
 type storage struct {
 	group   entry.GroupID
 	log     Log
@@ -103,8 +105,8 @@ func take(entry func(uint64) *raftpb.Entry, lo, hi, maxSize uint64) (entries []*
 }
 
 // toRaft converts entries that the log returned from index lo on, after checking that they are the expected ones.
-// If a checkpoint was made during the read, toRaft adopts the checkpoint's position as the new floor, the index up
-// to which the log has dropped its entries. The argument err is the error of that read.
+// The argument err is the error of that read. A read may fail because a checkpoint has raised the log's floor
+// meanwhile. toRaft then adopts the new floor.
 func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, error) {
 	if err != nil {
 		if floor, _ := s.log.Bounds(s.group); floor.Index > s.terms.floor().Index {
@@ -121,9 +123,9 @@ func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, e
 	}
 	entries := make([]*raftpb.Entry, 0, len(read))
 	for _, e := range read {
-		if e.Index != lo+uint64(len(entries)) || e.Term != s.terms.at(e.Index) {
-			return nil, fmt.Errorf("the log returned entry %d/%d instead of %d/%d",
-				e.Term, e.Index, s.terms.at(lo+uint64(len(entries))), lo+uint64(len(entries)))
+		want := lo + uint64(len(entries))
+		if e.Index != want || e.Term != s.terms.at(e.Index) {
+			return nil, fmt.Errorf("the log returned entry %d/%d instead of %d/%d", e.Term, e.Index, s.terms.at(want), want)
 		}
 		entries = append(entries, fromLog(e))
 	}

@@ -207,7 +207,7 @@ func (s *consumer) economize() {
 	}
 }
 
-// widenCredit raises maxUnwritten if the consumer's prefetch is at most that limit. An unwritten delivery is also unacked, so
+// widenCredit raises s.maxUnwritten if the consumer's prefetch is at most that limit. An unwritten delivery is also unacked, so
 // the prefetch alone then bounds the unwritten ones. With the higher limit, the writer reports its progress less often,
 // and each report is a message to the leader.
 func (s *consumer) widenCredit() {

@@ -24,8 +24,8 @@ type Encode = func(dst []byte) []byte
 type Peer interface {
 	// Write writes output to the client. Only the connection's writer calls it, and passes its own CPU slot, which
 	// it holds at the call. If the write blocks, Write must give the slot up meanwhile. It must never wait for a
-	// slot before it begins to write. The writer has just checked that no pause of this process has cost the channel
-	// its messages (stale.go), and such a pause could happen during the wait.
+	// slot before it begins to write. This process could be paused during such a wait, and the writer has already
+	// made its last check for pauses (stale.go).
 	Write(b []byte, slot *slots.Slot) error
 	// Interrupt wakes the reader, now or in its next read. The reader then calls Connection.Attend if the
 	// state is Running, and Connection.Release otherwise.

@@ -174,23 +174,23 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 		return o.apply(s, fx)
 	}
 	// fx also holds the effects of earlier ops. This op's effects will begin at these indexes.
-	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
-	access := s.access
+	deletedQueuesFrom, deletedExchangesFrom, addedQueuesFrom := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
+	accessBefore := s.access
 	r := o.apply(s, fx)
 	// The frequent ops invalidate just the cached routes that they affect. Any other op invalidates all routes.
 	if !stampsItsChanges(o) {
 		s.stamp.Add(1)
 	}
-	slices.SortFunc(fx.QueuesDeleted[queues:], compareOrdinals)
-	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
-	for _, q := range fx.QueuesDeleted[queues:] {
+	slices.SortFunc(fx.QueuesDeleted[deletedQueuesFrom:], compareOrdinals)
+	slices.SortFunc(fx.ExchangesDeleted[deletedExchangesFrom:], compareExchanges)
+	for _, q := range fx.QueuesDeleted[deletedQueuesFrom:] {
 		s.registry.forget(q)
 		fx.noteIfTraceStream(q) // A trace's stream sets fx.TracesChanged.
 	}
 	// An op counts as a change if it succeeded. Whatever its result, it also counts if it has deleted or added
 	// objects, or has touched users, permissions or vhosts.
-	if r.Code == OK || len(fx.QueuesDeleted) > queues ||
-		len(fx.ExchangesDeleted) > exchanges || len(fx.QueuesAdded) > added || s.access != access {
+	if r.Code == OK || len(fx.QueuesDeleted) > deletedQueuesFrom ||
+		len(fx.ExchangesDeleted) > deletedExchangesFrom || len(fx.QueuesAdded) > addedQueuesFrom || s.access != accessBefore {
 		fx.Changed = true
 	}
 	return r

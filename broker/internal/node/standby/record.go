@@ -22,10 +22,10 @@ const recordFile = "record"
 
 // Record is what a broker remembers of its role among two sites. It is zero for most brokers.
 type Record struct {
-	// Cut is the newest cut that the standby's disk has in full. A promotion would begin there. Saved lists the
-	// groups whose state at that cut is saved in a file, because of a catch-up. Invariant: no other group has
-	// applied entries beyond the cut.
-	Cut   *entry.Cut      `json:"cut,omitempty"`
+	// Cut is the newest cut that the standby's disk has in full. A promotion would begin there.
+	Cut *entry.Cut `json:"cut,omitempty"`
+	// Saved lists the groups whose state at the cut is saved in a file. A standby saves that state before a leader's
+	// checkpoint takes the group beyond the cut. Invariant: no other group has applied entries beyond the cut.
 	Saved []entry.GroupID `json:"saved,omitempty"`
 	// Promoted holds the members of the cluster that this standby begins at its next start.
 	Promoted *memberlist.Members `json:"promoted,omitempty"`

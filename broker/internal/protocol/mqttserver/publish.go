@@ -12,6 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// This file uses three terms from other files:
+//
+//   - The batch collects the connection's changes for the topology, and the work that waits for their commit.
+//   - A ticket is a writer's place in the line for a retained topic: see ticket.go.
+//   - The form is the cluster's rule for turning a topic into a routing key: see topology.TopicKeys.
+
 // maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
 const maxRetained = 4 << 20
 
@@ -49,17 +55,17 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	sequence, isRepeated := c.inbound.sequences[p.ID]
 	if p.QoS >= 2 {
 		a.kind = mqtt.KindPubRec
-	}
-	if p.QoS < 2 {
+	} else {
 		sequence, isRepeated = 0, false
-	} else if !isRepeated {
+	}
+	if p.QoS >= 2 && !isRepeated {
 		if sequence, err = c.inbound.receive(p.ID, c.version, c.persistent); err != nil {
 			return err
 		}
 		if c.persistent {
 			c.batch.parts |= mqttstate.FlightsPart
 		}
-	} else if sequence == 0 { // A repeat of a message that must not be published again gets only its answer.
+	} else if isRepeated && sequence == 0 { // The message is stored already, so the repeat gets only its answer.
 		repeated := a
 		return c.batch.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
@@ -145,9 +151,8 @@ func (c *connection) release(id uint16) {
 
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
-	// If a queue refuses the message, the connection removes it from the retained messages again, and finds it there
-	// by its content. The stamp, a number that differs for each open ticket, keeps that from removing an equal,
-	// later message.
+	// If a queue refuses the message, the connection removes the retained message that has the same content. That must
+	// not hit an equal, later message. So the content gets a stamp, a number that differs for each open ticket.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)

@@ -81,7 +81,10 @@ func (c *Client) Tick() (idle bool) {
 	// While the Client is disconnected, detaches and closes succeed without a leader. The session will resume
 	// without those consumers and channels.
 	ends := c.takeDetachAndCloseCalls()
-	idle = c.mu.err != nil || (c.mu.state == accepted && len(c.mu.submissions.unconfirmed) == 0 && !gone && !paused)
+	idle = true
+	if c.mu.err == nil {
+		idle = c.mu.state == accepted && len(c.mu.submissions.unconfirmed) == 0 && !gone && !paused
+	}
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(NewReply(nil))
@@ -153,9 +156,9 @@ func (c *Client) resume() {
 	// may have lost its last consumer.
 	c.mu.calls.compact()
 	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
-	// The flag reports a pause of this process, after which no leader has said yet which deliveries the channels
-	// own.
-	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
+	// After a pause of this process, a leader must say which deliveries the channels still own.
+	isOwnershipUnknown := !c.mu.ownerships.known(c.mu.epoch)
+	c.toLeader(NewResumed(c.mu.greetings, isOwnershipUnknown))
 	c.sendCalls(func(m *Message) bool { return m.Kind != MsgDeadLetter && m.Kind != MsgAttach }) // sendConsumers has sent MsgAttach.
 }
 
@@ -185,7 +188,7 @@ func (c *Client) sendConsumers() {
 	// MsgAttach, and removes them here unless the consumer is no-ack. The loop over the channels sends the rest in
 	// MsgUnacked.
 	unreported := c.mu.channels.unackedByReceiver()
-	// attached holds the channels for which the loop over the consumers has removed messages from "unreported".
+	// attached holds the channels that a MsgAttach with unacked messages has named.
 	attached := make(map[queue.ChannelID]bool)
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
@@ -196,9 +199,9 @@ func (c *Client) sendConsumers() {
 		// A no-ack consumer holds a message only until it is written to the socket.
 		if f.NoAck {
 			held = slices.Clone(f.unwritten.Ranges())
-		} else if of := unreported[OwnershipKey{f.Channel, f.Queue}]; of[id] != nil {
-			held = of[id]
-			delete(of, id)
+		} else if byConsumer := unreported[OwnershipKey{f.Channel, f.Queue}]; byConsumer[id] != nil {
+			held = byConsumer[id]
+			delete(byConsumer, id)
 			attached[f.Channel] = true
 		}
 		m := NewAttach(f.Consumer, f.uncredited, held)

@@ -43,7 +43,7 @@ type parting bool
 
 const (
 	byClient   parting = false // its client has cancelled it, or has closed or lost its channel
-	withBroker parting = true  // its broker has disconnected the client, or the leader doesn't know why
+	withBroker parting = true  // its broker has disconnected the client, its queue is relocated, or the leader doesn't know why
 )
 
 // autoDelete owns the auto-delete queues that have lost their last consumer, and decides when they end.

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// holdTime is the timeout for steps 1 to 4 of a relocation, during which publishers wait. doc.go lists the steps.
+// holdTime is the timeout for the part of a relocation during which publishers wait. doc.go lists the steps.
 const holdTime = 2 * time.Second
 
 // ErrNotNow is returned when a queue can't be relocated at the moment.
@@ -37,8 +37,8 @@ type RelocatorConfig struct {
 	Room *room.Gate
 	// MissesBroker reports whether any broker of the cluster is unreachable.
 	MissesBroker func() bool
-	// AwaitFlushed waits until all brokers have flushed (step 2) for the topology's entry at index. It returns
-	// false if they have not done so in time.
+	// AwaitFlushed waits until all brokers have passed on the publishes that precede the topology's entry at index.
+	// It returns false if they have not done so in time.
 	AwaitFlushed func(ctx context.Context, index uint64) bool
 }
 
@@ -70,16 +70,22 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 	if r.MissesBroker() {
 		return nil, errAway
 	}
-	// The first suitable queue decides the source group. Groups from entry.Volatile on are in memory.
+	// The first suitable queue decides the source group.
 	from := entry.GroupID(0)
 	var selected []entry.QueueID
 	r.Topology.View(func(s *topology.State) {
 		for _, id := range ids {
 			q := s.QueueByID(id)
-			if q == nil || q.Group == to || q.Group >= entry.Volatile || q.IsStream() || !q.Home().IsSettled() || (from != 0 && q.Group != from) {
+			if q == nil || q.Group == to {
 				continue
 			}
-			from, selected = q.Group, append(selected, id)
+			isInMemory := q.Group >= entry.Volatile
+			if isInMemory || q.IsStream() || !q.Home().IsSettled() {
+				continue
+			}
+			if from == 0 || q.Group == from {
+				from, selected = q.Group, append(selected, id)
+			}
 		}
 	})
 	if len(selected) == 0 {
