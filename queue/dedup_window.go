@@ -76,7 +76,8 @@ func (w *dedupWindow) raise(seq uint64) {
 	w.highest = seq
 	// Append empty words, until the bitmap reaches from "lowest" to the word of seq.
 	n := len(w.words)
-	w.words = slices.Grow(w.words, int((seq&^63-lowest)/64)+1-n)[:(seq&^63-lowest)/64+1]
+	wanted := int((seq&^63-lowest)/64) + 1
+	w.words = slices.Grow(w.words, wanted-n)[:wanted]
 	clear(w.words[n:])
 }
 
@@ -84,10 +85,12 @@ func (w *dedupWindow) raise(seq uint64) {
 func (w *dedupWindow) lower(seq uint64) {
 	base := w.base()
 	// Put words in front of the bitmap, so that it begins with the word of seq. "at" is a word's first sequence.
-	more := make([]uint64, (base-seq&^63)/64, int((base-seq&^63)/64)+len(w.words))
+	newBase := seq &^ 63
+	added := int((base - newBase) / 64)
+	more := make([]uint64, added, added+len(w.words))
 	for i := range more {
 		// Sequences at or above the old w.first were enqueued, but had no word yet.
-		switch at := seq&^63 + uint64(i)*64; {
+		switch at := newBase + uint64(i)*64; {
 		case at >= w.first:
 			more[i] = ^uint64(0)
 		case at+64 > w.first:
@@ -102,8 +105,12 @@ func (w *dedupWindow) lower(seq uint64) {
 // same answers without those words.
 func (w *dedupWindow) trim() {
 	n, base := 0, w.base()
-	// The mask has all bits set, except those of the sequences below w.first.
-	for n < len(w.words) && w.words[n] == ^uint64(0)<<(max(w.first, base)-base) {
+	for n < len(w.words) {
+		unusedBits := max(w.first, base) - base // the bits of the sequences below w.first
+		fullWord := ^uint64(0) << unusedBits
+		if w.words[n] != fullWord {
+			break
+		}
 		n, base = n+1, base+64
 	}
 	w.drop(n)
@@ -148,5 +155,7 @@ func (w *dedupWindow) valid() bool {
 			return false
 		}
 	}
-	return w.words[at]&(1<<(w.first%64+1)-1) == 1<<(w.first%64)
+	firstBit := uint64(1) << (w.first % 64)
+	lowerBits := firstBit - 1
+	return w.words[at]&(firstBit|lowerBits) == firstBit
 }

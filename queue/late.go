@@ -56,7 +56,8 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			switch owner, _ := dq.owners.get(id); {
 			// The message is already dropped or dying, so the rejection has nothing to add.
 			case r.deliveries() == droppedCount, isDying(owner):
-			// A departed queue is being copied to its next group, which may have any message that no consumer holds.
+			// A departed queue is being copied to its next group, which may have any message that no consumer holds
+			// (owner < firstSlot).
 			case isSettling(owner), dq.state.departed && owner < firstSlot:
 				undecided = true
 			default:

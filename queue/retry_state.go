@@ -143,9 +143,16 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (p
 	if why == Failed || (!why.isBlameless() && !retry.Enabled()) {
 		countDelivery(id, r)
 	}
-	pauses = (why == Failed && retry.AfterFailure) || ((why == Nacked || why == TimedOut) && retry.AfterReturn)
-	// A message above its delivery limit doesn't pause, because the leader is about to remove it.
-	if pauses && !(q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit) {
+	switch why {
+	case Failed:
+		pauses = retry.AfterFailure
+	case Nacked, TimedOut:
+		pauses = retry.AfterReturn
+	}
+	if pauses && q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit {
+		pauses = false // The leader is about to remove the message.
+	}
+	if pauses {
 		rt.beginPause(q, id, retry.pause(r.deliveries(), acquired))
 		return true // The length limit treats the message as unacked until the pause ends.
 	}

@@ -104,9 +104,8 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 	return chunks.Run{}, ErrClosed
 }
 
-// cutFor returns the offset before which a query gets no messages. That is the offset up to which an operator has
-// removed the stream's messages. The files may still hold such messages. The flag Retained asks to leave them out,
-// and a query without it, such as a repair's, gets them too.
+// cutFor returns the stream's cut: the offset up to which an operator has removed its messages. The files may still
+// hold those messages. A query without the flag Retained, such as a repair's, gets them too, so its cut is 0.
 func (c *Copy) cutFor(q chunks.Query) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

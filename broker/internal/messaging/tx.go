@@ -40,7 +40,8 @@ type transaction struct {
 	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
 	unproved    routing.UnprovedRoutes
 	traced      []*traces.Traced // the publishes that traces follow
-	// refusal is set if a publish was unrefreshed: see package routing. The commit then rolls the transaction back.
+	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
+	// The commit then rolls the transaction back.
 	refusal error
 }
 
@@ -114,24 +115,24 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	default:
 		tx.refusal = amqp.InternalError("transaction not committed: %v", routing.ErrOutdated)
 	}
-	before := len(tx.returns)
+	returnsBefore := len(tx.returns)
 	if len(r.Targets) == 0 && mandatory {
 		tx.returns = from.channel.appendReturn(tx.returns, r, properties, body)
 	}
-	added := len(tx.returns) - before
+	added := len(tx.returns) - returnsBefore
 	for i := range r.Targets {
 		t := &r.Targets[i]
 		p := tx.part(bufferOf(t))
 		if len(p.ops) >= txEntryBytes {
 			p.full, p.ops = append(p.full, p.ops), nil
 		}
-		before := len(p.ops)
+		opsBefore := len(p.ops)
 		p.quorum = from.parts.service.quorums.Load().Stronger(p.quorum, p.buffer.quorumFor(t, o.MinQuorum))
 		p.needsQueue = p.needsQueue || (mandatory && len(r.Targets) == 1)
 		p.delays = p.delays || o.Delay.For > 0
 		p.ops = from.appendOrigin(p.ops, r, t)
 		p.ops = append(o.AppendPublish(p.ops, t.Queues, r.Exchange, r.Key, properties, len(body)), body...)
-		added += len(p.ops) - before + len(t.Queues)*referenceBytes
+		added += len(p.ops) - opsBefore + len(t.Queues)*referenceBytes
 	}
 	from.transactions.uncommitted.publishes.Add(1)
 	tx.bytes += added

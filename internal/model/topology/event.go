@@ -55,23 +55,23 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		s.describer.reportVhostContents(gone.name, fx)
 	}
 	// fx also holds the deletions of earlier ops. This op's deletions will begin at these indexes.
-	queues, exchanges := len(fx.QueuesDeleted), len(fx.ExchangesDeleted)
+	firstQueue, firstExchange := len(fx.QueuesDeleted), len(fx.ExchangesDeleted)
 	r := s.carryOut(o, fx)
 	if r.Code != OK {
 		return r
 	}
 	var deleted []Event
-	for _, q := range fx.QueuesDeleted[queues:] {
+	for _, q := range fx.QueuesDeleted[firstQueue:] {
 		deleted = append(deleted, queueEvent(QueueDeleted, q)...)
 	}
-	for _, x := range fx.ExchangesDeleted[exchanges:] {
+	for _, x := range fx.ExchangesDeleted[firstExchange:] {
 		deleted = append(deleted, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
 	recordsEach := sub.hasAuthor() // Each event gets a journal entry of its own.
 	// From the format level ObservationLevel on, a deleted vhost gets only one entry in the journal, which counts
 	// its queues and exchanges.
 	if gone, is := o.(deleteVhost); is && recordsEach && s.formatLevel >= ObservationLevel {
-		contents := vhostContents{exchanges: len(fx.ExchangesDeleted) - exchanges}
+		contents := vhostContents{exchanges: len(fx.ExchangesDeleted) - firstExchange}
 		contents.queues = len(deleted) - contents.exchanges // Internal queues have no events, so they don't count.
 		r.Journaled = s.recorder.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, s.now, fx)
 		recordsEach = false

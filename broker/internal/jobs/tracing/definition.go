@@ -50,7 +50,8 @@ func definitions(state *topology.State) (list []definition) {
 		if json.Unmarshal([]byte(p.Value), &d) != nil {
 			continue // Not a trace: older releases let users store parameters of any component.
 		}
-		d.Vhost, d.Name, d.Paused = p.Vhost, p.Name, d.Running && d.Shortage.lasts()
+		d.Vhost, d.Name = p.Vhost, p.Name
+		d.Paused = d.Running && d.Shortage.lasts()
 		if strings.HasPrefix(d.Stream, traces.StreamPrefix) && check(d.Name, d.TraceRequest) == nil {
 			list = append(list, d)
 		}

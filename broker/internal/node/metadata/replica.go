@@ -195,9 +195,9 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 // the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
 // older route.
 //
-// Apply raises the version a second time, after it has started the entry's flushes. Each flush raises the counter
-// Store.Relocations, which asks the connections to submit the publishes that they have routed. A connection with
-// cached routes checks that counter when it sees a new version, so a new version must follow the counter's change.
+// Apply raises the version a second time, for the sake of relocations. A relocation starts a flush: it raises the
+// counter Store.Relocations, which asks the connections to submit their routed publishes. A connection with cached
+// routes checks that counter when it sees a new version. So the version must rise after the counter.
 // REQUIRES: mu held.
 func (r *replica) outdateRoutes() {
 	r.mu.routesChangedAt = r.mu.state.Applied()
@@ -295,10 +295,16 @@ func (r *replica) Lead(term uint64) {
 func (r *replica) Follow() { r.server.Follow() }
 
 // NextDue sets no deadline. The leader's work on the member list and the format level is not urgent, so that work
-// can wait for the occasional tick that even a quiescent loop gets. The replica is idle if its gateway server is
-// idle. A leader, whose Term is not 0, must also have no proposal of its own in flight, and no relocation to watch.
+// can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
-	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || (!r.jobs.upkeep.proposing.Load() && len(r.mu.state.Registry().Relocating()) == 0))
+	if !r.server.Idle() {
+		return time.Time{}, false
+	}
+	if r.loop.Term() == 0 { // This broker doesn't lead.
+		return time.Time{}, true
+	}
+	hasWork := r.jobs.upkeep.proposing.Load() || len(r.mu.state.Registry().Relocating()) > 0
+	return time.Time{}, !hasWork
 }
 
 // LoopEnded wakes the goroutines that wait for an entry or a flush, so that they notice the loop's end.

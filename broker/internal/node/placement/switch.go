@@ -55,14 +55,15 @@ func WithStandbyJoining(m *memberlist.Members, name string) *memberlist.Members 
 	return next
 }
 
-// nextOfSwitch returns the member list after step 3 or 4, or nil while the new site is not ready.
+// nextOfSwitch moves the groups to the new site. If they have moved already, it makes the former site's brokers
+// standbys. It returns the new member list, or nil while the new site is not ready.
 // REQUIRES: no group is being rebalanced.
 func nextOfSwitch(m *memberlist.Members, up func(number uint64) bool) *memberlist.Members {
 	next := m.NextVersion()
 	var former []*memberlist.Member // the brokers of the former site
 	for i := range next.Brokers {
 		switch b := &next.Brokers[i]; {
-		case b.State == memberlist.Joining, b.State == memberlist.Standby && b.Switches: // Step 2 is not over.
+		case b.State == memberlist.Joining, b.State == memberlist.Standby && b.Switches: // A standby has yet to join.
 			return nil
 		case b.Serves() && b.Switches: // Serves means neither removed nor a standby.
 			b.State = memberlist.Draining
@@ -75,10 +76,10 @@ func nextOfSwitch(m *memberlist.Members, up func(number uint64) bool) *memberlis
 		endSwitch(former, memberlist.Active)
 		return next
 	}
-	if placeAtNewSite(next, up) { // step 3
+	if placeAtNewSite(next, up) {
 		return next
 	}
-	endSwitch(former, memberlist.Standby) // step 4
+	endSwitch(former, memberlist.Standby)
 	all := &next.Groups[0]
 	all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return !next.Member(number).Serves() })
 	return next

@@ -48,7 +48,8 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	var p mqtt.Packet
 	// Read until the input holds a whole packet. Until then, Cut returns the size 0.
 	for size := 0; err == nil && size == 0; {
-		if p, size, err = mqtt.Cut(c.Input.Unread(), maxConnect); err == nil && size == 0 {
+		p, size, err = mqtt.Cut(c.Input.Unread(), maxConnect)
+		if err == nil && size == 0 {
 			err = c.Fill()
 		}
 		c.Input.Discard(size)
@@ -93,7 +94,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	if _, found := p.Properties.Get(mqtt.AuthMethod); found {
 		return mqtt.Errorf(mqtt.BadAuthMethod, "the broker has no enhanced authentication: send a password or a token")
 	}
-	switch c.client = p.ClientID; {
+	c.client = p.ClientID
+	switch {
 	case len(c.client) > mqttstate.MaxClientID:
 		return mqtt.Errorf(mqtt.BadClientID, "the client id has %d bytes, and the limit is %d", len(c.client), mqttstate.MaxClientID)
 	case c.client == "" && !p.CleanStart && c.version < mqtt.V5:

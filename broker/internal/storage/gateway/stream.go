@@ -79,8 +79,8 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
 	m, err := c.callAndWait(ctx, NewStreamSearch(q, since))
-	// After an error, m is an empty message without flags, so one of the last two returns passes the error on.
-	if m.flag(2) {
+	isSearchReply := m.flag(2) // false after an error, because m is then an empty message
+	if isSearchReply {
 		return m.m, int64(m.seq), nil
 	}
 	// A leader of release 0.4.0 has only described the stream. If all chunks are too old, start at the stream's end.

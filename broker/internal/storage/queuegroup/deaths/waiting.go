@@ -78,8 +78,11 @@ func (l *deadLetterJobs) hasMaxKept() bool { return len(l.kept.messages) >= maxK
 // exception. If memory is short and maxLoggedWaiting deaths are logged, it returns false: the jobs still wait, but
 // further rejections are neither logged nor answered.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
+	if lacks == figures.LacksNothing {
+		return l.hasMaxKept()
+	}
 	if lacks != figures.LacksMemory {
-		return lacks != figures.LacksNothing || l.hasMaxKept()
+		return true
 	}
 	var logged uint64
 	for _, j := range l.jobs[l.started:] {
