@@ -44,9 +44,10 @@ func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) 
 // sweep applies the op Sweep: see appendSweep. With a TTL other than 0, it takes O(keys) time.
 func (k *knownKeys) sweep(limit int, ttl time.Duration, now int64) {
 	// The queue's own window has the name "". The other windows belong to exchanges.
-	if w, latest := k.window(""), deadline(now, ttl); w != nil && ttl > 0 {
-		for number, key, ok := w.keys.next(0); ok; number, key, ok = w.keys.next(number + 1) {
-			w.keys.put(number, windowKey{key.hash, min(key.until, latest)})
+	own, latestExpiry := k.window(""), deadline(now, ttl)
+	if own != nil && ttl > 0 {
+		for number, key, ok := own.keys.next(0); ok; number, key, ok = own.keys.next(number + 1) {
+			own.keys.put(number, windowKey{key.hash, min(key.until, latestExpiry)})
 		}
 	}
 	for i := len(k.windows) - 1; i >= 0; i-- { // Go backwards, because dropOldest removes an emptied window.

@@ -65,9 +65,12 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 	}
 	for _, in := range ranges {
 		dq.owners.each(uint64(in.First), func(id uint64, owner uint32) bool {
+			if id > uint64(in.Last) {
+				return false
+			}
 			// The owner of a settling message encodes the reason. The two lowest reasons, Acked and
 			// TakenWithoutAck, mean that it was consumed.
-			if id <= uint64(in.Last) && isSettling(owner) && owner > settlingAs(figures.TakenWithoutAck) {
+			if isSettling(owner) && owner > settlingAs(figures.TakenWithoutAck) {
 				l.addUnlessDead(q, id, figures.Removal(owner-firstSettling))
 			}
 			return id < uint64(in.Last)

@@ -91,14 +91,14 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 	}
 	// The shift leaves room for 65,536 numbers for each log index.
 	ac.lastPrecedence = max(ac.lastPrecedence, c.Consumer.Precedence&^activeFlag, ac.current.index<<16)
-	decided := ac.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
-	// A new consumer gets the next number (rule 1). So does a formerly active one that comes too late (rule 4).
-	if c.Consumer.Precedence == 0 || (decided && c.Consumer.Precedence >= activeFlag) {
+	choiceIsFinal := ac.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
+	// A new consumer gets the next number. So does a formerly active one that comes too late.
+	if c.Consumer.Precedence == 0 || (choiceIsFinal && IsActive(c.Consumer.Precedence)) {
 		ac.lastPrecedence++
 		c.Consumer.Precedence = ac.lastPrecedence
 	}
 	switch {
-	case dq.active == nil && decided:
+	case dq.active == nil && choiceIsFinal:
 		ac.activate(c)
 	// In the other two cases, c becomes active provisionally, without a new number. The choice becomes final at the
 	// end of the leader's recovery (confirm) or of the queue's relocation (confirmArrived).
@@ -123,7 +123,10 @@ func (ac *activeConsumers) activate(c *consumer) {
 func (ac *activeConsumers) replace(dq *dispatchQueue) {
 	dq.active = nil
 	for _, c := range dq.consumers {
-		if !c.forGet && !c.detached && (dq.active == nil || precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence)) {
+		if c.forGet || c.detached {
+			continue
+		}
+		if dq.active == nil || precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence) {
 			dq.active = c
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// A catch-up (CatchUp) fetches the chunks that another broker's checkpoint lists. That checkpoint is its target.
+//
 // A catch-up changes the files before the group stores the checkpoint to which they belong. After a crash in
 // between, the files don't fit the group's own checkpoint: old segments are gone, and new ones exist. So a catch-up
 // records its target in a file. Open then keeps the new segments, and doesn't take the removed ones for damage.
@@ -111,7 +113,7 @@ func (d *directory) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int)
 }
 
 // Dropped returns how many of each stream's oldest segments an interrupted catch-up has removed from a stopped
-// broker. It takes the lists and the index of the group's own checkpoint.
+// broker. It takes the lists of segments and the log index of the group's own checkpoint.
 func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int {
 	d := newDirectory(config)
 	if t := d.readTarget(); t.index > index {

@@ -91,7 +91,8 @@ func splitRefused(ranges []confirmRange, results []queue.OpResult) (split []conf
 			// Cut r in three: the publishes before the refused one, that publish, and the rest, which stays in r.
 			before, refused := r, r
 			refused.first += uint64(at)
-			refused.last, refused.refused = refused.first, true
+			refused.last = refused.first
+			refused.refused = true
 			if at > 0 {
 				before.last = refused.first - 1
 				split = append(split, before)

@@ -19,9 +19,9 @@ import (
 // still have to follow its queue to another group. Connection.AwaitStored would prove it, but would also wait for
 // the groups of all other channels.
 //
-// So each channel counts its submissions with acks, and its close waits for them. If one has failed or was
-// provisional, the close also sends a barrier, which is an empty submission, to that group. Once the barrier is
-// committed, the earlier acks are stored too: see stored.go.
+// So each channel counts its submissions with acks, and its close waits for them. A submission is provisional if it
+// has succeeded, but a power failure may still undo it. After a failed or provisional one, the close sends that group
+// a barrier, which is an empty submission. Once the barrier is committed, the earlier acks are stored: see stored.go.
 
 // unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's lock guards the
 // fields, except that inFlight may rise without it.
@@ -42,15 +42,14 @@ func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 	return append(ackers, s.channel)
 }
 
-// complete takes the outcome of a submission with acks. After a timeout the acks still go to their group, so a barrier can
-// prove them later. But if their queue was relocated, nothing forwards them to its new group any more, so they count
-// as lost. v.nacksAll says that the submission has failed.
+// complete takes the outcome of a submission with acks. v.nacksAll says that the submission has failed.
 func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
 	switch {
 	case v.nacksAll && len(s.relocated) > 0:
-		u.lost = true
+		u.lost = true // Nothing forwards the acks to their queue's new group any more.
 	case (v.nacksAll || v.provisional) && !slices.Contains(u.doubtful, s.buffer):
+		// Even after a timeout the acks go to their group, so a barrier can prove that they are stored.
 		u.doubtful = append(u.doubtful, s.buffer)
 	}
 }

@@ -100,8 +100,11 @@ func (s *State) extractLimitsAndParameters(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.parameters.All() {
+		if p.IsHidden() || p.IsTracing() {
+			continue
+		}
 		// Global parameters are copied only if all vhosts are selected. Only then does the new state have users.
-		if !p.IsHidden() && !p.IsTracing() && (!p.IsGlobal() || to.users.Len() > 0) {
+		if !p.IsGlobal() || to.users.Len() > 0 {
 			do(putParameter{p}) // This op doesn't store p.Owner.
 		}
 	}

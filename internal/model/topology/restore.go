@@ -62,9 +62,8 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	// Set s.applied only now. Each user has a session epoch, a number whose change signs the user out of the web
-	// page. The op putUser sets that epoch to s.applied, and the next record can only raise it to the stored value.
-	// So s.applied had to be 0 while the records were applied.
+	// s.applied must be 0 until here, or the restore would sign all users out of the web page. The op putUser sets a
+	// user's session epoch to s.applied, and no later record could lower that epoch to its stored value.
 	s.applied = applied
 	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil

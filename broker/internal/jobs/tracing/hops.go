@@ -24,8 +24,7 @@ func (h *hop) precedes(other *hop) bool {
 }
 
 // wasStored reports whether the step's queue has stored the message. A queue that turns a message away reports a
-// step with the number 0, for which isRemoval holds. Both conditions are needed, because a queue of the type stream
-// gives its first stored message the number 0 too.
+// removal with the number 0. The number alone doesn't tell, because a stream's first message has the number 0 too.
 func (r *record) wasStored() bool { return r.Number != 0 || !r.isRemoval() }
 
 // isRemoval reports whether the queue has ended the hop with this step.
@@ -46,20 +45,26 @@ type attempt []*record
 // isOpen reports whether the attempt is a delivery without an outcome.
 func (t attempt) isOpen() bool { return len(t) == 1 && t[0].Kind == traces.Delivered }
 
-// rank orders the attempts of a hop: the first delivery, requeued deliveries, unanswered deliveries, the delivery that
-// was settled, and last the removal by the queue.
+// rank orders the attempts of a hop. The lowest rank comes first.
 func (t attempt) rank() int {
+	const (
+		firstDelivery = iota
+		requeued
+		unanswered
+		settled
+		removedByQueue
+	)
 	switch last := t[len(t)-1]; {
 	case last.isRemoval():
-		return 4
+		return removedByQueue
 	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // First even if acked: after a lost ack, redeliveries follow.
-		return 0
+		return firstDelivery
 	case last.Kind == traces.Acked || last.Kind == traces.Rejected || last.Kind == traces.Withheld:
-		return 3
+		return settled
 	case t.isOpen():
-		return 2
+		return unanswered
 	}
-	return 1
+	return requeued
 }
 
 // inOrder returns the hop's steps in causal order. Only the times within one connection can be compared, so it:

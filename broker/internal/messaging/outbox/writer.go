@@ -108,10 +108,17 @@ func (o *Outbox[D, B]) AwaitWritten() {
 	defer time.AfterFunc(WrittenTime, o.Wake).Stop()
 	o.Lock()
 	defer o.Unlock()
-	// The batch is done once the writer has stopped writing, or has taken the next one.
-	for taken := o.writer.takes; o.writer.writing && o.writer.takes == taken && !o.dead && time.Now().Before(until); {
+	current := o.writer.takes
+	isWritingCurrent := func() bool { return o.writer.writing && o.writer.takes == current }
+	for isWritingCurrent() && !o.dead && time.Now().Before(until) {
 		o.room.Wait()
 	}
+}
+
+// isUnwritten reports whether the batch with the given number is not taken yet, or is still being written.
+// REQUIRES: the lock is held.
+func isUnwritten(w *writerState, batch uint64) bool {
+	return w.takes < batch || (w.takes == batch && w.writing)
 }
 
 // AwaitQueued waits until the writer has written or skipped all output that is queued now. It returns false
@@ -119,11 +126,11 @@ func (o *Outbox[D, B]) AwaitWritten() {
 func (o *Outbox[D, B]) AwaitQueued() bool {
 	o.Lock()
 	defer o.Unlock()
-	last := o.writer.takes
+	last := o.writer.takes // the last batch to wait for
 	if len(o.next.Segments) > 0 {
 		last++
 	}
-	for !o.dead && (o.writer.takes < last || (o.writer.takes == last && o.writer.writing)) {
+	for !o.dead && isUnwritten(&o.writer, last) {
 		o.room.Wait()
 	}
 	return !o.dead
@@ -143,7 +150,7 @@ func (o *Outbox[D, B]) AwaitDrained() bool {
 	if len(o.next.Segments) > 0 || o.writer.recheckStale {
 		last++
 	}
-	for o.writer.takes < last || (o.writer.takes == last && o.writer.writing) {
+	for isUnwritten(&o.writer, last) {
 		if o.dead || !time.Now().Before(until) {
 			return false
 		}

@@ -23,7 +23,7 @@ type deliveries struct {
 	afterDispatch []func()
 }
 
-// follow drops the deliveries and replies that are not sent yet.
+// follow is called when this broker stops leading. It drops the deliveries and replies that are not sent yet.
 func (ds *deliveries) follow() {
 	clear(ds.receivers)
 	ds.receivers, ds.afterDispatch = ds.receivers[:0], nil
@@ -120,9 +120,11 @@ const maxInlineToMirror = 16 << 10
 // are in memory, up to gateway.MaxInlineBytes, and only if the lane has room. The receiver fetches
 // the rest, or reads them from its replica.
 func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
-	// No bodies are sent in two cases. The group is in memory (cluster is nil). Or the receiver has a complete
-	// replica (Votes), and either it is this very broker or the bodies are large.
-	if ds.cluster == nil || (ds.cluster.Votes(ds.replica.ID, to.Broker()) && (to.IsLocal() || !areSmall(deliveries))) {
+	if ds.cluster == nil { // The group is in memory.
+		return nil
+	}
+	hasCompleteReplica := ds.cluster.Votes(ds.replica.ID, to.Broker())
+	if hasCompleteReplica && (to.IsLocal() || !areSmall(deliveries)) {
 		return nil
 	}
 	bodies := make([][]byte, len(deliveries))

@@ -78,12 +78,11 @@ func (a *Assigner) AssignAll(queues []*topology.Queue) {
 // eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: mu held.
 func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
-	// The map "led" marks the groups that have ever had a leader. Only they are candidates, because a declare in
-	// another group would wait for its first election. The map "queuesIn" counts each group's queues.
-	led, queuesIn := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
+	// A group is a candidate only if it has had a leader. Otherwise the declare would wait for its first election.
+	hadLeader, queuesIn := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range a.layout.QueueGroups() {
 		_, term := a.gateways.Get(id).Known()
-		led[id] = term > 0
+		hadLeader[id] = term > 0
 	}
 	streams := make(map[entry.GroupID]int)
 	count := func(choice assigned) {
@@ -93,7 +92,7 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		}
 	}
 	a.topology.View(func(s *topology.State) {
-		for id := range led {
+		for id := range hadLeader {
 			queuesIn[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
 		}
 		for other, choice := range a.declaring {
@@ -103,17 +102,18 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		}
 	})
 	for _, q := range queues {
-		locator, suits := queueargs.LeaderLocator(q), led
+		locator, candidates := queueargs.LeaderLocator(q), hadLeader
 		if q.IsStream() && locator != "client-local" {
 			// While a broker is drained, other brokers lead its groups, but only until it is back. A count by
 			// broker alone would then judge those groups by their temporary leaders. So first narrow the candidates
 			// to the groups that have the fewest streams themselves.
 			if a.hasDrainedBroker() {
-				suits = emptiestOf(led, func(id entry.GroupID) int { return streams[id] })
+				candidates = emptiestOf(hadLeader, func(id entry.GroupID) int { return streams[id] })
 			}
-			suits = a.withFewestStreams(suits, streams)
+			candidates = a.withFewestStreams(candidates, streams)
 		}
-		chosen := a.layout.ChooseGroup(locator, func(id entry.GroupID) bool { return suits[id] }, func(id entry.GroupID) int { return queuesIn[id] })
+		isCandidate := func(id entry.GroupID) bool { return candidates[id] }
+		chosen := a.layout.ChooseGroup(locator, isCandidate, func(id entry.GroupID) int { return queuesIn[id] })
 		count(assigned{chosen, q.IsStream()})
 		fn(q, chosen)
 	}
@@ -139,14 +139,14 @@ func (a *Assigner) withFewestStreams(candidates map[entry.GroupID]bool, streams 
 // emptiestOf returns those of the candidates that have the lowest count.
 func emptiestOf(candidates map[entry.GroupID]bool, count func(entry.GroupID) int) map[entry.GroupID]bool {
 	fewest := math.MaxInt
-	for id, is := range candidates {
-		if is {
+	for id, isCandidate := range candidates {
+		if isCandidate {
 			fewest = min(fewest, count(id))
 		}
 	}
-	suits := make(map[entry.GroupID]bool)
-	for id, is := range candidates {
-		suits[id] = is && count(id) == fewest
+	emptiest := make(map[entry.GroupID]bool)
+	for id, isCandidate := range candidates {
+		emptiest[id] = isCandidate && count(id) == fewest
 	}
-	return suits
+	return emptiest
 }
