@@ -4,10 +4,13 @@ import "container/heap"
 
 // This file is the leader's part of expiry: it finds the expired messages that Dispatcher.Removable reports.
 //
+// A queue has a level for each priority. A rank is a level's index.
+//
 // A message with a TTL of 0 has the expiry time "immediately", but gets one chance to be delivered. The chance ends
-// with the next call of Removable, which raises dispatchLevel.checked to the newest id. While a queue's deliveries
-// wait for a higher high-water mark (awaitsReserve), Removable leaves the queue alone, so the wait doesn't use up
-// the chance.
+// with the next call of Removable. A level's field "checked" is the newest id whose chance has ended.
+//
+// Deliveries may have to wait for a higher high-water mark (awaitsReserve). Removable then leaves the queue alone,
+// so the wait doesn't use up the chance.
 
 // maxRemovals bounds how many messages a call of Removable removes for one cause. Without the bound,
 // the group would stall when a large backlog expires all at once.
@@ -110,11 +113,14 @@ func (rm *remover) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok boo
 	return id, r, ok
 }
 
-// hasExpired reports whether a ready message must be removed instead of delivered. A message with a TTL of 0 whose
-// id is above "checked" still has its one chance.
+// hasExpired reports whether a ready message must be removed instead of delivered.
 func (rm *remover) hasExpired(dq *dispatchQueue, id uint64, r record) bool {
 	at := rm.expiry(dq, id, r)
-	return at <= *rm.now && (at != immediately || id <= dq.levelOf(id).checked)
+	if at > *rm.now {
+		return false
+	}
+	hasChance := at == immediately && id > dq.levelOf(id).checked
+	return !hasChance
 }
 
 // expireHeads removes expired messages from the head of each priority level, up to the given limit

@@ -97,9 +97,9 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 // removeByDeliveryCount removes each ready message in the range whose delivery count requires it: see removalCause. The
 // cost is linear in the number of messages in the range.
 func (rm *remover) removeByDeliveryCount(dq *dispatchQueue, in entry.Range) {
-	// Skip the search if even a message with the queue's highest delivery count could stay. The record stands for
-	// such a message: the low bits of "place" are the delivery count.
-	if _, isPossible := dq.state.removalCause(record{place: uint64(dq.state.mostDeliveries)}); !isPossible {
+	// Skip the search if even a message with the queue's highest delivery count could stay.
+	mostDelivered := record{place: uint64(dq.state.mostDeliveries)} // The low bits of place are the delivery count.
+	if _, mustLeave := dq.state.removalCause(mostDelivered); !mustLeave {
 		return
 	}
 	dq.state.messages.each(uint64(in.First), func(id uint64, r record) bool {
@@ -137,7 +137,8 @@ func (d *Dispatcher) openInherited() {
 		if q.length() == 0 && !q.settings.limited() {
 			continue
 		}
-		if q.expires() || q.settings.LimitsDeliveries || q.settings.limited() || q.dropped || q.retries != nil {
+		mayHaveRemovals := q.expires() || q.settings.LimitsDeliveries || q.settings.limited() || q.dropped
+		if mayHaveRemovals || q.retries != nil {
 			queues = append(queues, id)
 		}
 	}

@@ -168,8 +168,12 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 // paced. Entries are paced if this member has applied them and they are not recent. raft reads applied
 // entries only for lagging mirrors, so nothing else is slowed down.
 func (n *Node) pacedUpTo(lo uint64) (upto uint64) {
+	if n.config.Feeder == nil || lo > n.applied.Index {
+		return 0
+	}
 	// An entry is recent if it is in the Ring, and within the last feedNear bytes of the log.
-	if n.config.Feeder == nil || lo > n.applied.Index || (n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear)) {
+	isRecent := n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear)
+	if isRecent {
 		return 0
 	}
 	return n.applied.Index

@@ -40,9 +40,12 @@ func compareFirst(g chunks.Segment, first uint64) int { return cmp.Compare(g.Fir
 
 // appendRecords appends the index's records for a run.
 func appendRecords(dst []byte, run chunks.Run) []byte {
-	for one, rest, position := chunks.Chunk(nil), run.Data, run.Position; len(rest) > 0; position += uint64(len(one)) {
-		one, rest = chunks.Split(rest)
-		dst = appendRecord(dst, one.Next(), one.Time(), position)
+	rest, position := run.Data, run.Position
+	for len(rest) > 0 {
+		var chunk chunks.Chunk
+		chunk, rest = chunks.Split(rest)
+		dst = appendRecord(dst, chunk.Next(), chunk.Time(), position)
+		position += uint64(len(chunk))
 	}
 	return dst
 }
@@ -94,8 +97,11 @@ func (c *Copy) writeAt(path string, b []byte, position uint64) error {
 func (c *Copy) noteUnsynced(path string, created bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.unsynced[path] = false                     // The value says whether the path is a directory.
-	for level := 0; created && level < 4; level++ { // These are the stream's directory and its parents, up to the data directory.
+	c.mu.unsynced[path] = false // The value says whether the path is a directory.
+	if !created {
+		return
+	}
+	for range 4 { // The file lies in DATA/streams/GROUP/QUEUE.
 		path = filepath.Dir(path)
 		c.mu.unsynced[path] = true
 	}

@@ -73,7 +73,8 @@ const PartitionOrder = "x-stream-partition-order"
 // Partitions returns an exchange's bindings to streams, by PartitionOrder. No permission is needed.
 func (c Catalog) Partitions(exchange string) (all []topology.Binding, exists bool) {
 	c.metadata.View(func(s *topology.State) {
-		if exists = exchange != "" && s.Exchange(c.vhost, exchange) != nil; exists {
+		exists = exchange != "" && s.Exchange(c.vhost, exchange) != nil
+		if exists {
 			all = slices.DeleteFunc(s.BindingsFrom(c.vhost, exchange), func(b topology.Binding) bool {
 				return b.ToExchange || !s.Queue(c.vhost, b.Destination).IsStream()
 			})

@@ -14,13 +14,10 @@ import (
 // identities is the state of a consumer that asked for the identities of its messages. It is owned
 // by the connection's writer goroutine.
 type identities struct {
-	// If the flag "known" is set, the fields "available" and lostBrokers were computed for this version of the
-	// topology. The first says whether deliveries get an identity. The second counts the brokers that the topology
-	// marks as lost, and is a part of each identity.
-	version     uint64
-	known       bool
-	available   bool
-	lostBrokers uint32
+	version     uint64 // the topology's version for which available and lostBrokers were computed
+	known       bool   // they were computed at least once
+	available   bool   // deliveries get an identity
+	lostBrokers uint32 // the number of brokers that the topology marks as lost; a part of each identity
 	properties  []byte // the properties of the last delivery; the memory is reused
 }
 
@@ -38,12 +35,9 @@ func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
 // follow brings the fields up to date with the topology.
 //
-// A relocation's epoch (q.Epoch) is the index of the topology's entry that began it. At an old format level a
-// relocation has none, and q.Epoch is 0. Once such a relocation has begun, the old group's deliveries get no
-// identity. The reason is that a publish which still reaches the old group takes an id that the new group also gives
-// to another message. If the queue later returned to the old group with that other message, the two messages could
-// have the same identity. A relocation with an epoch needs no such rule, because it seals the queue, and the old
-// group then delivers nothing.
+// A relocation seals the queue, so the old group delivers nothing. At an old format level it doesn't, and both groups
+// may give one id to different messages. If the queue later returned to the old group, those messages could have
+// the same identity. So once such a relocation has begun, the old group's deliveries get no identity.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()
@@ -53,7 +47,11 @@ func (ids *identities) follow(to *consumer) {
 	ids.version, ids.known, ids.lostBrokers = version, true, 0
 	service.metadata.View(func(s *topology.State) {
 		q := s.QueueByID(to.queue.ID)
-		ids.available = service.identifies() && q != nil && (q.Epoch != 0 || (q.Group == to.channelQueue.buffer.id && q.Next == 0))
+		ids.available = service.identifies() && q != nil
+		if ids.available && q.Epoch == 0 { // Only a relocation that seals the queue sets Epoch.
+			// The queue must be in the consumer's group, and not about to enter another one (Next).
+			ids.available = q.Group == to.channelQueue.buffer.id && q.Next == 0
+		}
 		if members := s.Members(); members != nil {
 			for i := range members.Brokers {
 				if members.Brokers[i].Lost {

@@ -93,16 +93,15 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 // countStreams reads the parts of all streams, adds them to s and byID, and returns the number of their messages. A
 // part covers one stream's offsets from p.First to p.Next-1.
 func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progress func(uint64)) (read uint64, err error) {
-	var next uint64 // the offset at which the previous part ended
+	var previousEnd uint64 // the offset at which the previous part ended
 	p, err := r.NextStreamPart()
 	for ; p != nil; p, err = r.NextStreamPart() { // p is nil after the last part, and after an error.
 		n, size := p.Next-p.First, uint64(len(p.Chunks))
 		if q := byID[p.Queue]; q != nil {
 			// A stream's part normally begins where its previous part ended. If not, retention removed messages
 			// during the backup. A restore then drops the stream's earlier parts, so they don't count. At a stream's
-			// first part, next still belongs to the previous stream. That does no harm, because q's counts are still
-			// 0.
-			if p.First != next {
+			// first part, previousEnd belongs to another stream. That is harmless, because q's counts are still 0.
+			if p.First != previousEnd {
 				s.Messages -= q.Messages
 				s.Bytes -= q.Bytes
 				q.Messages, q.Bytes = 0, 0
@@ -117,7 +116,7 @@ func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progres
 				q.Bytes += size
 			}
 		}
-		next = p.Next
+		previousEnd = p.Next
 		read += n
 		progress(read)
 	}

@@ -18,9 +18,9 @@ import (
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
-// ReadSurvivor tries to infer it from the data directory. The argument identity is the directory's id, and logged
+// ReadSurvivor tries to infer it from the data directory. The argument identity is the directory's id, and topGroup
 // is the highest group id in its log, or -1 for an unused log.
-func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*placement.Layout, error) {
+func ReadSurvivor(data Directory, name string, identity uint64, topGroup int) (*placement.Layout, error) {
 	members, err := ReadMembers(data)
 	if err != nil {
 		return nil, err
@@ -33,32 +33,29 @@ func ReadSurvivor(data Directory, name string, identity uint64, logged int) (*pl
 		if err != nil {
 			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
-		// No member list is stored, so compute the one with which the cluster was founded. For an unused log,
-		// foundingConfig would prefer requested numbers of replicas and groups to the stored ones, so pass at least
-		// 0.
-		made := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(logged, 0))
-		if len(made.Cluster) == 0 {
+		// No member list is stored, so compute the one with which the cluster was founded.
+		founding := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(topGroup, 0))
+		if len(founding.Cluster) == 0 {
 			return nil, errAlone
 		}
-		members = placement.FoundingMembers(made, identity)
+		members = placement.FoundingMembers(founding, identity)
 	}
 	names := currentNames(members)
 	if name == "" {
-		others, err := ReadIncarnations(data)
+		peers, err := ReadIncarnations(data)
 		if err != nil {
 			return nil, err
 		}
 		layout := placement.NewLayout(placement.LayoutConfig{}, members, identity)
-		// Rule out the names of the other brokers. Their incarnations are stored as those of peers, or the member
-		// list shows that they joined with another data directory.
-		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
+		// Rule out each name that is stored as a peer, or that joined with another data directory.
+		candidates := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
 			joined := layout.JoinedIncarnation(n) // Brokers that joined later are not in peersFile.
-			return others[n] != 0 || (joined != 0 && joined != placement.IncarnationOf(identity))
+			return peers[n] != 0 || (joined != 0 && joined != placement.IncarnationOf(identity))
 		})
-		if len(own) != 1 {
+		if len(candidates) != 1 {
 			return nil, fmt.Errorf("the data don't identify their broker: name one of %s", strings.Join(names, ", "))
 		}
-		name = own[0]
+		name = candidates[0]
 	}
 	if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("the cluster has no broker %q: there are %s", name, strings.Join(names, ", "))

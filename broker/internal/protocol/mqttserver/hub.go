@@ -32,7 +32,7 @@ var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean se
 type hub struct {
 	server  *Server
 	vhost   string
-	form    mqttstate.KeyForm
+	form    mqttstate.KeyForm // how topics become routing keys
 	queue   string
 	ready   chan struct{}        // closed when the hub has started, or has failed to start
 	unused  chan struct{}        // the last member closes it
@@ -64,7 +64,8 @@ func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
 	s := c.server
 	if c.hub == nil {
 		s.mu.Lock()
-		if c.hub = s.mu.hubs[c.vhost]; c.hub == nil || c.hub.form != c.form {
+		c.hub = s.mu.hubs[c.vhost]
+		if c.hub == nil || c.hub.form != c.form {
 			c.hub = s.startHub(c.vhost, c.form)
 		}
 		c.hub.members[c] = true
@@ -207,7 +208,8 @@ func (h *hub) add(ctx context.Context, s *subscription) error {
 	// A hub with many bindings uses a wider key: see exactBindings.
 	word, _, _ := strings.Cut(key, ".")
 	if h.mu.bindings[key] == nil && len(h.mu.bindings) >= exactBindings {
-		if key = word + ".#"; h.mu.bindings[key] == nil && len(h.mu.bindings) >= 2*exactBindings {
+		key = word + ".#"
+		if h.mu.bindings[key] == nil && len(h.mu.bindings) >= 2*exactBindings {
 			key = "#"
 		}
 	}
@@ -247,7 +249,8 @@ func (h *hub) forget(s *subscription) *hubBinding {
 	}
 	delete(h.mu.bound, s)
 	h.mu.index.remove(s)
-	if b.users--; b.users > 0 {
+	b.users--
+	if b.users > 0 {
 		return nil
 	}
 	return b

@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/losses"
 )
 
-// kind describes a line.
+// kind describes a line: a source, a destination, and the links between them. The line's keeper is the actor that
+// plays its operator.
 type kind struct {
 	name string
 	// source holds the arguments of the source queue. If it is nil, the line has no such queue, and takes its
@@ -97,7 +98,7 @@ func overAMQP10(l line, definition stage.Object) {
 }
 
 // fromDownstream makes the shovel read the queue that the federation link fills, in a vhost with the line's name. So
-// the messages come back to the vhost "/", in which the other troupes consume.
+// the messages come back to the vhost "/", in which the simulation's other clients consume.
 func fromDownstream(l line, definition stage.Object) {
 	definition["src-uri"] = l.anyEnd(l.name)
 	definition["src-queue"] = l.name

@@ -203,13 +203,13 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 		return time.Time{}, false
 	}
 	// note keeps the earliest deadline. noteGroupTime first converts one from the group's clock to the loop's.
-	note := func(at time.Time, any bool) {
-		if any && (due.IsZero() || at.Before(due)) {
+	note := func(at time.Time, exists bool) {
+		if exists && (due.IsZero() || at.Before(due)) {
 			due = at
 		}
 	}
-	noteGroupTime := func(at int64, any bool) {
-		if any {
+	noteGroupTime := func(at int64, exists bool) {
+		if exists {
 			now := g.Replica.Time()
 			note(g.loop.Now().Add(time.Duration(max(at, now)-now)), true)
 		}

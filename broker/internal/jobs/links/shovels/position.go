@@ -148,11 +148,11 @@ type bookmark struct {
 	isStream bool
 	cursor   *pumps.StreamCursor // follows the offsets that the pump receives and acks
 
-	// While the transfer runs, mu guards beforeFirst and run.position, and orders the commits.
+	// While the transfer runs, mu guards initial and run.position, and orders the commits.
 	mu longlock.Mutex
-	// beforeFirst is the position at which the attempt begins. store commits it for as long as the cursor has no
+	// initial is the position at which the attempt begins. store commits it for as long as the cursor has no
 	// position of its own.
-	beforeFirst position
+	initial position
 }
 
 // newBookmark returns nil if the source is certainly no stream. The argument "from" is nil for a source of AMQP 1.0.
@@ -196,7 +196,7 @@ func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error 
 	// ErrNoStream says that the source is an ordinary queue. Drop the position, or the queue would refuse each
 	// further attempt's offset too.
 	if errors.Is(err, pumps.ErrNoStream) {
-		b.beforeFirst = position{}
+		b.initial = position{}
 	}
 	b.store()
 	return err
@@ -206,8 +206,8 @@ func (b *bookmark) keepDuring(ctx context.Context, transfer func() error) error 
 // once it is known as a stream. A stream of RabbitMQ may be recognized only later, when it refuses the pump's first
 // consumer. The cursor then calls markStart.
 func (b *bookmark) findStart(ctx context.Context) error {
-	b.beforeFirst = b.load()
-	hasPosition := b.beforeFirst != position{}
+	b.initial = b.load()
+	hasPosition := b.initial != position{}
 	b.isStream = b.isStream || hasPosition
 	if !b.isStream && b.from.IsMirrorMQ() {
 		err := b.tryOffset()
@@ -220,7 +220,7 @@ func (b *bookmark) findStart(ctx context.Context) error {
 		return nil
 	}
 	b.cursor.Follow() // From now on, the cursor reads each delivery's offset.
-	if b.beforeFirst.Offset > 0 {
+	if b.initial.Offset > 0 {
 		if err := b.checkOffset(ctx); err != nil {
 			return err
 		}
@@ -228,10 +228,10 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	switch {
 	case !hasPosition:
 		b.markStart()
-	case b.beforeFirst.Since != 0:
-		b.cursor.Start = time.Unix(b.beforeFirst.Since, 0)
+	case b.initial.Since != 0:
+		b.cursor.Start = time.Unix(b.initial.Since, 0)
 	default:
-		b.cursor.Resume(b.beforeFirst.Offset, b.beforeFirst.Before)
+		b.cursor.Resume(b.initial.Offset, b.initial.Before)
 	}
 	return nil
 }
@@ -266,11 +266,10 @@ func (b *bookmark) close(ch *pumps.WatchedChannel) {
 // load returns the position that earlier attempts have left, if it still holds.
 func (b *bookmark) load() position {
 	p := b.run.lastPosition(b.attempt)
-	// A shovel ignores its position in two cases. If its definition has a new revision, it may be a new shovel of
-	// the same name, which wants all messages. If it deletes itself after a number of messages, it counts them from
-	// its x-stream-offset again. Both cases apply only with a fixed start, because beginning anew at a start such as
-	// "next" would skip messages.
+	// A new revision may be a new shovel of the same name, which wants all messages. A shovel with deleteAfter
+	// counts its messages from x-stream-offset again.
 	beginsAgain := p.Revision != b.run.revision || b.run.deleteAfter != deleteNever
+	// Beginning again is safe only with a fixed start. A start such as "next" would skip messages.
 	if p.Stream != b.stream || (beginsAgain && b.run.hasFixedStart()) {
 		return position{}
 	}
@@ -286,7 +285,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 		return err
 	}
 	defer b.close(ch)
-	last := b.beforeFirst.Offset - 1
+	last := b.initial.Offset - 1
 	deliveries, err := b.peek(ch, last)
 	if err != nil {
 		return err
@@ -297,7 +296,7 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 			return ch.Explain(pumps.ErrConnectionLost)
 		}
 		offset, _ := d.Headers[pumps.StreamOffset].(int64)
-		isSame := b.beforeFirst.Before == 0 || b.beforeFirst.Before == pumps.StreamChecksum(&d)
+		isSame := b.initial.Before == 0 || b.initial.Before == pumps.StreamChecksum(&d)
 		// A later offset means that retention has removed the message.
 		if offset > last || (offset == last && isSame) {
 			return nil
@@ -312,8 +311,8 @@ func (b *bookmark) checkOffset(ctx context.Context) error {
 	}
 	b.attempt.Config.Logger.Warn("a shovel's stream lacks the last message that has passed, so the shovel begins at its first message",
 		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "offset", last)
-	b.beforeFirst.Offset = 0
-	b.beforeFirst.Before = 0
+	b.initial.Offset = 0
+	b.initial.Before = 0
 	return nil
 }
 
@@ -327,9 +326,9 @@ func (b *bookmark) markStart() {
 		since = since.Add(-age)
 	}
 	b.mu.Lock()
-	if b.beforeFirst == (position{}) && !b.run.hasFixedStart() {
+	if b.initial == (position{}) && !b.run.hasFixedStart() {
 		// Since must be positive, because 0 means that the position is an offset.
-		b.beforeFirst = position{Stream: b.stream, Revision: b.run.revision, Since: max(since.Unix(), 1)}
+		b.initial = position{Stream: b.stream, Revision: b.run.revision, Since: max(since.Unix(), 1)}
 	}
 	b.mu.Unlock()
 	b.store()
@@ -363,7 +362,7 @@ func (b *bookmark) storeWhileMoving(ctx context.Context) (stop func()) {
 func (b *bookmark) store() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.beforeFirst
+	p := b.initial
 	if offset, before, isKnown := b.cursor.Position(); isKnown {
 		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before, Local: b.from.Local}
 	}

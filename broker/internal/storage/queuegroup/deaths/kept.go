@@ -27,7 +27,7 @@ var keptBackoff = base.Backoff{Min: 500 * time.Millisecond, Max: 30 * time.Secon
 // keptMessages are the kept messages of one queue. While there are any, one retry is planned or under way.
 type keptMessages struct {
 	messages   []keptMessage                  // in the order of their deaths
-	pause      time.Duration                  // the last pause, or 0 if a message has left since
+	pause      time.Duration                  // the last pause, or 0 if a message was settled since
 	laterBatch int                            // where the next batch other than the oldest begins: see goOnRetrying
 	warned     [len(figures.Discarded{})]bool // the causes for which a warning was logged
 }
@@ -37,14 +37,14 @@ type keptMessage struct {
 	cause queue.Cause
 }
 
-// keepRemaining notes the messages that a job has left.
+// keepRemaining notes the messages that are still in their queue after a job.
 func (d *Tracker) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
-	left := d.remaining(j)
+	remaining := d.remaining(j)
 	// If the queue has kept messages already, a retry is planned or under way.
-	if len(left) > 0 && len(l.kept.messages) == 0 {
+	if len(remaining) > 0 && len(l.kept.messages) == 0 {
 		d.planRetry(j.Queue, l, keptBackoff.Min)
 	}
-	l.kept.messages = append(l.kept.messages, left...)
+	l.kept.messages = append(l.kept.messages, remaining...)
 }
 
 // planRetry retries the oldest batch after a pause. The callback of CallLater doesn't wake a quiescent group, so it
@@ -80,11 +80,12 @@ func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 	}
 }
 
-// addRetry adds a job for kept messages. Their deaths are in the log already, and StartJobs logs only the jobs whose
-// field "last" is 0. So addRetry sets that field to l.finished, the number of a death that is logged.
+// addRetry adds a job for kept messages.
 func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
 	j := d.deadLetter(q, why, 0, ranges)
-	j.isRetry, j.last, j.retried = true, l.finished, done
+	j.isRetry, j.retried = true, done
+	// StartJobs logs a job's deaths if j.last is 0. These deaths are logged already, so use a logged death's number.
+	j.last = l.finished
 }
 
 // goOnRetrying chooses the next retry, after kept.messages[from:to] were retried. The oldest messages come first, so
@@ -92,8 +93,8 @@ func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, 
 // that have no route would hold up all others.
 func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 	kept := &l.kept
-	anyHasLeft := d.forgetSettled(q, kept, from, to)
-	if anyHasLeft {
+	anySettled := d.forgetSettled(q, kept, from, to)
+	if anySettled {
 		kept.pause = 0
 	}
 	switch length := len(kept.messages); {
@@ -103,7 +104,7 @@ func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int)
 		}
 		*kept = keptMessages{}
 	// The retry has made progress, so go on at once. The following messages have moved up to the same index.
-	case anyHasLeft && from < length:
+	case anySettled && from < length:
 		d.retryKept(q, l, from)
 	// The oldest batch is stuck. Try the next of the later batches; after the last one, begin with the first of
 	// them.
