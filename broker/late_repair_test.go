@@ -58,7 +58,7 @@ func TestABrokerThatFindsAQueueMissingDuringItsRepairDoesNotUnregisterIt(t *test
 
 		synctest.Wait() // No goroutine of the broker uses its logger now.
 		var finish func() error
-		m.Logger = slog.New(slog.NewTextHandler(onLine{"recreating", func() {
+		m.Reconciler.Logger = slog.New(slog.NewTextHandler(onLine{"recreating", func() {
 			finish = l.pause(func(ctx context.Context) error { return m.Removals.UnregisterMissing(ctx, q) })
 		}}, nil))
 		l.sweepTwice()

@@ -187,7 +187,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 		s.registry.forget(q)
 		fx.noteIfTraceStream(q) // A trace's stream sets fx.TracesChanged.
 	}
-	// An op counts as a change if it succeeded. Whatever its result, it also counts if it has deleted or added
+	// An op counts as a change if it succeeded. A failed op also counts if it has deleted or added
 	// objects, or has touched users, permissions or vhosts.
 	if r.Code == OK || len(fx.QueuesDeleted) > deletedQueuesFrom ||
 		len(fx.ExchangesDeleted) > deletedExchangesFrom || len(fx.QueuesAdded) > addedQueuesFrom || s.access != accessBefore {
