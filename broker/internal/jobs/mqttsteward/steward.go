@@ -188,6 +188,7 @@ func (s *steward) dueOf(session *mqttstate.Session, now time.Time, absent map[st
 
 // startTask tidies a session in the background, unless a task does so already. It waits while maxTasks run.
 func (s *steward) startTask(ctx context.Context, vhost string, session *mqttstate.Session) {
+	publishesWill := s.publishesWill(session)
 	_, hasTask := s.working.LoadOrStore(session.ID, nil)
 	if hasTask {
 		return
@@ -197,7 +198,12 @@ func (s *steward) startTask(ctx context.Context, vhost string, session *mqttstat
 	case <-ctx.Done():
 		return
 	}
+	willArrived := func() {}
+	if publishesWill {
+		willArrived = s.Room.Underway(room.Source{})
+	}
 	s.tasks.Go(func() {
+		defer willArrived()
 		holder := s.Sessions.NewHolder()
 		err := tidy(ctx, &s.Config, vhost, session, holder)
 		if err != nil && base.Sleep(ctx, time.Second) == nil { // The pause spaces the attempts out.

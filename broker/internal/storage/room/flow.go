@@ -15,6 +15,9 @@ type flow struct {
 	lacks     figures.Shortage
 	refusedAt int
 	waiting   []func() // see Gate.AfterRoom
+	// underway counts the messages of Gate.Underway that have not arrived. The counts of round exactFrom and later
+	// include all that have arrived.
+	underway, exactFrom int
 }
 
 // target records the messages that a flow has passed to one queue.

@@ -129,6 +129,28 @@ func (g *Gate) Admit(ctx context.Context, m *Message) bool {
 	return passes
 }
 
+// Underway says that a source has begun to store an admitted message. The caller must call the returned function when
+// that has ended. Meanwhile the source gets no allowance back, because a count of its targets would miss the message,
+// and take it for consumed. A source needs this if it asks for more messages while many are being stored.
+func (g *Gate) Underway(from Source) (arrived func()) {
+	if g == nil {
+		return func() {}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f := g.mu.flows[from]
+	if f == nil { // The source has met no alarm.
+		return func() {}
+	}
+	f.underway++
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		f.underway--
+		f.exactFrom = g.mu.round + 1 // The present round may have read its counts already.
+	}
+}
+
 // Obstacle returns the resource that a message would take from a broker that is low on it.
 func (g *Gate) Obstacle(m *Message) figures.Shortage {
 	if g == nil {

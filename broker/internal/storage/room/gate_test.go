@@ -252,3 +252,24 @@ func TestAwaitEndsWithTheAlarmOrItsPatience(t *testing.T) {
 		}
 	})
 }
+
+func TestMessagesOnTheirWayKeepTheirAllowance(t *testing.T) {
+	playGate(t, apitypes.LowOnDisk, func(u *gateTest) {
+		m := message(onDisk, onDisk)
+		var arrivals []func()
+		hang := func(length int) int {
+			arrivals = append(arrivals, u.Underway(m.From))
+			return length
+		}
+		const want = sourceAllowance / 1024
+		if passed := u.offer(m, 5*time.Second, hang); passed != want {
+			t.Fatalf("%d messages have passed while none has arrived, want %d", passed, want)
+		}
+		for _, arrived := range arrivals { // The queue stays empty, so a consumer has taken them.
+			arrived()
+		}
+		if passed := u.offer(m, 5*time.Second, hang); passed != want {
+			t.Errorf("%d messages have passed after the first ones were consumed, want %d", passed, want)
+		}
+	})
+}

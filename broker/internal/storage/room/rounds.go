@@ -88,8 +88,9 @@ func (g *Gate) counted(group entry.GroupID, queues []entry.QueueID, lengths []in
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, f := range g.mu.flows {
+		isExact := f.underway == 0 && g.mu.round >= f.exactFrom // See Gate.Underway.
 		for key, t := range f.targets {
-			if length, isCounted := byQueue[key]; isCounted {
+			if length, isCounted := byQueue[key]; isCounted && (isExact || t.lowest == uncounted) {
 				g.mu.unconsumed += f.counted(t, length)
 			}
 		}
