@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // maxRoutes bounds a connection's route cache. It limits the number of routes plus the number of
@@ -33,7 +34,7 @@ type Router struct {
 	version uint64 // of the topology, at the last publish
 	rights  uint64 // Access.Version when the cache was last emptied
 	last    *Route
-	routes  map[string]*Route // keyed by exchange, a zero byte and routing key
+	routes  map[string]*Route // keyed by the exchange's length, the exchange and the routing key
 	weight  int               // number of routes plus number of their queues
 	counted int64             // bytes that this cache has added to Broker.Memory
 	scratch []byte
@@ -73,7 +74,7 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 			return r, nil
 		}
 	}
-	rt.scratch = append(append(append(rt.scratch[:0], exchange...), 0), key...)
+	rt.scratch = append(varint.AppendBytes(rt.scratch[:0], exchange), key...)
 	if r := rt.routes[string(rt.scratch)]; r != nil {
 		if r.basis.Holds(rt.version) {
 			rt.last = r

@@ -134,3 +134,13 @@ func TestCachingARouteAgainIsCheapAndKeepsItsCounters(t *testing.T) {
 		t.Error("the exchange got new counters, want the same ones")
 	}
 }
+
+func TestNamesWithZeroBytesShareNoRoute(t *testing.T) {
+	rt := newRouter(newBroker(&fakes.Backend{Topology: topology.New()}))
+	if _, err := rt.Find(nil, []byte("a\x00b")); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := rt.Find([]byte("\x00a"), []byte("b")); err == nil {
+		t.Errorf("a missing exchange has the route of the exchange %q, want an error", r.Exchange)
+	}
+}
