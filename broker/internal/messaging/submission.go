@@ -23,7 +23,7 @@ type submission struct {
 	relocated []relocatedAcks
 	ackers    []*Channel     // the channels whose close waits for these acks: see unstoredAcks
 	result    func(txResult) // receives a transaction's result, on the group's goroutine
-	// needsQueue is set for a transaction with a mandatory publish. The submission then fails if a publish finds its
+	// needsQueue is set for a transaction with a mandatory publish or acks. The submission then fails if a publish finds its
 	// queues deleted.
 	needsQueue bool
 	// followsRedeclare is set if the client redeclared a queue just before these publishes, and the buffer's
@@ -117,7 +117,8 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
 	}
-	if err == nil && s.needsQueue && (o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)) {
+	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
+	if err == nil && s.needsQueue && lacksQueue {
 		err = errRefused
 	}
 	// A refusal in a transaction is never "untold", because s.result reports it.
@@ -130,7 +131,11 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	s.buffer.window.Shared.WakeNext()
 	from.service.held.removeHuge(s.size)
 	if s.result != nil {
-		s.result(txResult{err: err, skippedAcks: queue.HasSkippedAcks(o.Ops)})
+		result := txResult{err: err, skippedAcks: queue.HasSkippedAcks(o.Ops)}
+		if lacksQueue {
+			result.withoutQueue = 1
+		}
+		s.result(result)
 	}
 }
 

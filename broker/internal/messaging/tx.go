@@ -38,8 +38,10 @@ type transaction struct {
 	fansOut     bool   // true if some publish is routed to more than one relocatable queue
 	carriesAcks bool   // there is one part, with acks that its group applies only if it stores the publishes
 	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
-	unproved    routing.UnprovedRoutes
-	traced      []*traces.Traced // the publishes that traces follow
+	// fewestGroups is the smallest number of groups that any publish to several groups has, or 0 without one.
+	fewestGroups int
+	unproved     routing.UnprovedRoutes
+	traced       []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
 	// The commit then rolls the transaction back.
 	refusal error
@@ -76,8 +78,11 @@ type txPart struct {
 	relocated   []relocatedAcks
 	delays      bool // some publish is delayed
 	// needsQueue is set if some mandatory publish goes only to this group. The commit then fails if a
-	// publish of this part finds its queues deleted, because it is too late to return the message.
+	// publish of this part finds its queues deleted, because it is too late to return the message. If acks
+	// depend on the publishes, each publish counts as mandatory here.
 	needsQueue bool
+	// hasSolePublish is set if any publish, mandatory or not, goes only to this group.
+	hasSolePublish bool
 }
 
 // txSettlement is a delivery that was acked, nacked or rejected.
@@ -107,6 +112,9 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	}
 	tx.unproved.Add(from.incoming.Unproved)
 	tx.fansOut = tx.fansOut || r.Movable > 1
+	if groups := len(r.Targets); groups > 1 {
+		tx.fewestGroups = min(cmp.Or(tx.fewestGroups, groups), groups)
+	}
 	// An unrefreshed publish may have missed a queue, so the commit must fail.
 	switch {
 	case !from.incoming.Unrefreshed:
@@ -129,6 +137,7 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 		opsBefore := len(p.ops)
 		p.quorum = from.parts.service.quorums.Load().Stronger(p.quorum, p.buffer.quorumFor(t, o.MinQuorum))
 		p.needsQueue = p.needsQueue || (mandatory && len(r.Targets) == 1)
+		p.hasSolePublish = p.hasSolePublish || len(r.Targets) == 1
 		p.delays = p.delays || o.Delay.For > 0
 		p.ops = from.appendOrigin(p.ops, r, t)
 		p.ops = append(o.AppendPublish(p.ops, t.Queues, r.Exchange, r.Key, properties, len(body)), body...)
@@ -243,8 +252,9 @@ func (tx *transaction) entries() (n int) {
 
 // txResult is the result of some submissions of a transaction.
 type txResult struct {
-	err         error
-	skippedAcks bool // the group has ignored the acks that depended on the publishes: see tx_order.go
+	err          error
+	skippedAcks  bool // the group has ignored the acks that depended on the publishes: see tx_order.go
+	withoutQueue int  // the submissions in which a publish has found all its queues deleted
 }
 
 // commit submits every part and waits for all results. REQUIRES: submitter.beginCommit was called.
@@ -263,6 +273,7 @@ func (tx *transaction) commit(ctx context.Context, c *Connection) (all txResult)
 		case r := <-results:
 			all.err = cmp.Or(r.err, all.err)
 			all.skippedAcks = all.skippedAcks || r.skippedAcks
+			all.withoutQueue += r.withoutQueue
 		case <-ctx.Done():
 			return txResult{err: ctx.Err()}
 		}

@@ -24,6 +24,9 @@ import (
 // requeues the messages, because their groups have not heard of the settlements. That requeue doesn't count as a
 // failed delivery: a full destination queue would otherwise use up the messages' delivery limit.
 //
+// The first step also fails if all queues of a publish are deleted before it is stored, even without the flag
+// mandatory. RabbitMQ keeps the acked messages in that case too.
+//
 // One step is enough if the transaction only publishes, or only settles, or if all its settlements are requeues.
 //
 // A dependent ack travels with the publishes, and the group applies it only if it has stored them all. A commit uses
@@ -51,7 +54,9 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	}
 	if later != nil || tx.precedes {
 		for i := range tx.parts {
-			tx.parts[i].requireMajority()
+			p := &tx.parts[i]
+			p.requireMajority()
+			p.needsQueue = p.needsQueue || p.hasSolePublish
 		}
 	}
 	return later
@@ -91,6 +96,10 @@ func (p *txPart) appendDependentAcks(acks []txSettlement) {
 func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *transaction) error {
 	c := ch.conn
 	first := tx.commit(ctx, c)
+	acksFollow := later != nil || tx.precedes
+	if first.err == nil && acksFollow && tx.mayHaveLostFanOut(first) {
+		first.err = errRefused
+	}
 	err := ch.tracer.traceCommit(tx, first.err)
 	if err != nil || later == nil {
 		return err
@@ -105,6 +114,13 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 	later.appendSettled(ch, new(slots.Slot), &counted)
 	c.counters.count(&counted)
 	return later.commit(ctx, c).err
+}
+
+// mayHaveLostFanOut reports whether a publish to several groups may have found its queues deleted in all of them. The
+// result doesn't tell the publishes apart. So the answer is true if as many submissions lack a queue as such a publish
+// has groups. The end of one subscriber's queue is never enough.
+func (tx *transaction) mayHaveLostFanOut(result txResult) bool {
+	return tx.fewestGroups > 0 && result.withoutQueue >= tx.fewestGroups
 }
 
 // noteAcked traces and counts the dependent acks that their group has applied, and frees their prefetch.

@@ -103,6 +103,7 @@ func TestTheAcksOfATransactionWaitForAllItsPublishes(t *testing.T) {
 
 func TestAFailedPublishLeavesTheDeliveriesOfItsTransactionUnsettled(t *testing.T) {
 	for name, outcome := range map[string]raftgroup.Outcome{
+		"deleted": {Index: 1, Ops: []queue.OpResult{{Kind: queue.Enqueue, Code: queue.NoQueue}}},
 		"timeout": {Err: raftgroup.ErrPublishTimeout},
 		"full":    {Index: 1, Ops: []queue.OpResult{{Kind: queue.Enqueue, Code: queue.Full}}},
 	} {
@@ -136,7 +137,8 @@ func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 		"full":               {publish: queue.Full},
 		"too old":            {sequence: 1, publish: queue.TooOld},
 		"deleted, mandatory": {publish: queue.NoQueue, mandatory: true},
-		"deleted":            {publish: queue.NoQueue, acksAgain: true, committed: true}, // as any unroutable message
+		"deleted":            {publish: queue.NoQueue},
+		"stored by a retry":  {sequence: 1, acksAgain: true, committed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -150,7 +152,7 @@ func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 					t.Errorf("BROKEN PROMISE: the group gets %+v, want a dependent ack at its end, and a majority", whole)
 				}
 				outcome := raftgroup.Outcome{Index: 1}
-				if c.publish != queue.OK {
+				if c.publish != queue.OK || c.acksAgain {
 					outcome.Ops = []queue.OpResult{{Kind: queue.Enqueue, Code: c.publish}, {Op: 1, Kind: queue.SettleIfStored, Code: queue.Skipped}}
 				}
 				whole.Done(outcome)

@@ -70,6 +70,8 @@ func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp,
 		p.quorum = c.service.quorums.Load().Stronger(p.quorum, from.quorum)
 		p.delays = p.delays || from.delays
 		p.needsQueue = p.needsQueue || from.needsQueue
+		// A relocation may have brought all queues of this publish into one group.
+		p.hasSolePublish = p.hasSolePublish || from.hasSolePublish || relocated
 		if len(p.ops) >= txEntryBytes {
 			p.full, p.ops = append(p.full, p.ops), nil
 		}

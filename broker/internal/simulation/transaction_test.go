@@ -235,3 +235,48 @@ func (r *run) awaitSourceMessage() error {
 		})
 	})
 }
+
+// The result is routed to queues in three groups, or to one of them. It needs only one queue that stays.
+func TestAnAckCountsOnlyIfItsResultKeepsAQueue(t *testing.T) {
+	all := []string{"near", "far", "weak"}
+	for name, c := range map[string]struct{ bound, deleted []string }{
+		"the same group":  {all[:1], all[:1]},
+		"another group":   {all[1:2], all[1:2]},
+		"all groups":      {all, all},
+		"one queue stays": {all, all[:2]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playLate(t, 3, func(r *run) error {
+				if err := r.declareForCommits(); err != nil {
+					return err
+				}
+				err := r.commitAfterDeleting(c.bound, c.deleted)
+				if len(c.deleted) < len(c.bound) {
+					return err
+				}
+				var refusal *amqp091.Error
+				if !errors.As(err, &refusal) || refusal.Code != amqp091.PreconditionFailed {
+					return fmt.Errorf("the commit returns %v, want 406", err)
+				}
+				return r.awaitSourceMessage()
+			})
+		})
+	}
+}
+
+// commitAfterDeleting publishes a result to the bound queues, deletes some of them, and commits.
+func (r *run) commitAfterDeleting(bound, deleted []string) error {
+	return r.withWorker(r.hosts[0], func(channel *amqp091.Channel) (err error) {
+		for _, q := range bound {
+			err = errors.Join(err, channel.QueueBind(q, "result", "amq.direct", false, nil))
+		}
+		err = errors.Join(err, commitCase{acks: true}.beginWork(channel))
+		err = errors.Join(err, channel.Publish("amq.direct", "result", false, false, amqp091.Publishing{}))
+		r.wait(time.Second) // The route is proved meanwhile.
+		for _, q := range deleted {
+			_, failure := channel.QueueDelete(q, false, false, false)
+			err = errors.Join(err, failure)
+		}
+		return errors.Join(err, channel.TxCommit())
+	})
+}

@@ -20,7 +20,7 @@ import (
 //   - A publish "goes ahead" if it is submitted while its proof is still running.
 
 // ErrOutdated fails a publish that may have missed a queue.
-var ErrOutdated = errors.New("this broker was out of touch with the others, and may have missed a queue or a binding")
+var ErrOutdated = errors.New("a publish may have missed a queue or a binding that has just changed, or this broker was out of touch with the others")
 
 // UnprovedRoute is the route of a publish that is submitted although the topology may be outdated. The zero value stands
 // for a route that needs no check.
