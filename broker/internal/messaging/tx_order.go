@@ -118,7 +118,7 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 
 // mayHaveLostFanOut reports whether a publish to several groups may have found its queues deleted in all of them. The
 // result doesn't tell the publishes apart. So the answer is true if as many submissions lack a queue as such a publish
-// has groups. The end of one subscriber's queue is never enough.
+// has groups. A wrong "true" only makes the client repeat the transaction.
 func (tx *transaction) mayHaveLostFanOut(result txResult) bool {
 	return tx.fewestGroups > 0 && result.withoutQueue >= tx.fewestGroups
 }

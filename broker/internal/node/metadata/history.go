@@ -11,14 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// historyFlushTime bounds the flush for a bind, so that one blocked publisher can't block all binds.
+// historyFlushTime limits the flush for a bind, so that one blocked publisher can't block all binds.
 const historyFlushTime = time.Second
 
 // Histories owns the waits that make an exchange's history complete before a bind copies it. A history is a queue
 // with the exchange's recent messages, which each newly bound destination gets.
 //
 // A publish that was routed just before a bind does not go to the new destination. It must therefore reach the
-// history before the history is copied. So such a bind starts a flush on every broker: see Flushes.
+// history before the history is copied. So such a bind starts a flush: each broker waits until the publishes that it
+// has routed so far have reached their groups. See Flushes.
 type Histories struct {
 	base.Runtime
 	state    *lockedState

@@ -21,7 +21,7 @@ import (
 type connection struct {
 	transport.Conn
 
-	// These fields are constant from CONNACK on.
+	// These fields are constant from CONNACK on, except hasDisconnected, which the reader sets.
 	server          *Server
 	vhost, client   string
 	queues          [2]string // the names of the session's queues: for QoS 0, and for the others
@@ -207,7 +207,9 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 	return errDisconnect
 }
 
-// commit saves what has changed, and then does all that has waited for it.
+// commit saves the batch's changes of the session and its retained messages. It then does the work that had to wait
+// for that, such as publishes and answers. A batch with catchesUp is committed even if it is empty, which brings this
+// broker's topology up to date.
 func (c *connection) commit(ctx context.Context) error {
 	b := c.batch
 	c.batch = batch{}

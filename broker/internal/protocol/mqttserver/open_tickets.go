@@ -20,7 +20,7 @@ import (
 //  1. The reader commits a batch that begins a ticket and retains the messages (openTickets.begin).
 //  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
 //  3. A goroutine waits for the queues' confirms, and withdraws the messages that they have refused (finishTicket).
-//     The ticket is then "finished".
+//     The ticket is then "finished", but later writers still wait for its end.
 //  4. The connection's next batch ends the ticket. If none comes soon, the goroutine ends it (openTickets.end).
 
 const (
@@ -38,7 +38,7 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64        // the sum of their sizes
 	messages uint32       // the number of the latest retained message: see nextNumber
-	// stamp differs for each open ticket, and serves as the uid of a message that has none. A refused message is
+	// stamp changes with each new ticket, and serves as the uid of a message that has none. A refused message is
 	// withdrawn by its content. Without the stamp, that could remove an equal message of a later ticket.
 	stamp uint64
 	// finished is the number of the latest finished ticket. A batch that ends this ticket
