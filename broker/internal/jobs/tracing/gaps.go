@@ -33,6 +33,8 @@ type gap struct {
 	apitypes.TraceGap
 	since time.Time
 	cause traces.Kind
+	// position is where the trace's stream has the gap's latest report, or 0 if it has none.
+	position uint64
 }
 
 // gaps collects the gaps that one search finds.
@@ -68,10 +70,11 @@ func (all *gaps) extendOrAdd(r *record, cause traces.Kind) *gap {
 		continues := cause != brokerStarted && r.Time.Sub(g.Time) < gapReach
 		if g.Broker == r.Broker && g.cause == cause && (continues || len(*all) >= maxGaps) {
 			(*all)[i].Time = r.Time
+			(*all)[i].position = r.position
 			return &(*all)[i]
 		}
 	}
-	*all = append(*all, gap{apitypes.TraceGap{Broker: r.Broker, Time: r.Time}, r.Time.Add(-gapReach), cause})
+	*all = append(*all, gap{apitypes.TraceGap{Broker: r.Broker, Time: r.Time}, r.Time.Add(-gapReach), cause, r.position})
 	return &(*all)[len(*all)-1]
 }
 
@@ -106,13 +109,14 @@ func (all gaps) list() []apitypes.TraceGap {
 }
 
 // touching returns the gaps in which a path may lack steps. It rules out only the gaps that ended before the publish,
-// and those that began after the last step of a complete path.
+// and those that began after the last step of a complete path. A clock may have been set back, so a gap precedes the
+// publish only if the order of the stream agrees.
 func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 	byTime := func(a, b *record) int { return a.Time.Compare(b.Time) }
 	first, last := slices.MinFunc(p.steps, byTime).Time, slices.MaxFunc(p.steps, byTime).Time
 	hasStart, isComplete := p.steps[0].Queue == "", p.isComplete() // A publish is a step without a queue.
 	for _, g := range all {
-		isBefore := hasStart && g.end().Add(clockSkew).Before(first)
+		isBefore := hasStart && g.end().Add(clockSkew).Before(first) && g.position <= p.steps[0].position
 		isAfter := isComplete && g.since.After(last)
 		if !isBefore && !isAfter {
 			list = append(list, g.TraceGap)

@@ -28,3 +28,15 @@ func TestEachGapStaysAndShowsOnlyWithItsStories(t *testing.T) {
 		t.Errorf("the stories have %v of the gaps %+v, want %v, and the oldest first", got, found.Gaps, want)
 	}
 }
+
+func TestAClockThatWasSetBackHidesNoGap(t *testing.T) {
+	noon := time.Unix(1e9, 0)
+	published := &path{steps: []*record{{Step: traces.Step{Kind: traces.Published, Time: noon}, position: 5}}, open: []string{"q"}}
+	for position, want := range map[uint64]int{4: 0, 6: 1} {
+		var all gaps
+		all.note(&record{Step: traces.Step{Kind: brokerStarted, Broker: "b1", Time: noon.Add(-time.Hour)}, position: position}, 0)
+		if got := all.touching(published); len(got) != want {
+			t.Errorf("with a start at position %d, the story shows the gaps %v, want %d", position, got, want)
+		}
+	}
+}
