@@ -14,9 +14,9 @@ type Assembly struct {
 // Bytes returns the pieces so far, or nil if there are none.
 func (a *Assembly) Bytes() []byte { return a.bytes }
 
-// IsExpected reports whether the pieces so far need no further reservation. They may exceed the size that was passed
-// to Expect, which is 0 at first, by less than largeContent. After the result false, the protocol should call Expect
-// before it reads on.
+// IsExpected reports whether the protocol may read on without reserving more memory. That is so while the pieces exceed
+// the reserved size by less than largeContent. The reserved size is 0 until the first call of Expect. If the result is
+// false, the protocol should call Expect before it reads on.
 func (a *Assembly) IsExpected() bool { return len(a.bytes) < a.expected+largeContent }
 
 // Expect waits until there is room for a message of the given size, and reserves it. The client must then keep

@@ -46,7 +46,7 @@ type Group interface {
 	Detach(id queue.ConsumerID, done func())
 	// Call sends a request to the leader. The callback gets the reply, or nil if the broker stops.
 	Call(m *gateway.Message, answer func(*gateway.Message))
-	// Leave is like Detach, for a consumer that follows its queue to another group.
+	// Leave is like Detach, for a consumer whose queue was relocated, and that goes on in the queue's new group.
 	Leave(id queue.ConsumerID, done func())
 	// Precedence returns a consumer's rank in the line to become its queue's single active consumer, so that the
 	// consumer can keep that rank in another group: see queue.Consumer.
@@ -54,8 +54,8 @@ type Group interface {
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the argument
 	// "written" lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
-	// Reclaim takes back the credit of a consumer that pulls. With drain, the consumer first gets the messages that
-	// are ready, as far as its credit goes. No delivery follows the callback until the next Credit.
+	// Reclaim takes back the unused credit of a consumer that pulls. With drain, the consumer first gets the messages
+	// that are ready, as far as its credit goes. After the callback, no delivery arrives until the next call of Credit.
 	Reclaim(id queue.ConsumerID, drain bool, done func())
 	// CountStreamAcks adds n acks of a stream's consumer to the stream's statistics.
 	CountStreamAcks(id queue.ConsumerID, n uint64)

@@ -46,8 +46,8 @@ const (
 	passages
 )
 
-// allowance returns how many bytes of a kind may pass during one alarm. It has a fixed upper bound however large the
-// memory is, because the alarm may be about the disk.
+// allowance returns how many bytes of a kind the broker accepts during one alarm. It has a fixed upper bound however
+// large the memory is, because the alarm may be about the disk.
 func (s *Service) allowance(kind Passage) int64 {
 	if kind == WithinWindows {
 		return min(32<<20, s.held.Unfinished.Limit/2)
@@ -55,8 +55,9 @@ func (s *Service) allowance(kind Passage) int64 {
 	return 4 << 20
 }
 
-// PassAlarm counts a message of so many bytes against its allowance, and reports whether it fits. Without an alarm
-// every message fits.
+// PassAlarm reports whether the broker accepts a message of the given kind and size in bytes, although an alarm may be
+// on. Without an alarm, the result is always true. During an alarm, PassAlarm counts the message against its kind's
+// allowance, and returns false once that allowance is exceeded.
 func (c *Connection) PassAlarm(kind Passage, size int) bool {
 	const overhead = 64 // A message takes memory even without a body.
 	s := c.service

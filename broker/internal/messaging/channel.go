@@ -68,7 +68,8 @@ type channelOutput struct {
 	deadLetters unfinishedRejections
 	acks        unstoredAcks
 	tags        map[string]*consumer
-	// The client hears of a consumer's end only after the answer to its own deletion of the queue.
+	// If a client deletes a queue from which the same channel consumes, it must get the answer to the deletion before
+	// the cancels of those consumers. These two fields keep the cancels back until then.
 	deleting  entry.QueueID // the queue that the client is deleting on this channel
 	cancelled []string      // the tags of the channel's consumers that this deletion has ended
 }
@@ -201,7 +202,8 @@ func (ch *Channel) Close(answer Encode) {
 	c.submitter.flush()
 	done := ch.begin()
 	ch.state.Store(channelClosed)
-	// The groups must first learn which no-ack messages the client has got, or they would requeue those.
+	// The release below requeues each message that its group has not settled. A no-ack message is settled only when the
+	// writer reports it as written. So wait for those reports, or a message that the client has would be requeued.
 	c.awaitWritten(ch.withoutAcks)
 	ctx, cancel := c.service.releaseContext()
 	// The context "releasing" ends when the release is done or the time is over.

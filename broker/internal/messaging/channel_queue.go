@@ -52,7 +52,7 @@ type channelQueue struct {
 	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
-	// lastAcked is the number of acked ranges in the latest submission. The next one starts with that much room.
+	// lastAcked is the number of acked ranges in the latest submission. The next list gets that capacity.
 	lastAcked int
 }
 
@@ -98,8 +98,9 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 	return s
 }
 
-// readPolicies sets s.deduplicates and s.early. It sets s.policies first. If the policies change in between,
-// s.policies is outdated, and so settle calls readPolicies again.
+// readPolicies computes s.deduplicates and s.early from the queue's policies. The policies may change during the call,
+// so it records their version in s.policies first. After such a change, settle sees that s.policies is outdated, and
+// calls readPolicies again.
 func (s *channelQueue) readPolicies() {
 	s.policies = s.queue.Policies()
 	s.deduplicates = s.queue.Deduplication().Header != ""
@@ -113,8 +114,9 @@ func (s *channelQueue) deadLetters() bool {
 	return has
 }
 
-// reasonOfNacks returns the reason that the log records for a nack. Only a queue with delayed retry, which makes a
-// requeued message wait before its next delivery, tells a nack from a failure.
+// reasonOfNacks returns the reason that the log records for a nack. A nack normally counts as a failed delivery. The
+// exception is a queue with delayed retry, which makes a requeued message wait before its next delivery: there, a nack
+// has a reason of its own.
 func (s *channelQueue) reasonOfNacks() queue.Reason {
 	if retry := queueargs.Retry(s.queue); retry.Enabled() {
 		return queue.Nacked
@@ -132,14 +134,16 @@ func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 		if s.policies != s.queue.Policies() {
 			s.readPolicies()
 		}
-		// The settlement may free a deduplication key, so it must be submitted before the client's next publish.
+		// A queue that deduplicates drops a publish while it holds a message with the same key. This settlement may
+		// remove that message, so it must be submitted before the client's next publish, which may use the key again.
 		if s.deduplicates {
 			s.buffer.submitter.noteFreedKeys()
 		}
 	}
 }
 
-// noteOutcome traces the end of a delivery, and counts the room that it leaves in the channel's shared prefetch.
+// noteOutcome traces the end of a delivery. It also counts the delivery in prefetch.freed, so that the channel's shared
+// prefetch can let another one through. A Get doesn't count toward that prefetch.
 func (s *channelQueue) noteOutcome(message entry.MessageID, to Outcome) {
 	if s.channel.tracer.hasTracedDeliveries() {
 		s.traceOutcome(message, to)

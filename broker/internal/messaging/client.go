@@ -26,9 +26,10 @@ type Client struct {
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
-	// ClientID is the id of an MQTT client. Topic permissions may name it. If it is set, the headers of an
-	// idempotent producer come from the MQTT server, not from the client. So they are removed before a message is
-	// stored. And each queue, not only its group, records their sequence numbers: see queue.AppendTracked.
+	// ClientID is the id of an MQTT client, and "" for other protocols. Topic permissions may name it. It also changes
+	// how an idempotent publish is handled, because the MQTT server, not the client, has added the headers with the
+	// producer's name and sequence number. Those headers are removed before the message is stored. And each queue, not
+	// only its group, records the sequence number: see queue.AppendTracked.
 	ClientID string
 	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
 	WholeBodies bool

@@ -65,7 +65,8 @@ func (c *Connection) leave(release func()) {
 	c.life.abandon()
 	c.quota.removeConnection()
 	release()
-	// Release has kept only the channels that take late publishes. If there are any, the reader may wait again.
+	// Release has kept only the channels that take late publishes. If there are any, the reader still has publishes to
+	// handle, and may block for them, for example during an alarm. Otherwise it must not block again.
 	c.outbox.Released(len(c.channels.all()) > 0)
 }
 
@@ -77,7 +78,8 @@ func (c *Connection) Release() {
 	// Release may run more than once. A channel that takes late publishes was released by an earlier call.
 	channels := slices.DeleteFunc(c.channels.all(), (*Channel).TakesLatePublishes)
 	done := make(chan struct{})
-	// The extra step, which follows the loops, ends the countdown even if there is no channel.
+	// The countdown has one step for each channel, and one for the call of wait.Done after the loops. Without that
+	// extra step, it would never end if there is no channel.
 	wait := base.NewCountdown(len(channels)+1, func() { close(done) })
 	withoutAcks := false
 	for _, ch := range channels {

@@ -241,7 +241,8 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	}
 }
 
-// WaitFor flushes, and calls f, which may wait for another machine. Only this connection waits with it.
+// WaitFor flushes, and calls f, which may wait for another machine. The reader gives its CPU slot up meanwhile, so the
+// wait delays no other connection.
 func (c *Connection) WaitFor(f func()) { c.submitter.WaitFor(f) }
 
 // AwaitStored flushes, and waits until all publishes and settlements so far are on the disks of a majority,
@@ -259,8 +260,9 @@ func (c *Connection) AwaitConfirms() bool { return c.submitter.awaitConfirms() }
 // The client got no nack for such a publish. Call AwaitStored first.
 func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 
-// TakeUnrefreshed reports whether a publish without a confirm may have missed a queue since the last call, because this
-// broker could not refresh its topology. No answer may promise such a publish. REQUIRES: Client.PromisesAll.
+// TakeUnrefreshed reports whether, since the last call, a publish without a confirm may have missed a queue, because
+// this broker could not refresh its topology. If so, the protocol must not send a reply that promises all earlier
+// publishes, such as STOMP's receipt. REQUIRES: Client.PromisesAll.
 func (c *Connection) TakeUnrefreshed() bool { return c.producers.takeUnrefreshed() }
 
 // SetSettled declares that each publish of an MQTT client up to the given sequence number is stored already, or will
@@ -290,6 +292,7 @@ func (c *Connection) SendHeartbeat() { c.outbox.SendIfIdle(c.peer.AppendHeartbea
 // keeps in memory; they count as unread output. Safe from any goroutine.
 func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.SendInOrder(size, encode) }
 
-// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. Safe
-// from any goroutine.
+// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. The writer
+// keeps those in one list with the stale deliveries, which is why this method calls RecheckStale. Safe from any
+// goroutine.
 func (c *Connection) Resume() { c.outbox.RecheckStale() }

@@ -63,9 +63,9 @@ type consumer struct {
 	// Owned by the connection's writer goroutine.
 	uncredited int           // deliveries written since the writer last gave credit to the group
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
-	heldBack   int           // deliveries that must wait: they may be stale (stale.go), or the client has no room
+	heldBack   int           // deliveries that wait in writer.heldBack: see stale.go
 	listed     bool          // whether this consumer is in writer.credited
-	pulled
+	pulled                   // the credit of a consumer that pulls: see pull_credit.go
 }
 
 // ConsumerSpec describes a new consumer.
@@ -207,9 +207,9 @@ func (s *consumer) economize() {
 	}
 }
 
-// widenCredit raises s.maxUnwritten if the consumer's prefetch is at most that limit. An unwritten delivery is also unacked, so
-// the prefetch alone then bounds the unwritten ones. With the higher limit, the writer reports its progress less often,
-// and each report is a message to the leader.
+// widenCredit raises s.maxUnwritten if that costs no memory. A low limit makes the writer return credit often, and each
+// return is a message to the leader. An unwritten delivery is also unacked. So if the consumer's prefetch is at most
+// s.maxUnwritten, the prefetch alone bounds the unwritten deliveries, and a higher limit lets no more of them wait.
 func (s *consumer) widenCredit() {
 	if w := s.channelQueue.window; w != nil && int(w.limit) <= s.maxUnwritten {
 		s.maxUnwritten *= creditFactor

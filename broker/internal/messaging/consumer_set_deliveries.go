@@ -32,7 +32,8 @@ func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
 			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
 		}
-		// If the channel has a shared prefetch, a delivery that needs an ack may have to wait for room in it.
+		// If the channel has a shared prefetch, a delivery that needs an ack counts toward it. The method offer queues
+		// the delivery if that limit allows, and otherwise parks it until the client has settled others.
 		if to.noAck || to.channel.prefetch.global.Load() == 0 {
 			cs.outbox.PutDelivery(next)
 		} else {
@@ -70,8 +71,8 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 	})
 }
 
-// sendParked lets all waiting deliveries of a consumer pass, although they exceed the consumer's prefetch or the
-// channel's shared prefetch.
+// sendParked sends all deliveries that wait because of the consumer's own prefetch or the channel's shared prefetch,
+// although they exceed those limits. It serves a consumer that has timed out: see consumer_timeout.go.
 func (cs *consumerSet) sendParked(s *consumer) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

@@ -40,7 +40,9 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
 	cs.unregister(s.id)
-	s.channel.prefetch.shared.sendAllTo(s, cs.outbox) // A new leader may have delivered more since the timeout. Those time out later.
+	// timeOut has sent the parked deliveries already, but a new leader may have delivered more since. Send those too,
+	// so that they become unacked deliveries, which a later timeout takes back.
+	s.channel.prefetch.shared.sendAllTo(s, cs.outbox)
 	if out.tags[s.tag] == s {
 		cs.dropTag(s.channel, s.tag)
 		cs.tellCancelled(s.channel, s.tag)
@@ -75,9 +77,9 @@ func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 	cs.tellCancelled(s.channel, s.tag)
 }
 
-// tellCancelled tells the client that the broker has ended a consumer. It says nothing after the connection's close,
-// because a client library would forget the cancelled consumer, and not restore it on its next connection. REQUIRES:
-// the outbox's lock is held.
+// tellCancelled tells the client that the broker has ended a consumer. It sends nothing once the broker has closed the
+// connection. A client library restores its consumers when it reconnects, but would leave out one for which it has got
+// a cancel. REQUIRES: the outbox's lock is held.
 func (cs *consumerSet) tellCancelled(ch *Channel, tag string) {
 	if cs.client.hearsCancels && ch.IsOpen() && !cs.outbox.IsClosed() {
 		cs.outbox.Put(func(dst []byte) []byte { return ch.sink.AppendCancelled(dst, tag) })

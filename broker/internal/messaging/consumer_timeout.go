@@ -47,7 +47,9 @@ func (s *Service) PoliciesChanged(queues []*topology.Queue) {
 func (s *channelQueue) timeout(q *topology.Queue) time.Duration {
 	c := s.channel.conn
 	if c.isLink || s.stream != nil {
-		return 0 // A link holds messages for as long as its destination refuses them. A stream stays readable for others.
+		// A link must hold its messages for as long as its destination refuses them. And an unacked delivery from a
+		// stream keeps the message from no other consumer, so there is nothing to take back.
+		return 0
 	}
 	return queueargs.ConsumerTimeout(q, s.ownTimeout, c.service.config.ConsumerTimeout)
 }
@@ -120,9 +122,10 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 
 // whyLost returns an error if the consumer's queue was lost, and nil after an ordinary deletion.
 //
-// The flag "unseen" marks a loss: the queue ended while the consumer had no leader. Either this broker was out of
-// touch, or the queue ended with the broker that had it in memory. A queue in this broker's own memory always gives
-// nil, because Service.QueuesLost handles that loss. Safe from any goroutine.
+// The flag "unseen" says that the queue ended while the consumer's group had no leader to report a deletion. That
+// counts as a loss: either this broker was out of touch, or the queue ended with the broker that had it in memory. A
+// queue in this broker's own memory always gives nil, because Service.QueuesLost handles that loss. Safe from any
+// goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
 	q, _ := c.consumers.placeOf(s)

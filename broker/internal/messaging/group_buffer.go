@@ -39,8 +39,9 @@ type groupBuffer struct {
 	settled   []*channelQueue        // queues whose settlements are not in ops yet
 	dirty     bool                   // whether this buffer is in submitter.dirty
 
-	// A group usually records a producer's sequence number once for all its queues. The field "recorded" lists the
-	// queues that this connection has asked to keep a record of their own, because their number is limited.
+	// A group usually records a producer's sequence number once for all its queues, but a publish can ask each of its
+	// queues to keep a record of its own. Only a limited number of queues can do that, so the field "recorded" lists
+	// the queues that this connection has asked: see producers.MayRecordForEachQueue.
 	recorded    recordedQueues
 	annotations []byte // ops that annotate messages (AMQP 1.0), or nil; they must precede the settlements
 }
@@ -51,9 +52,9 @@ func (b *groupBuffer) GroupID() entry.GroupID { return b.id }
 // bufferOf returns the buffer that submitter.BufferFor has given to a route's target.
 func bufferOf(t *routing.Target) *groupBuffer { return t.Buffer.(*groupBuffer) }
 
-// quorumFor returns the ack quorum of a publish to t. The publish's headers may ask for more than its queues do, and
-// the argument "least" has that minimum. It has no effect if it is the weakest quorum, or if the queues are in
-// memory.
+// quorumFor returns the ack quorum of a publish to t. That is normally the quorum of t's queues. The argument "least"
+// is a minimum that the publish itself asks for, for example in a header. That minimum has no effect if it is the
+// weakest quorum, or if the queues are in memory.
 func (b *groupBuffer) quorumFor(t *routing.Target, least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || b.id >= entry.Volatile {
 		return t.Quorum
@@ -116,10 +117,11 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 // flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
-	// The acks of a relocated queue complete only after the queue's new group has them too. So the publishes go
-	// first, in a submission without settlements.
+	// A submission with acks for a relocated queue completes only after the queue's new group has those acks too. The
+	// confirms of the buffered publishes must not wait for that. So hide the settlements, and submit the publishes
+	// alone first.
 	if settled := b.settled; b.published > 0 && slices.ContainsFunc(settled, (*channelQueue).hasRelocated) {
-		b.settled = nil // The confirms must not wait for another group.
+		b.settled = nil
 		b.flush()
 		b.settled = settled
 	}
@@ -148,7 +150,8 @@ func (b *groupBuffer) flush() {
 		return
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
-	// A submission may time out only if nacks can tell the client of that. Settlements never time out.
+	// A timeout drops a submission, so it is allowed only if nacks can tell the client of that. A submission with
+	// settlements is never dropped (NoTimeout), but its publishes are still nacked after the timeout (WantsConfirm).
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}

@@ -15,7 +15,7 @@ import (
 //  2. Each copy that the group has sent to this connection arrives before the ack's result.
 //
 // MayComeAgain reports the exceptions: the channel has ignored the ack, the writer may still hold a copy back after
-// a pause of this process, or the queue has moved to another group.
+// a pause of this process, or the queue was relocated to another group.
 
 // Handout records which group made a delivery, and when.
 type Handout struct {
@@ -31,11 +31,12 @@ func (ch *Channel) MayComeAgain(ctx context.Context, tag uint64, h Handout) bool
 	return isIgnored || mayBeHeldBack || ch.conn.mayHaveLeft(ctx, h.queue)
 }
 
-// mayHaveLeft reports whether a queue has left the group that q names. If so, a message that this group has taken
-// back moves to the next group. That group may deliver it before this broker has forwarded the ack to it.
+// mayHaveLeft reports whether a queue has left the group that its record q names. If so, an acked message may come
+// again: the old group may have requeued it before the ack arrived, and the relocation takes requeued messages to the
+// new group. The new group may then deliver the message before this broker has forwarded the ack to it.
 //
-// The local topology may lag. But a move begins with a hold (topology.Queue.Next), and the queue switches groups
-// only after all brokers have seen that hold. So the topology needs a refresh only if it shows a hold.
+// The local topology may lag. But a relocation begins with a hold (topology.Queue.Next), and the queue switches
+// groups only after all brokers have seen that hold. So the topology needs a refresh only if it shows a hold.
 func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
 	now := c.service.routing.CurrentRecord(q)
 	if now.Next != 0 {

@@ -63,7 +63,8 @@ type heldMemory struct {
 // mayReadAhead reports whether a client may keep more in memory than its next few messages.
 func (h *heldMemory) mayReadAhead() bool { return h.ReadAhead.Used() <= h.ReadAhead.Limit }
 
-// addHuge counts the given number of bytes in h.Incoming, if that number is at least hugeContent.
+// addHuge counts the given number of bytes in h.Incoming, if that number is at least hugeContent. It never waits, even
+// if the budget is used up.
 func (h *heldMemory) addHuge(size int) {
 	if size >= hugeContent {
 		h.Incoming.Add(int64(size))

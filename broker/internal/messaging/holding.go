@@ -63,13 +63,16 @@ var processStart = time.Now()
 // when part of a content arrives, and after the reader has waited for something inside this broker.
 func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
 
-// awaitContents waits for room for a large content, and counts the content. A connection that is
-// already receiving a large content doesn't wait, because the parts of the two contents may be
-// interleaved. awaitContents reports whether the content got a reservation. Only the reader may call it.
+// awaitContents waits until the budget Incoming has room for a large content, and counts the content in it. It reports
+// whether the content got a reservation, which protects its bytes from closeHolders. Only the reader may call it.
+//
+// A connection that is already receiving a large content doesn't wait. The pieces of the two contents may be
+// interleaved, so a waiting reader could never finish the first content and free its memory.
 func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
 	incoming := &h.service.held.Incoming
-	// count ignores its argument, which says whether there is room. A wait ends without room only if the connection
-	// is ending, and a client that has left sends no more than its socket holds.
+	// count adds the content to the budget. It ignores its argument, which says whether the budget has room. A wait
+	// ends without room only if the connection is ending. Exceeding the budget then does little harm, because a client
+	// that has left sends no more than its socket holds.
 	count := func(bool) {
 		h.contents.Add(int64(size))
 		incoming.Add(int64(size))

@@ -29,15 +29,17 @@ func identitiesFor(arguments amqp.Table) *identities {
 	return new(identities)
 }
 
-// identifies reports whether this broker can promise that no two messages have the same identity. A group that
-// doesn't sync its log may lose committed entries, and reuse their message ids within the same gateway session.
+// identifies reports whether this broker can promise that no two messages have the same identity. That needs a log that
+// syncs each write. Otherwise a group may lose committed entries, and give their message ids to new messages, while the
+// other parts of the identity, such as the gateway's session, stay the same.
 func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
 // follow brings the fields up to date with the topology.
 //
-// A relocation seals the queue, so the old group delivers nothing. At an old format level it doesn't, and both groups
-// may give one id to different messages. If the queue later returned to the old group, those messages could have
-// the same identity. So once such a relocation has begun, the old group's deliveries get no identity.
+// A relocation normally seals the queue, so that its old group delivers nothing more. A relocation that began at an old
+// format level doesn't. The old and the new group may then give one id to different messages. If the queue later
+// returned to the old group, those messages could have the same identity. So once such a relocation has begun, the old
+// group's deliveries get no identity.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()

@@ -122,9 +122,10 @@ func (f *inFlight) arePipelining(publishes []confirmRange) bool {
 }
 
 // refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all deleted. A queue
-// leaves its group before it leaves the topology, so such a publish still had a route. Its body is gone and can't be
-// returned, and a confirm without a return would say that a queue has it. A publish to several groups is refused
-// once the last of those groups has reported no queue.
+// leaves its group before it leaves the topology, so a publish can have a route and still reach no queue. A mandatory
+// publish should then be returned to the client, but its body is no longer in memory. A confirm without a return would
+// tell the client that a queue has the message, so the publish is nacked instead. A publish to several groups is
+// refused once the last of those groups has reported no queue.
 func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

@@ -45,8 +45,9 @@ func (b inputBudget) Await() {
 		b.Count(true)
 		return
 	}
-	// The wait ends without room if the connection is ending. The buffer is then counted all the same.
-	count := func(bool) { b.Count(true) } // A client that has left sends no more than its socket holds.
+	// The wait ends without room if the connection is ending. The buffer is then counted all the same. Exceeding the
+	// budget does little harm in that case, because a client that has left sends no more than its socket holds.
+	count := func(bool) { b.Count(true) }
 	c.cpu.wait(func() { c.outbox.AwaitRoom(&budget.Waiter{Wake: c.outbox.Wake}, input, 0, count) })
 }
 

@@ -97,8 +97,9 @@ func (s *Service) closeNonReaders() {
 	s.holdOutput(0)
 }
 
-// lacksRoomForHeaders reports whether a delivery must wait. The writer never waits while its protocol keeps messages
-// (HoldOutput), because their memory is freed only when this writer sends them.
+// lacksRoomForHeaders reports whether a delivery must wait, because its headers are large and the budget Output is used
+// up. The writer never waits while its protocol keeps messages (HoldOutput). Their memory is freed only when this
+// writer sends them, so the writer might wait for itself.
 func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
 	// If the protocol has encoded the whole message as one body, the headers go in pieces with it.
 	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)

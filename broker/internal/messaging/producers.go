@@ -43,11 +43,13 @@ func (p *producers) takeUnrefreshed() bool {
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
-// A group keeps one record per producer name, shared by all its queues. Suppose that group A stored a publish and
-// group B did not. B's queue is then relocated to A, which is called an arrival. A must not drop the retry as a
-// duplicate. So in a publish to several queues, the name gets a suffix that changes with each arrival. The queues that
-// already have the message may then get it twice. A name for each set of queues would also work, but a topic exchange
-// could then need a new producer for each message.
+// The name may get a suffix, which protects a retry from being dropped after a relocation. A group keeps one record of
+// sequence numbers per producer name, shared by all its queues. Suppose that group A stored a publish and group B did
+// not. B's queue is then relocated to A, which is called an arrival. A knows the sequence number, and would drop the
+// retry, although the arrived queue lacks the message. So in a publish to several queues, the name gets a suffix that
+// changes with each arrival, and A takes the retry for a new publish. The queues that already have the message may then
+// get it twice. A name for each set of queues would also work, but a topic exchange could then need a new producer for
+// each message.
 //
 // Before the first arrival, the name in such a publish depends on the publisher:
 //
@@ -56,8 +58,9 @@ func (p *producers) takeUnrefreshed() bool {
 //     name. That queue may have missed the first attempt, so the two names must differ.
 //   - An MQTT client has a suffix. Each queue recognizes its retries under any name: see isTracked.
 //
-// The suffix is needed only at format levels below topology.HoldEpochLevel. From that level on, the group itself
-// knows which queues have a publish: see producer_epochs.go in package queue.
+// Only a relocation below the format level topology.HoldEpochLevel counts as such an arrival. From that level on, the
+// group itself knows which queues have a publish: see producer_epochs.go in package queue. The rules above apply at
+// every level all the same, so a producer's name doesn't change when the level rises.
 func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -130,12 +133,14 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 	return properties
 }
 
-// MayRecordForEachQueue reports whether each of the route's queues can remember the publish's sequence number
-// itself. It also adds those queues to their buffers' recordedQueues.
+// MayRecordForEachQueue reports whether each of the route's queues can remember the publish's sequence number itself.
+// It also adds those queues to their buffers' recordedQueues.
 //
-// A group usually remembers a sequence number once for all its queues. If a publish has missed a new queue, the group would
-// drop the retry as a duplicate. The op queue.ForEachQueue makes each queue remember the number instead. That works for
-// up to queue.MaxQueueWindows queues of a group. It doesn't work for links and MQTT, which have other records.
+// The Verifier asks this before it lets a publish be submitted with a route that may be outdated. If that route lacks a
+// new queue, the publish fails, and the client retries it. But a group usually remembers a sequence number once for all
+// its queues, so it would drop the retry as a duplicate, also for the new queue. The op queue.ForEachQueue makes each
+// queue remember the number instead. That works for up to queue.MaxQueueWindows queues of a group. It doesn't work for
+// links and MQTT, which have other records.
 func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routing.Route) bool {
 	if p.isTracked(o) || o.Checksum != 0 {
 		return false
@@ -152,10 +157,11 @@ func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routin
 // themselves.
 type recordedQueues struct {
 	queues    []entry.QueueID
-	publishes int // since the list was emptied; the group remembers only queue.ProducerWindow numbers
+	publishes int // the calls of admit since the list was emptied
 }
 
-// admit adds a publish's queues, and reports whether all of them fit.
+// admit adds a publish's queues to the list, and reports whether all of them fit. The list starts over after
+// queue.ProducerWindow publishes, because the group remembers only that many sequence numbers.
 func (r *recordedQueues) admit(queues []entry.QueueID) bool {
 	r.publishes++
 	if r.publishes > queue.ProducerWindow {

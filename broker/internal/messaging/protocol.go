@@ -22,10 +22,10 @@ type Encode = func(dst []byte) []byte
 // Peer is the protocol's side of a connection. The methods may be called before Connect returns. All
 // but Write must be safe from any goroutine, and must not block.
 type Peer interface {
-	// Write writes output to the client. Only the connection's writer calls it, and passes its own CPU slot, which
-	// it holds at the call. If the write blocks, Write must give the slot up meanwhile. It must never wait for a
-	// slot before it begins to write. This process could be paused during such a wait, and the writer has already
-	// made its last check for pauses (stale.go).
+	// Write writes output to the client. Only the connection's writer calls it, and passes its own CPU slot, which it
+	// holds at the call. If the write blocks, Write must give the slot up meanwhile. It must never wait for a slot
+	// before it begins to write. The writer has just checked that this process was not paused, because after a pause
+	// the messages may belong to other consumers (stale.go). A pause during a wait for a slot would go unnoticed.
 	Write(b []byte, slot *slots.Slot) error
 	// Interrupt wakes the reader, now or in its next read. The reader then calls Connection.Attend if the
 	// state is Running, and Connection.Release otherwise.

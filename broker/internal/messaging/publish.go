@@ -45,7 +45,7 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 		return err
 	}
 	in := &p.incoming
-	// A publish is late if its connection is closing. Such a publish is never returned.
+	// A publish is late if its connection is closing. Such a publish is never returned as unroutable.
 	in.expects, in.mandatory, in.Route = PropertiesPart, mandatory && !p.late, r
 	return nil
 }
@@ -161,7 +161,10 @@ func (p *Publisher) AddBody(piece []byte) error {
 	if got < in.size {
 		return nil
 	}
-	// Keep the memory reserved between the last piece and the submission.
+	// The enqueue below frees the body's reservation (in.large bytes, or 0 for a body below largeContent). But it may
+	// then wait, and groupBuffer.submit counts the bytes again only when it gets the message. Other clients must not
+	// take the memory of a huge body (at least hugeContent) in between, so count it a second time until this call
+	// returns. For a smaller body, these two calls do nothing.
 	p.parts.service.held.addHuge(in.large)
 	defer p.parts.service.held.removeHuge(in.large)
 	if in.target != nil { // The body was assembled inside its op.
@@ -195,8 +198,11 @@ func (p *Publisher) assemble() {
 // appendOrigin appends the ops that precede the enqueue of the arriving publish. They name its idempotent producer
 // and the deduplicating exchanges that it has passed.
 func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target) []byte {
-	// A publish is ahead if it is submitted before its route is proved to be current. It may then miss a new queue.
-	// So each queue records the sequence number itself, and the retry still reaches the new queue.
+	// IsAhead means that the publish is submitted while this broker is still checking that its topology is current. If
+	// the route then turns out to lack a new queue, the publish fails, and the client retries it with the same sequence
+	// number. A group normally records that number once for all its queues, so it would drop the retry as a duplicate,
+	// and the new queue would never get the message. This op makes each queue record the number itself, so only the
+	// queues that have the message drop the retry.
 	if p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0 {
 		ops = queue.AppendForEachQueue(ops)
 	}
@@ -216,9 +222,11 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	if c.service.isTapped() {
 		p.tracer.tracePublish(in, p.transactions.open, r, tag, properties, body)
 	}
-	// Unrefreshed means that the wait for the current topology has failed, so the route may lack a queue.
+	// Unrefreshed means that this broker could not bring its topology up to date, so the route may lack a queue.
+	// Without confirms, no nack can tell the client of that. But some replies promise all earlier publishes, as STOMP's
+	// receipt does. So note the publish for Connection.TakeUnrefreshed, which the protocol calls before such a reply.
 	if in.Unrefreshed && p.mode.Load() == modePlain {
-		c.producers.noteUnrefreshed() // The publish may still be stored, but no later answer may promise it.
+		c.producers.noteUnrefreshed()
 	}
 	switch {
 	case p.mode.Load() == modeTx:
@@ -230,8 +238,10 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 		p.unroutable(r, mandatory, tag, properties, body)
 		return nil
 	case in.Unrefreshed && (options.Sequence > 0 || tag != 0):
-		// The publish may have missed a queue, so it can't be confirmed. It is not stored at all: if a group stored
-		// its sequence number, it would drop the retry as a duplicate, also for the missed queue.
+		// The route may lack a queue, so the publish must not be confirmed. It fails here, and no queue stores it. If a
+		// group stored its sequence number, that group would drop the client's retry as a duplicate, also for the
+		// missed queue. (An unrefreshed publish with neither a confirm nor a sequence number goes on below, to the
+		// queues that are known.)
 		c.inFlight.failPublish(&p.confirms, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):
@@ -260,12 +270,13 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	return nil
 }
 
-// refuseRelocating refuses a publish to a queue that is being relocated. Only a closing connection gets here: others have
-// waited for the relocation in Router.Follow.
+// refuseRelocating refuses a publish that has a confirm or a sequence number, and goes to a queue that is being
+// relocated. Only a closing connection gets here: others have waited for the relocation in Router.Follow.
 //
-// Submitting the publish would not be safe. The queue's next group may have copied the producers' records already, and would
-// then not recognize a retry. The former group refuses such a publish too, but an ack quorum below the majority
-// would have confirmed it by then.
+// Submitting the publish to the queue's old group would not be safe. The new group may have copied the producers'
+// sequence numbers already. It would then lack this one, and would store a retry a second time. For that reason the old
+// group refuses such a publish when it applies the op. But with an ack quorum below the majority, the client would have
+// its confirm by then.
 func (p *Publisher) refuseRelocating(tag uint64) { p.parts.inFlight.failPublish(&p.confirms, tag) }
 
 // enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
@@ -312,7 +323,7 @@ func (p *Publisher) enqueueAssembled() {
 		}
 		return
 	}
-	b.flush()
+	b.flush() // The buffered publishes are older, so they must be submitted first.
 	// A publish without a confirm must not time out: its client would never learn of the loss.
 	s := &submission{Submission: gateway.Submission{
 		Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed, Early: early,

@@ -32,8 +32,8 @@ func (c *Credit) Use(n uint32) {
 
 // Puller is the protocol's side of a consumer that pulls. Only the connection's writer calls its methods.
 type Puller interface {
-	// HasRoom reports whether a delivery may be appended now. If not, the consumer's deliveries wait until
-	// Connection.Resume, and other output goes on.
+	// HasRoom reports whether the protocol's flow control lets a delivery be appended now. If not, the consumer's
+	// deliveries wait until Connection.Resume, and other output goes on.
 	HasRoom() bool
 	// HasRoomForPiece reports whether Sink.AppendPiece may continue a large body now. If not, the rest waits
 	// until Connection.Resume, and HasRoom must be false until the last piece.
@@ -147,7 +147,8 @@ func (s *consumer) regulate() {
 	mayChange := s.isCurrent() && !s.asking && !s.exhausted
 	wanted := min(l.left(), s.maxUnwritten)
 	if mayChange {
-		// Each grant is a message to the leader, so a small one is normally put off.
+		// Each grant is a message to the leader, so a small one is put off until more is missing. But it is sent at
+		// once if it covers all the credit that the client has left, or if the client drains.
 		missing := wanted - s.granted
 		isLastCredit := wanted == l.left()
 		if isLastCredit || missing >= s.maxUnwritten/4 || l.drain {

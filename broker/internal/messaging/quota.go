@@ -85,10 +85,10 @@ func (s *consumer) weight() int64 {
 func (s *Service) crowd() int64       { return s.held.Consumers.Used() / weightBytes }
 func (s *Service) crowdBudget() int64 { return s.held.Consumers.Limit / weightBytes }
 
-// checkCrowded returns an error if the connection may add neither a channel nor a consumer. At a crowded broker, each
-// connection may still have crowdedShare of them. Without a memory alarm, it may have more, up to a quarter of the
-// budget divided by the number of connections. For example, a budget of 40,000 and 100 connections allow each
-// connection 100.
+// checkCrowded returns an error if the connection may add neither a channel nor a consumer. That happens only at a
+// crowded broker, and each connection may still have crowdedShare of them there. Without a memory alarm, a connection
+// may have more: its share is then a quarter of the budget, divided by the number of connections. For example, with a
+// budget of 40,000 and 100 connections, each connection may have 100.
 func (q *quota) checkCrowded() *amqp.Error {
 	s := q.service
 	budget, hasAlarm := s.crowdBudget(), s.memoryAlarm.Load()

@@ -19,13 +19,13 @@ import (
 //  2. The broker sends it to the queue's next group, and repeats that for each further relocation.
 //  3. The settlement counts as stored when the last group has answered.
 //
-// The local topology is recent enough for step 2, even after a network partition. A relocation begins with a hold
-// (topology.Queue.Next). The queue switches groups only after every broker has seen that hold, and the earlier
-// submissions of all brokers are applied.
+// Step 2 finds the next group in the local topology, which may lag, for example after a network partition. It still
+// can't miss a relocation. A relocation begins with a hold (topology.Queue.Next), which names the next group. The queue
+// switches groups only after every broker has seen that hold, and the earlier submissions of all brokers are applied.
 
 var errUnknownGroup = errors.New("this broker doesn't know the queue's new group yet")
 
-// trail is how far a settlement has followed its queue.
+// trail records to which of its queue's later groups a settlement has been sent so far.
 type trail struct {
 	service *Service
 	queue   *topology.Queue // the queue's record at the delivery, or after the last switch that was followed

@@ -74,8 +74,9 @@ func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queu
 	return s.routing.CurrentRecord(q), err
 }
 
-// noConsumer is an id that no consumer has. Group.Leave with this id removes nothing, but its callback still follows the
-// group's earlier deliveries. Other calls could serve that purpose too, but would wait for a leader that is unreachable.
+// noConsumer is an id that no consumer has. followQueue uses it to wait for the deliveries that a group has already
+// sent: Group.Leave with this id removes nothing, but its callback runs after those deliveries have arrived. The
+// callbacks of other calls do so too, but those calls would wait for a leader that is unreachable.
 const noConsumer queue.ConsumerID = 0
 
 // followQueue attaches a consumer's replacement, with the same tag, to its queue's new group. Only then does

@@ -22,7 +22,7 @@ func (s *sharedPrefetch) set(limit, unacked int, o *output) {
 	s.sendParked(o)
 }
 
-// offer sends a delivery or parks it.
+// offer puts a delivery into the outbox, or parks it if the limit is reached.
 func (s *sharedPrefetch) offer(d delivery, o *output) {
 	if s.sent >= s.limit {
 		s.parked = append(s.parked, d)
@@ -50,8 +50,8 @@ func (s *sharedPrefetch) sendParked(o *output) {
 	}
 }
 
-// sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
-// limit, because the deliveries must precede the consumer's end.
+// sendAllTo sends all parked deliveries of a consumer that the client has cancelled, or that has timed out. It ignores
+// the limit, because the deliveries must precede the consumer's end.
 func (s *sharedPrefetch) sendAllTo(to *consumer, o *output) {
 	for _, d := range s.remove(to.tag) {
 		s.sent++

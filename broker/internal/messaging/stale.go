@@ -19,6 +19,10 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // progress. A write is in progress from step 1 on, because a pause can begin between any check and the
 // system call. That rest is at most one buffer (64 KiB plus the delivery that filled the buffer) or one
 // large body.
+//
+// The list of held-back deliveries (writer.heldBack) also takes deliveries that are not stale: those that exceed their
+// consumer's prefetch, and those that the flow control of a client that pulls doesn't allow yet. RecheckStale and
+// writeStale retry them too.
 
 // stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
 // holds the delivery back or skips it.
@@ -82,9 +86,8 @@ func (w *writer) encodeEnd(d *delivery) {
 	w.encoded = append(w.encoded, e)
 }
 
-// writeStale goes through all held-back deliveries in order, and writes those whose channel is known to still own
-// the message. It takes linear time, so it runs only on request: after a leader has answered, or when the client has
-// room for more deliveries.
+// writeStale goes through all held-back deliveries in order, and writes those that need not wait any longer. It takes
+// linear time, so it runs only on request: after a leader has answered, or when the client can take more deliveries.
 func (w *writer) writeStale() error {
 	// Start with nothing held back. encode holds a delivery back again if it must still wait.
 	waiting := w.heldBack
@@ -111,7 +114,8 @@ func (w *writer) removeStale() {
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i] // Its bytes are w.buffer[e.from:e.to].
-		// Three kinds of deliveries stay:
+		// Three kinds of deliveries stay in the buffer. They are counted as written here, because the list
+		// w.encoded is emptied below:
 		//   - a large one that is partly written;
 		//   - a stream's, because its message has no owner;
 		//   - one to a consumer that pulls, because AMQP 1.0 has numbered the transfer already.
@@ -127,7 +131,8 @@ func (w *writer) removeStale() {
 		}
 		kept = append(kept, w.buffer[at:e.from]...)
 		at = e.to
-		// A delivery that awaits an ack gives its tag up, and gets a new one when it is encoded again.
+		// A delivery that awaits an ack gives its tag up, and gets a new one when it is encoded again. If the tag is
+		// gone already, the client has settled the delivery without seeing it: see skipAcked.
 		if d.isEnd || receiver.noAck {
 			w.holdBack(d)
 		} else if _, unacked := receiver.channel.unacked.take(e.tag); unacked {

@@ -60,8 +60,8 @@ type streamConsumer struct {
 	// "written".
 	batch     [][]byte                     // a delivery's ref.Index is its index here
 	whole     weak.Pointer[streams.Cursor] // has the large messages that were not copied; if it is freed, they are read again
-	values    streams.FilterValues
-	unwritten int
+	values    streams.FilterValues         // the messages' filter values, by ref.Index; kept only for a link
+	unwritten int                          // the batch's deliveries that the writer has yet to write
 	decoder   convert.Decoder
 }
 
@@ -241,8 +241,9 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 }
 
 // writtenFromStream counts a stream's delivery that was written. After the last one of its batch, it wakes the pump,
-// and tells the leader how many messages were delivered, for the statistics. If a delivery is a whole chunk,
-// d.remaining is the number of its messages.
+// and tells the leader how many messages were delivered. That report is a call of Group.Credit, but serves only the
+// statistics, because the leader delivers nothing from a stream. If a delivery is a whole chunk, d.remaining is the
+// number of its messages.
 func (w *writer) writtenFromStream(d *delivery) {
 	to, messages := d.to, max(d.remaining, 1)
 	w.tally.of(&to.channel.counts).Deliver += uint64(messages)

@@ -10,9 +10,12 @@ import (
 // memory. Such a batch gets copies of its small messages, and only weak pointers to the large ones. The writer
 // reserves memory for a large message as for a queue's, and reads it again if the garbage collector has taken it.
 
-// batchLimit returns a tight limit once the broker's batches have used up their budget. With that limit, a batch
-// keeps no chunks (Run), and only a few bytes of copied messages (Copies). Pumps can't wait for memory instead,
-// because a client that never reads never frees its batch.
+// batchLimit returns how much memory a pump's next batch may keep. Limit.Run bounds the bytes of the chunks that the
+// batch may keep as they were read. If the chunks are larger, the batch gets copies of its small messages instead, and
+// Limit.Copies bounds those.
+//
+// Once the broker's batches have used up their budget (ReadAhead), a batch keeps no chunks, and only a few copies.
+// Pumps can't wait for memory instead, because a client that never reads never frees its batch.
 func (h *heldMemory) batchLimit() streams.Limit {
 	if !h.mayReadAhead() {
 		return streams.Limit{Run: 0, Copies: 16 << 10}

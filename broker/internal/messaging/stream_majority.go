@@ -16,8 +16,8 @@ import (
 // group's majority, that replica stops growing, and the reader would believe that nobody publishes. So the broker
 // ends such readers, once the majority has been missing for gateway.ReaderGrace.
 
-// lastLoss records when this broker last lost another one. A majority that is missing has been missing at
-// least since then.
+// lastLoss records when this broker last lost contact with another broker. A group can lose its majority only through
+// such a loss. So a majority that is missing now has been missing at least since that time.
 type lastLoss struct {
 	sync.Mutex
 	at    time.Time
@@ -46,19 +46,23 @@ func (l *lastLoss) grace() time.Duration {
 // endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It either cancels
 // the reader or closes its connection. It costs O(connections + consumers).
 func (s *Service) endPartitionedReaders() {
-	// If the broker is about to close all connections, a cancel would save no exclusive queue. It would even do
-	// harm: a client library doesn't restore a cancelled reader when it reconnects.
+	// The loop below cancels some readers instead of closing their connections, so that their exclusive queues survive.
+	// But if the broker is about to close all connections, those queues end anyway. A cancel would then even do harm: a
+	// client library doesn't restore a cancelled reader when it reconnects.
 	closesAllSoon := s.config.PausesMinority && s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
-			continue // After a restart, a shovel would begin at its configured offset, and so skip or repeat messages.
+			// Links are spared. If its reader ended, a shovel would start again at its configured offset, and so
+			// skip or repeat messages.
+			continue
 		}
 		for _, reader := range c.consumers.allConsumers() {
 			switch {
 			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
 			case reader.stream.WholeChunks, !closesAllSoon && c.exclusive.mayExist():
-				// The stream protocol can say that one stream is unavailable. And exclusive queues would end with
-				// their connection, so its client gets only a cancel.
+				// Two kinds of readers get only a cancel. A reader of whole chunks uses the stream protocol, which can
+				// say that one stream is unavailable. And a client with exclusive queues would lose them if its
+				// connection were closed.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
 				c.supervisor.consumerCancelled(reader.id, false)
 			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.

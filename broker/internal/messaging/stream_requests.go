@@ -72,9 +72,10 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 // them, not an entry of the log. The entries count as one publish, which is nacked if the stream is deleted or the
 // producer is replaced.
 //
-// If the producer has a name, the stream ignores, and confirms, each entry
-// whose id is not above that producer's highest. Such a publish never times out: if a later one were stored without
-// it, the stream would take its repetition for a duplicate. The method keeps none of its arguments.
+// If the producer has a name, the stream ignores, and confirms, each entry whose id is not above that producer's
+// highest. Such a publish therefore never times out. If it did, a later publish could be stored first and raise the
+// highest id, and the stream would then ignore the client's retry as a duplicate. The method keeps none of its
+// arguments.
 //
 // REQUIRES: the channel has confirms.
 func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, entries []chunks.Published) {
@@ -93,7 +94,8 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	}
 	b.prepare(true, quorum, false)
 	// A filter value is a label by which consumers can select an entry. Of the two ops, only AppendClaimedToStream
-	// stores such values. So a producer without a name uses that op too, with the claim 0, if it has any.
+	// stores such values. So a producer without a name uses that op too, with the claim 0, if an entry has a filter
+	// value.
 	needsClaimedOp := producer.claim != 0 || (producer.Name == "" && hasValue(entries))
 	if !needsClaimedOp {
 		b.addOp(func(ops []byte) []byte { return queue.AppendToStream(ops, q.ID, producer.Name, entries) })

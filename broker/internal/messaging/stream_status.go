@@ -16,11 +16,11 @@ const NoPosition = math.MaxUint64
 
 // readerProgress lets any goroutine see how far a stream's consumer has come. It changes once for each batch.
 type readerProgress struct {
-	id        uint8 // the subscription's id in the stream protocol
-	waits     atomic.Bool
-	partition atomic.Int32 // the stream's index in its super stream, or -1
-	hasRead   atomic.Bool  // false until the first read after a start
-	position  atomic.Uint64
+	id        uint8         // the subscription's id in the stream protocol
+	waits     atomic.Bool   // the consumer may not read yet: it has no start, or waits for its turn
+	partition atomic.Int32  // the stream's index in its super stream, or -1
+	hasRead   atomic.Bool   // false until the first read after a start
+	position  atomic.Uint64 // the offset that the consumer wants next, or NoPosition
 }
 
 func (p *readerProgress) begin(spec *StreamSpec) {

@@ -43,9 +43,9 @@ type stuckConsumer struct {
 	pause    time.Duration
 }
 
-// stuck returns the channel's stuck consumers. It reads the unacked deliveries only until it has met each consumer
-// that holds some, because deliveries and acks wait meanwhile. REQUIRES: each call passes a new time, because that
-// time marks the consumers that the call has met.
+// stuck returns the channel's stuck consumers. It finds the consumers through the unacked deliveries. Deliveries and
+// acks wait for its lock meanwhile, so it stops as soon as it has met each consumer that holds some. REQUIRES: each
+// call passes a new time, because that time marks the consumers that the call has met.
 func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
