@@ -72,8 +72,9 @@ type exporter struct {
 
 // round reads up to exportSteps, and sends the finished spans. isBehind says that the stream has further steps.
 //
-// The maker may hold a span back for one round. So the stored offset stays one round behind, and the next leader
-// misses no span.
+// The maker may keep a step until the next round before it returns the step's span. If the stored offset covered such a
+// step and the leader changed, the span would never be sent. So a round stores only the offset that the previous round
+// has reached.
 func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	ctx, cancel := context.WithTimeout(e.Context, streamTime)
 	defer cancel()

@@ -57,7 +57,9 @@ func (t attempt) rank() int {
 	switch last := t[len(t)-1]; {
 	case last.isRemoval():
 		return removedByQueue
-	case t[0].Kind == traces.Delivered && !t[0].Redelivered: // First even if acked: after a lost ack, redeliveries follow.
+	// The first delivery comes first even if it was acked, because that ack may have been lost, and redeliveries
+	// then follow.
+	case t[0].Kind == traces.Delivered && !t[0].Redelivered:
 		return firstDelivery
 	case last.Kind == traces.Acked || last.Kind == traces.Rejected || last.Kind == traces.Withheld:
 		return settled
@@ -67,7 +69,8 @@ func (t attempt) rank() int {
 	return requeued
 }
 
-// inOrder returns the hop's steps in causal order. Only the times within one connection can be compared, so it:
+// inOrder returns the hop's steps in causal order. The brokers' clocks differ, so only the times within one connection
+// can be compared. Therefore inOrder:
 //
 //  1. pairs each delivery with the next outcome on the same connection,
 //  2. pairs each requeue for a lost broker (BrokerLost), which names no connection, with a delivery that is still open,

@@ -54,6 +54,7 @@ func assemblePaths(b *bundle) (paths []*path) {
 		}
 	}
 	for len(asm.hops) > 0 { // No publish names the queues of these hops. Each call of enter takes at least one.
+		// If a recent-history exchange has kept the message, the hop probably came from there, and joins that path.
 		if i := slices.IndexFunc(paths, (*path).isInHistory); i >= 0 {
 			asm.enter(paths[i], []string{asm.firstQueue()})
 			continue

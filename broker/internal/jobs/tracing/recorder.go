@@ -72,6 +72,6 @@ func (r *recorder) markAbsent(broker string) {
 
 func (r *recorder) markWith(step traces.Step) {
 	step.Time, step.Broker = time.Now(), r.broker
-	// Urgent lets the mark pass a memory or disk alarm.
+	// The publisher drops ordinary records during a memory or disk alarm. Urgent makes it send the mark all the same.
 	r.publisher.Publish(emit.Message{To: r.to, Body: appendRecord(nil, &step), Urgent: true})
 }

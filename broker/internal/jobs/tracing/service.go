@@ -158,8 +158,10 @@ func (s *Service) markAbsent(absent []string) {
 
 // tidy ends and deletes the traces that are due, deletes streams without a trace, and declares missing streams.
 //
-// A deposed leader may still run it, which does no harm. Definitions change by compare-and-set. And a definition is
-// stored before its stream is declared, so a stream without a definition can't belong to a trace that is starting.
+// A deposed leader may still run it, with an outdated topology, and that does no harm. It can't overwrite a newer
+// definition, because definitions change by compare-and-set. Nor can it delete the stream of a trace that is just
+// starting: a definition is stored before its stream is declared, so a broker that knows the stream knows the
+// definition too.
 func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()

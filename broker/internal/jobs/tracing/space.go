@@ -18,8 +18,8 @@ import (
 //  3. resumes the trace once the disk has had enough room for pauseTime.
 
 const (
-	// A disk is close to its alarm if fewer than minRoom bytes remain until then. It is filling fast if it would get
-	// that close within lookAhead ticks.
+	// A disk's room is the number of bytes that can be written before its alarm begins. The disk is close to its alarm
+	// if its room is below minRoom. It is filling fast if it would get that close within lookAhead ticks.
 	minRoom, lookAhead = 64 << 20, 4
 	// A pause ends after pauseTime with enough room.
 	pauseTime = 5 * time.Second
