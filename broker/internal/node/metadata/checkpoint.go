@@ -42,6 +42,8 @@ func (r *replica) Installed() {
 func (r *replica) adopt(state *topology.State) {
 	r.mu.Lock()
 	old := r.mu.state
+	// Replace prepares the new state to take the old one's place: it invalidates all that callers have cached from
+	// the old state.
 	state.Replace(old)
 	r.mu.state = state
 	r.outdateRoutes()

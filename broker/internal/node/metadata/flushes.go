@@ -77,9 +77,10 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
-	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from
-	// group A to B, and now returns to A. Its messages may still be in flight to B, and are settled in A only after
-	// they have arrived. A wait for A that came first would miss those settles.
+	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from group
+	// A to B, and now returns to A, so that B is the old group and A the destination. Messages that the first
+	// relocation carries from A may still be in flight to B. Each is settled (removed) in A only after it has arrived
+	// in B. A wait for A that came first would end before those settles are submitted.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
@@ -93,9 +94,9 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	// Compact only saves repeated waits for the same group. The list is not sorted, because its order matters.
 	for _, g := range slices.Compact(groups) {
-		// AwaitAll waits until every replica has this broker's earlier publishes, which satisfies any ack quorum. A
-		// majority is not enough: a publish that is resent after the relocation is confirmed as a duplicate, without
-		// being stored again.
+		// AwaitAll waits until every replica has this broker's earlier publishes. A majority is not enough, because a
+		// publish may have a higher ack quorum. If such a publish is resent after the relocation, it is confirmed as
+		// a duplicate, without being stored again. So its first copy must already be on enough disks.
 		//
 		// A replica may be down for a long time, so the wait times out and starts again. Without the timeout, the
 		// wait would keep all later submissions in memory.

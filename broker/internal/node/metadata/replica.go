@@ -294,8 +294,10 @@ func (r *replica) Lead(term uint64) {
 
 func (r *replica) Follow() { r.server.Follow() }
 
-// NextDue sets no deadline. The leader's work on the member list and the format level is not urgent, so that work
-// can wait for the occasional tick that even a quiescent loop gets.
+// NextDue sets no deadline, and only reports whether the loop is idle, so that it may stop ticking. A leader is not
+// idle while an upkeep proposal is in flight, or while a queue is being relocated. The leader's periodic checks of
+// the member list and the format level are not urgent, so they can wait for the occasional tick that even a quiescent
+// loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	if !r.server.Idle() {
 		return time.Time{}, false

@@ -20,8 +20,9 @@ const holdTime = 2 * time.Second
 // ErrNotNow is returned when a queue can't be relocated at the moment.
 var ErrNotNow = errors.New("not now")
 
-// errAway refuses a relocation while a broker is unreachable, because that broker may have clients
-// that publish to the queue.
+// A relocation must wait for the publishes that are in flight to the old group. errAway refuses a relocation while a
+// broker is unreachable, because that broker may have such publishes, and can't report their arrival. errBehind ends
+// a relocation if a broker has not reported their arrival in time.
 var (
 	errAway   = fmt.Errorf("%w: queues move only while all brokers are reachable", ErrNotNow)
 	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)

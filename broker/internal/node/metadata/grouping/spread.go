@@ -88,8 +88,9 @@ func (sp *Spreader) endSpreading(ctx context.Context, known *memberlist.Members)
 	return err
 }
 
-// QueuesToSpread returns how many queues must change groups to make the groups even. While no spreading is under
-// way, it returns 0 if the counts differ too little to advise one. It takes O(queues) time for uneven groups.
+// QueuesToSpread returns how many queues must change groups to make the groups even. Unless the flag Spreading is
+// set, it ignores small differences between the groups' counts (see Layout.IsUneven), and returns 0 for them. It
+// takes O(queues) time for uneven groups.
 func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 	sp.Topology.View(func(s *topology.State) {
 		counts := queueCounts(s, len(members.Groups)-1)
@@ -176,10 +177,11 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 	}
 }
 
-// staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated,
-// and a "client-local" queue has asked for its leader. A queue that is ordered by key (GroupHeader names the header
-// with that key) would deliver nothing during a relocation, until its slowest consumer has acked. A queue that
-// deduplicates without a time window can move only while it is empty.
+// staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated. A
+// "client-local" queue has asked for a leader on the broker that declared it, and another group may have another
+// leader. A queue that is ordered by key (GroupHeader names the header with that key) would deliver nothing during a
+// relocation, until its slowest consumer has acked. A queue that deduplicates without a time window can move only
+// while it is empty.
 func staysInItsGroup(q *topology.Queue) bool {
 	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
 		return true

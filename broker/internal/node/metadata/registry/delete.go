@@ -25,6 +25,10 @@ type Deleter struct {
 // queue registered but empty; in that case the deletion was never confirmed. As in RabbitMQ,
 // unacked messages don't count for the if-empty condition and for the returned number.
 //
+// DeleteQueue may return an if-unused or if-empty error although the caller has set neither condition. That happens
+// if this broker is so slow between the two steps that the Reconciler assumes a crash and recreates the queue, and
+// a client then uses the new queue. The old messages are deleted in that case, but the new queue stays.
+//
 // If ctx ends first, the request is not resent to a later leader. The current leader may still have
 // deleted the queue. If so, a background check unregisters the queue, because a queue that is
 // registered but missing from its group would accept publishes and drop them.
@@ -54,7 +58,7 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		}
 		fence := repairFence(d.topology) // It keeps unregister from removing a queue that a repair has recreated.
 		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
-		ready += n // n is 0 after an error. The sum covers all attempts.
+		ready += n // Add to the messages that earlier attempts have deleted. n is 0 after an error.
 		_, isRefusal := errors.AsType[*amqp.Error](err)
 		if isRefusal && current(d.topology, q).Epoch != q.Epoch {
 			continue // A relocation has begun since, and a sealed queue fails every if-unused or if-empty check.
@@ -110,6 +114,7 @@ func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, i
 	case err != nil:
 		return 0, err
 	}
-	// The messages that are left in the former group count too: the Discarder drops them once q is unregistered.
+	// The messages that are left in the former group count too: the Discarder drops them once q is unregistered. A
+	// message that was carried to the new group between the two requests above is counted twice.
 	return ready + left.Ready + left.Delayed, nil
 }

@@ -14,8 +14,10 @@ import (
 
 // DeleteVhost deletes a vhost with all that it has, and reports whether the vhost existed.
 //
-// A broker that lags behind may still route to the vhost's queues, even after a client has created the vhost and
-// the queues again. That broker must not confirm a message in an old queue. So there are two steps, as in DeleteQueue:
+// A broker that lags behind may still route to the vhost's old queues, even after a client has created the vhost and
+// the queues again. If an old queue still existed in its group, it would store the message, and the broker would
+// confirm a message that the new queue never gets. So the queues are deleted in their groups first, as in
+// DeleteQueue:
 //
 //  1. Delete the vhost's queues on disk in their groups.
 //  2. Delete the vhost in the topology. If that fails, Removals unregisters the deleted queues in the background.

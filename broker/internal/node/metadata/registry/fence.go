@@ -33,6 +33,8 @@ func repairFence(t Topology) (f topology.Fence) {
 func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
 	var level uint64
 	r.topology.View(func(s *topology.State) { level = s.FormatLevel() })
+	// Both ops raise the epoch. The first adds one, but needs the newer format level. The second sets the epoch to
+	// the index of its own entry.
 	if level >= topology.CountedRepairsLevel {
 		return r.topology.Record(ctx, topology.AppendNextRepairEpoch(raftgroup.TakeOps()))
 	}

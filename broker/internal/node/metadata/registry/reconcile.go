@@ -108,12 +108,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	return left, err
 }
 
-// appendRecreate appends the op that recreates a registered queue in its group. Each repair has raised the repair
-// epoch, so that epoch gives the queue message ids which its earlier lives did not have.
+// appendRecreate appends the op that recreates a registered queue in its group. The new queue must not repeat the
+// deleted queue's message ids, because moves and links detect duplicates by those ids. So the op derives the ids from
+// the repair epoch, a counter that each repair raises (see fence.go). That counter has nothing to do with q.Epoch,
+// which identifies the queue's latest relocation.
 func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue) []byte {
 	ops = queue.AppendRecreateIn(ops, q.ID, r.defaults.Settings(q), repairFence(r.topology).Epoch())
 	if q.Epoch != 0 {
-		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This op sets the epoch, so late steps of earlier relocations fail.
+		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This op restores q.Epoch, so late steps of earlier relocations fail.
 	}
 	return ops
 }
