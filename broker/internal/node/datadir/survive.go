@@ -61,6 +61,7 @@ func ReadSurvivor(data Directory, name string, identity uint64, topGroup int) (*
 		return nil, fmt.Errorf("the cluster has no broker %q: there are %s", name, strings.Join(names, ", "))
 	}
 	m := placement.NewLayout(placement.LayoutConfig{Self: name}, members, identity)
+	// If this broker has replaced one of the same name that lost its data, it has a raft id of its own.
 	isReplacement, err := data.has(replacementFile)
 	if err != nil {
 		return nil, err

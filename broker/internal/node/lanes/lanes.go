@@ -78,6 +78,8 @@ func (l *Lanes) Tell(to string, m peermsg.Message) bool {
 		return false
 	}
 	buffer := encodeBuffers.Get().(*[]byte)
+	// Every message on this lane begins with a direction. A message of package peermsg always has ToGateway there,
+	// although it is not meant for a gateway. The receiver recognizes it with peermsg.Is.
 	*buffer = peermsg.Append(append((*buffer)[:0], gateway.ToGateway), m)
 	return link.sendPooled(l.Backbone(), to, buffer)
 }

@@ -42,8 +42,9 @@ func (e *election) proposeChange(now time.Time) {
 	if e.node.Status().Role != replicate.Leader {
 		return
 	}
-	// The version covers the member list and raft's members, which last matched at e.stableAt. It doesn't cover
-	// replacements: brokers that have lost their data, and are connected under a new id.
+	// Return early if neither the member list nor raft's members have changed since they last matched (e.stableAt). A
+	// replacement, which is a broker that has lost its data and is connected under a new id, may need a change
+	// although both are the same as before. So replacements are checked separately.
 	if version == e.stableAt && len(e.Peers.Replacements(now)) == 0 {
 		return
 	}
@@ -87,7 +88,8 @@ func (e *election) proposeChange(now time.Time) {
 //  4. A member that should no longer have a replica is removed, once its successors can vote and a
 //     majority is reachable without that member. If that member is the leader, it transfers
 //     leadership first. A member without a successor also waits until the leader has checked its own
-//     streams for damage (mayShrink). A future standby only loses its vote.
+//     streams for damage (mayShrink). A voter that becomes a standby is not removed: it turns into a
+//     learner.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, hasChange bool) {
 	layout, replacements := e.Layout, e.Peers.Replacements(now)
 	wanted := layout.WantedIDs(e.group)

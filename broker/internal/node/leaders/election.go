@@ -86,9 +86,9 @@ func (e *election) AfterRound(ticked bool) {
 		e.suspended = true
 		return
 	}
-	// A founding broker, which the others have not accepted yet, ignores their electors' messages. If its own
-	// elector began an election meanwhile, the election would be over before the preferred leader could take part.
-	// A group with one voter has no other broker to wait for.
+	// A founding broker is empty, and ignores the other electors' messages until the other brokers have accepted it.
+	// An election that began meanwhile could end before the preferred leader can take part. So the elector and raft's
+	// own election timeout are both off during the founding. A group with one voter has no other broker to wait for.
 	if e.IsFounding() && len(e.voters) > 1 {
 		e.suspended = true
 		e.node.DisableElectionTimeout(true)

@@ -8,8 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-// meshTimeout is how long a ready broker waits for direct connections before it counts as started. It
-// outlasts the usual DNS cache of 30 s.
+// meshTimeout is how long a ready broker waits for direct connections before it counts as started. A restarted broker
+// may have a new address, which the others can't dial until their DNS caches expire. That usually takes up to 30 s,
+// so the timeout is longer.
 const meshTimeout = time.Minute
 
 // Started tells a rolling restart when it may stop the next broker. It returns nil once this broker is ready, and

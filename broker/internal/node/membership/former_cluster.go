@@ -63,9 +63,10 @@ func (s *sightings) add(next sighting) {
 	}
 }
 
-// noteStranger records a hello from a broker that has joined a cluster with this broker's list of founders. A hello
-// is the backbone's periodic sign of life. It reveals the cluster even if the survey doesn't, because external NATS
-// servers may deliver a survey to some other broker than the one that sent the hello.
+// noteStranger is called when the backbone hears from a stranger: an unknown broker whose cluster has the same
+// founders as this broker's list. The stranger must have joined that cluster after its founding, so the cluster
+// exists. A survey alone could miss that cluster, because external NATS servers may deliver the survey to some other
+// broker than the stranger.
 func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that joined later"}) }
 
 // connectedAsker puts a question to all brokers that have connected to this one, as Backbone.AskConnected does. It

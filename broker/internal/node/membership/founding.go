@@ -182,11 +182,13 @@ func (l *Endpoint) listedOthers() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(config.Peers)), func(name string) bool { return name == config.Name })
 }
 
-// FoundAlone serves a listed broker that has the data of a standalone broker, or is empty and lists only itself.
-// It waits until this broker may begin a cluster of one, which the other listed brokers then join. For
-// that, all other listed brokers must be empty. This broker answers no survey meanwhile, so two standalone brokers
-// never both begin a cluster. Without f.NeedsAll, it is enough that a majority is empty. If this broker waited
-// longer, that majority would found a cluster without it.
+// FoundAlone serves a listed broker that has the data of a standalone broker, or is empty and lists only itself. It
+// waits until this broker may begin a cluster of one, which the other listed brokers then join. For that, all other
+// listed brokers must answer a survey, and say that they are empty. This broker answers no survey while it waits. So
+// if two standalone brokers list each other, neither counts the other as empty, and they never both begin a cluster.
+//
+// Without f.NeedsAll, it is enough that a majority of the listed brokers is empty. If this broker waited longer, that
+// majority would found a cluster without it.
 //
 // If a survey finds a cluster, a broker without data joins that cluster, and a broker with data gets an error.
 func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// takeoverInterval is how often a broker asks the standbys that it isn't connected to.
+// takeoverInterval is how often a broker asks the unconnected standbys whether one of them was promoted.
 const takeoverInterval = 2 * time.Second
 
 // watchTakeover stops this broker once a standby of its cluster has been promoted, so that the two sites don't both

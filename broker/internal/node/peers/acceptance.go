@@ -47,10 +47,12 @@ func (t *Table) AcceptedBy(name string, applied uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.byName[name]; p != nil {
-		// If this broker remembers the peer with another data directory, the peer has lost its data too. It may
-		// have accepted this broker while both were empty, so it doesn't count as a broker with data.
-		// A peer is also in the state peerWiped if it is a replacement of which this broker has no record. Its data
-		// count.
+		// An applied entry normally shows that the peer has data. The exception is a peer that this broker remembers
+		// with another data directory. That peer has lost its data too, and may have accepted this broker while both
+		// were empty.
+		//
+		// The state peerWiped alone doesn't identify such a peer. A replacement that this broker has never met is in
+		// that state too, and does count as a broker with data. So a stored incarnation is needed as well.
 		wasReplaced := p.state == peerWiped && t.mu.incarnations[name] != 0
 		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}

@@ -87,8 +87,8 @@ func (t *Table) Lost(number uint64) bool {
 const LanesBreakWithin = time.Second
 
 // AllLanesBroke reports whether every other broker is down, or has reconnected only in the last second
-// (LanesBreakWithin). For a broker in a virtual machine that was paused and resumed, this is the only sign of the
-// pause.
+// (LanesBreakWithin). That suggests that this process was paused. If a whole virtual machine is paused and resumed,
+// its clock may not show the pause, so the broken lanes are the only sign.
 func (t *Table) AllLanesBroke() bool {
 	return !slices.ContainsFunc(t.Others(), func(name string) bool {
 		return time.Since(t.get(name).since) > LanesBreakWithin

@@ -150,11 +150,13 @@ func (r *Routes) noteSilent(now time.Time) {
 
 // isEstablished reports whether a broker has been up and heard for so long that all others should reach it.
 //
-// A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker must
-// therefore never count as established, or the healthy brokers that miss it would give up their groups. It would
-// not be enough to check that this broker doesn't miss it, for two reasons. This broker ignores silence while its
-// machine is busy. It also stops missing a broker as soon as it hears from it, while the other brokers' reports
-// stay valid for missedLifetime. So isEstablished demands that the broker was not silent for the last meetTime.
+// A broker that misses an established one counts as badly connected, and gives up its groups. A frozen broker F must
+// therefore never count as established, or the healthy brokers that miss F would give up their groups.
+//
+// It would not be enough to check that this broker doesn't miss F, for two reasons. First, this broker ignores F's
+// silence while its own machine is busy. Second, this broker stops missing F as soon as it hears F again, but the
+// other brokers' reports about F stay valid for missedLifetime. So isEstablished demands that F was never silent
+// during the last meetTime.
 func (r *Routes) isEstablished(now time.Time, name string) bool {
 	if name == r.layout.Self() {
 		return now.Sub(r.awake) > missAfter
