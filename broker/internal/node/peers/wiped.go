@@ -22,9 +22,10 @@ const (
 // then new.
 func hasNewID(p *peer) bool { return placement.IsReplacement(p.incarnation) || p.joined }
 
-// AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
-// sender is trusted, or has a new raft id. Refusing a new id would do harm: the sender may already lead
-// the topology, while this broker has been down and has not yet learned that the sender is a member.
+// AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the sender is trusted,
+// that is, reachable and not wiped. It is also the case for a wiped sender with a new raft id. While this broker was
+// down, that sender may have become a member, and even the topology's leader. This broker would then have to learn of
+// that from the sender's own messages.
 func (t *Table) AcceptsRaft(from string) bool {
 	p := t.get(from)
 	return p.state == peerTrusted || (p.state == peerWiped && hasNewID(&p))

@@ -23,9 +23,10 @@ func defaultGroups(brokers int) int { return max(brokers, leastGroups) }
 // for next.GroupsBy, or "" if that is still open. The member list next is about to replace current, which is nil in
 // a new cluster.
 //
-// Release 0.4.0 didn't record an operator's choice. Its default was always leastGroups, so any other number came
-// from an operator. If an upgraded cluster has that default, the choice stays open until a broker joins, and then
-// goes to the cluster. An upgrade alone must not add groups, because they can't be removed again.
+// Release 0.4.0 didn't record an operator's choice, so an upgraded cluster begins with "". The default of that
+// release was always leastGroups. Any other number came from an operator, and the cluster never takes that choice
+// over. With leastGroups, the choice goes to the cluster, but only once a broker joins. An upgrade alone must not add
+// groups, because they can't be removed again.
 func (m *Layout) GroupsChooser(current, next *memberlist.Members) memberlist.Chooser {
 	groups, active := len(next.Groups)-1, len(sharesOf(next)) // sharesOf has one element for each active broker.
 	switch {

@@ -30,8 +30,8 @@ type LayoutConfig struct {
 // methods always reflect the current members. A standalone broker is a cluster of one.
 //
 // A founder is a broker that the cluster was created with. Each broker has a number, which is never reused. Its
-// slot follows from that number, and is unique among the current brokers. Its identity is the id of its data
-// directory.
+// slot, from 0 to 63, follows from that number, and is unique among the current brokers. Its identity is the id of
+// its data directory.
 //
 // There are three kinds of raft ids:
 //
@@ -198,6 +198,7 @@ func (m *Layout) Incarnation() uint64 {
 // replaced since. It returns 0 for other brokers.
 func (m *Layout) JoinedIncarnation(name string) uint64 {
 	if b := m.Members().Named(name); b != nil && IsJoinedID(b.RaftID()) {
+		// The raft id of a joined broker holds the same low 56 bits of the identity as its incarnation.
 		return b.RaftID() & identityMask
 	}
 	return 0

@@ -221,8 +221,9 @@ func PredictBalanced(m *memberlist.Members, up func(number uint64) bool) (balanc
 	return balanced, steps
 }
 
-// wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the
-// current placement stays.
+// wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the current placement
+// stays. It makes one change: it replaces or removes a broker that is not active, or it brings the number of replicas
+// one closer to m.Replicas.
 func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })

@@ -16,7 +16,7 @@ import (
 //     (WithStandbyJoining). That clears its mark, so only the brokers of the former site stay marked.
 //  3. Once all former standbys vote in the topology, the marked brokers drain. All groups move at once, because
 //     the new brokers have the replicas already. A broker that loses its vote stays a learner.
-//  4. The marked brokers become standbys, lose their vote in the topology, and start again.
+//  4. The marked brokers become standbys, lose their vote in the topology, and restart in that role.
 
 // BeginSwitch returns the member list with which a switch begins, or nil if one is under way.
 func BeginSwitch(m *memberlist.Members) (*memberlist.Members, error) {

@@ -72,7 +72,9 @@ func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
 }
 
 // captureAt lets a group apply its log up to a position. It returns nil until the group has done so, and then a
-// function that writes the group's state. It runs on the group's loop.
+// function that writes the group's state. That state needs the message bodies in the entries up to the position. So
+// captureAt also stores the commit index, which keeps those entries when the transferred checkpoint replaces the log.
+// It runs on the group's loop.
 func captureAt(k *raftgroup.Checkpointer, at entry.Position) (write func(io.Writer) error) {
 	k.Node().CommitTo(at)
 	if k.Node().Status().Applied.Index < at.Index {

@@ -32,9 +32,9 @@ const (
 	cutInterval    = 200 * time.Millisecond
 	maxCutInterval = 5 * time.Second
 	suspendedShare = 25
-	// A leader that gets no second reading resumes by itself. It waits three times as long as the trial reading has
-	// taken, plus leastSuspension, and at most maxSuspension. Normally the second reading comes sooner, unless a
-	// broker is lost in the middle of a cut.
+	// A leader that gets no second reading resumes by itself, for example if a broker is lost in the middle of a cut.
+	// It waits three times as long as the trial reading has taken, plus leastSuspension, and at most maxSuspension.
+	// Normally the second reading comes sooner.
 	leastSuspension = 50 * time.Millisecond
 	maxSuspension   = 500 * time.Millisecond
 	// readingTime bounds a reading.
@@ -44,8 +44,8 @@ const (
 // cutRequest is a standby's request for a cut.
 type cutRequest struct {
 	// Version is the version of the standby's member list. If the leader has a newer list, the answer includes it.
-	// The standby could not learn of a new group from the topology's log: it applies that entry only with a
-	// complete cut, and that cut already needs the new group's log.
+	// Otherwise a new group would stop the standby for good: the standby applies the topology's entry about that
+	// group only once it has a complete cut, but every later cut also needs the new group's log.
 	Version uint64 `json:"version"`
 }
 

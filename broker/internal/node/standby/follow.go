@@ -21,8 +21,8 @@ const (
 	maxPending = 64
 	// idleWriteInterval is how often the record is written while only the cut's time changes.
 	idleWriteInterval = 10 * time.Second
-	// listeningTime is how long the brokers of a living active site may need to connect. A standby refuses its
-	// promotion until it has run for that long.
+	// listeningTime is how long the brokers of a living active site may need to connect to a standby that has just
+	// started. Until then, the standby could take that site for lost by mistake, so it refuses its promotion.
 	listeningTime = 3 * time.Second
 )
 
@@ -130,8 +130,9 @@ func (s *Site) advance(ctx context.Context) {
 	case cut == nil || s.mu.isOver:
 		// No pending cut is complete, or this broker is leaving the role of a standby.
 	case !s.isLimited.Load():
-		// A new standby has no cut to stay at, so its groups have applied all committed entries, perhaps beyond
-		// this cut. Stop them now, and wait for a later cut, which includes all that they have applied.
+		// A new standby has no cut to stay at, so its groups have applied all committed entries, perhaps beyond this
+		// cut. So this cut is useless. Stop the groups now, and wait for a cut that is requested from now on, because
+		// that cut includes all that they have applied.
 		s.isLimited.Store(true)
 		s.forgetCuts()
 	case former.isAt(cut) && time.Since(s.mu.written) < idleWriteInterval:

@@ -90,8 +90,9 @@ func (p promotion) rewriteQueues(g entry.GroupID) error {
 	if err := p.replaceLog(g, at, state.Checkpoint); err != nil {
 		return err
 	}
-	// An interrupted catch-up of the streams may have left a "target" file. Delete it, or the next start would
-	// trust the segments of that catch-up.
+	// An interrupted catch-up may have left the file "catch-up" among the streams' files. That file describes the
+	// catch-up's target, the leader's checkpoint, and would make the next start trust the segments of that
+	// checkpoint. DropTarget deletes it.
 	return streams.DropTarget()
 }
 
@@ -122,9 +123,9 @@ func (p promotion) replay(g entry.GroupID, applied uint64, apply replicate.Apply
 	return at, apply(at.Term, at.Index, nil)
 }
 
-// replaceLog replaces a group's log by a checkpoint at the given position. The old entries still hold the bodies of
-// queued messages, but the log discards those above its commit index at that moment. So replaceLog first raises
-// that index to the cut.
+// replaceLog replaces a group's log by a checkpoint at the given position. The checkpoint has no message bodies, so
+// the old entries up to the cut must stay. But when Log.Checkpoint replaces a log, it discards all entries above the
+// stored commit index, and that index may be below the cut. So replaceLog first raises it to the cut.
 func (p promotion) replaceLog(g entry.GroupID, at entry.Position, state func(io.Writer) error) error {
 	hard, _ := p.log.HardState(g)
 	hard = entry.HardState{Term: at.Term, Commit: max(hard.Commit, p.record.Cut.Of(g).Index)}

@@ -65,8 +65,9 @@ func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.
 }
 
 // forgetSegments removes the given number of oldest segments from each stream's state. A segment is one file of a
-// stream. These segments had already expired at the leader, so this broker deleted them when it began to copy the
-// leader's newer state. If the state still listed the segments, no other broker could copy the group.
+// stream. A broker that catches up from a leader's checkpoint first deletes the segments that have expired at the
+// leader. Its own, older state still lists them. If they stayed listed, no other broker could copy the group from
+// this one.
 func forgetSegments(state *queue.Machine, dropped map[entry.QueueID]int) {
 	for q, n := range dropped {
 		state.ForgetSegments(q, n)

@@ -198,8 +198,9 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
 		return err
 	}
-	// An interrupted transfer of streams from a former leader may have left a "target" file. Delete it, or the next
-	// start would trust the segments of that transfer.
+	// An interrupted transfer from a former leader may have left the file "catch-up" among the streams' files. That
+	// file describes the transfer's target, the leader's checkpoint, and would make the next start trust the segments
+	// of that checkpoint. DropTarget deletes it.
 	return streams.DropTarget()
 }
 
