@@ -10,9 +10,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// An alarm stops the broker from reading publishes. A client may leave and reconnect meanwhile. If its last messages and
-// its will waited for the alarm's end, its new messages could overtake them. So they pass the alarm, within a budget:
-// a small rest of input when the client leaves (afterLeaving), and more when it reconnects (dropsAsReplaced).
+// During an alarm, a connection's reader stops at the client's next PUBLISH. The client may hang up and reconnect
+// meanwhile. If its unread messages and its will waited for the alarm's end, its new messages could overtake them. So
+// the broker accepts them despite the alarm, up to a budget of bytes that all clients share. PassAlarm charges that
+// budget, and reports whether the bytes fit. Unread messages are accepted in two cases:
+//
+//   - The client has hung up, and has left only a little unread input (afterLeaving).
+//   - The client has reconnected, and its new connection has taken the session (dropsAsReplaced).
+//
+// In both cases the old connection is closing, so it publishes only the messages of QoS 0. The client gets no answer
+// for the others, and so knows that they have failed.
 
 // blockedLeaveTime is how long a CONNECT waits during an alarm for the client's former connection to end by itself.
 // It is longer than the usual leaveTime, because a blocked connection looks at its socket only once a second.
@@ -20,20 +27,24 @@ const blockedLeaveTime = 1500 * time.Millisecond
 
 var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers, and the broker takes no more wills until it ends")
 
-// afterLeaving runs if the client hangs up while its input is still unread. It lets a small rest pass the alarm.
+// afterLeaving runs if the client hangs up while some of its input is still unread. If that input is small and fits
+// the budget, afterLeaving lets the reader handle it at once, even during an alarm.
 func (c *connection) afterLeaving(ctx context.Context) {
 	rest, isAll := c.Rest()
 	c.cancelWillEarly(ctx, rest)
-	// The rest is small if Rest has returned all of it, and the packet at which the reader waits (packetSize) is not
-	// large. PassAlarm charges both to the budget, and reports whether they fit.
+	// Rest reads ahead only a limited number of bytes, so isAll means that little input remains. That input excludes
+	// the packet at which the reader has stopped, whose size is packetSize. Both count against the budget.
 	if isAll && c.packetSize < transport.LargeInput && c.PassAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
 		c.ReadDuringAlarms(true)
 	}
 }
 
-// dropsAsReplaced reports whether a message must be dropped, because another connection has taken the session. An
-// ordinary message still passes while the budget for late publishes lasts. A retained message never does: its commit
-// would fail and end the connection, and the messages behind it would be lost too.
+// dropsAsReplaced reports whether a message must be dropped, because another connection has taken the session.
+//
+// A message with RETAIN is always dropped then. Its commit would fail and end the connection, and the messages behind
+// it would be lost too. A message without RETAIN is dropped only during an alarm, once the budget is used up. That
+// rule matters only for QoS 0: on a closing connection, publish drops a message of QoS 1 or 2 before it calls this
+// method.
 func (c *connection) dropsAsReplaced(p *mqtt.Publish) bool {
 	if p.Retain {
 		return !c.holdsSession()
@@ -42,7 +53,8 @@ func (c *connection) dropsAsReplaced(p *mqtt.Publish) bool {
 	return isLate && !c.PassAlarm(messaging.LatePublishes, p.Size(c.version))
 }
 
-// countUnread counts the messages that a blocked connection drops when it is replaced, from the given packet on.
+// countUnread discards the unread input of a connection that has lost its session while an alarm blocked it. It
+// counts the PUBLISH packets as dropped, beginning with the given packet.
 func (c *connection) countUnread(p mqtt.Packet) {
 	if c.BlockState() != messaging.Blocked || c.holdsSession() {
 		return

@@ -51,7 +51,9 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		case c.mayRefuse(ch, a):
 			a.reason = errNotStored.Reason
 		default:
-			// The answer must stay due. Otherwise answerRepeated could acknowledge the message before the connection ends.
+			// The message is not stored, and no answer may say so. End the connection, and leave the answer in s.due.
+			// Otherwise answerRepeated would take the message for answered, and could acknowledge a repeat of it
+			// before the connection has ended.
 			s.broken = true
 			go c.fail(errNotStored)
 			return false

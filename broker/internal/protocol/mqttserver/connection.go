@@ -55,7 +55,7 @@ type connection struct {
 
 	// The hub owns these two fields, as scratch space of hub.Take.
 	matched   []*subscription // the subscriptions that match the hub's current message
-	isOffered bool            // the hub has offered it a message since the hub's last Flush
+	isOffered bool            // hub.offered lists this connection, so the hub's next Flush makes it send
 
 	// These fields are safe for concurrent use.
 	answers  answers
@@ -120,8 +120,9 @@ func (c *connection) read(ctx context.Context) error {
 			err = failed
 		}
 		if err != nil {
-			// Wait until the queues have answered all messages with RETAIN, so that 0 tickets are open. The client
-			// would otherwise miss the answers to those messages.
+			// The connection is about to end. The answer to a message with RETAIN may still wait for the queues'
+			// confirms, and the client would miss it. The message's ticket is open for that time, so wait until no
+			// ticket is open.
 			c.tickets.await(c.Connection, 0)
 		}
 		if err == errDisconnect {
@@ -234,9 +235,9 @@ func (c *connection) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	// The queues remember the sequence numbers of QoS 2, to drop repeats. Tell them up to which number they may
-	// forget. This must follow the publishes above: after an early PUBREL, that number can include a message of this
-	// batch.
+	// The queues remember the sequence numbers of QoS 2, to drop repeats. SetSettled tells them up to which number
+	// they may forget. That number can include a message of this batch, if the client has sent its PUBREL without
+	// waiting for PUBREC. So this call must follow the publishes above.
 	c.SetSettled(c.inbound.settled)
 	return cmp.Or(c.sender.finish(ctx, chores), refusal)
 }
@@ -280,6 +281,7 @@ func (ch *channel) isOwnReliableQueue() bool { return ch.qos != 0 && ch.share.Lo
 
 // openChannel opens a channel. Its number only names it in lists, so it need not be unique for ever.
 func (c *connection) openChannel() (ch *channel, err error) {
+	// The numbers run from 1 to 65535, and then begin again.
 	c.channels = c.channels%math.MaxUint16 + 1
 	ch = &channel{conn: c, ids: ownIDs}
 	if ch.Channel, err = c.OpenChannel(c.channels, sink{ch: ch}); err != nil {

@@ -16,8 +16,9 @@ import (
 // A queue may deliver a flight's message again. Such a redelivery is called a copy. The sender recognizes it by its
 // uid, the random id of a message of QoS 2.
 //
-// An orphan is a flight that expects a copy. Either the flight is from an earlier connection, or the broker's ack
-// may not have removed the message, for example because the queue was relocated.
+// An orphan is a flight that expects a copy. That has two causes. The flight may come from an earlier connection,
+// whose unacked messages the queue delivers again. Or the broker has acked the message in its queue, but the ack may
+// have had no effect, for example because the queue was relocated meanwhile.
 
 // step says what a flight waits for. The numbers from awaitsRec on are saved, so never change them.
 //
@@ -139,6 +140,7 @@ func (s *sender) newFlight(o *outgoing) *flight {
 	}
 	s.mu.list = append(s.mu.list, f)
 	s.mu.active++
+	// Only a flight of QoS 2 in a persistent session needs a save. Any other counts as saved from the start.
 	f.isSaved = o.qos == 1 || !s.conn.persistent
 	if !f.isSaved {
 		s.mu.chores.mustSave = true
@@ -226,7 +228,7 @@ func (s *sender) endOrphans(h messaging.Handout) {
 	}
 }
 
-// noteReceived makes a flight's PUBREL due.
+// noteReceived records that the client has a flight's message, and asks the reader to send PUBREL (see finish).
 func (s *sender) noteReceived(f *flight) {
 	if s.conn.persistent && f.step == awaitsRec {
 		s.mu.chores.mustSave = true
@@ -284,7 +286,9 @@ func (s *sender) settleAndEnd(f *flight, refused bool) {
 	s.mu.end(f)
 }
 
-// complete ends a flight after PUBCOMP. The client would take any further copy of its message for a new one.
+// complete ends a flight after PUBCOMP. The client then forgets the message, and would take a further copy for a new
+// message. So complete drops the copies that wait in the sender. An orphan stays in the list instead, because its
+// copy may be yet to come.
 func (s *sender) complete(f *flight) {
 	switch {
 	case f.uid == 0: // No queue has a copy.
@@ -312,10 +316,12 @@ func (s *sender) takeSettlements() chores {
 	return taken
 }
 
-// finish does the chores that have waited for the save. Only the reader calls it.
+// finish does the chores that have waited until the session's flights were saved. It lets the new flights send their
+// PUBLISH. For each flight that has got its PUBREC, it acks the message in its queue, and sends PUBREL. Only the
+// reader calls it.
 //
-// PUBREL waits until the queue has stored the message's ack. After PUBREL the client forgets the message, and
-// would take a redelivery for a new one.
+// PUBREL waits until the queue has stored the message's ack. After PUBREL the client forgets the message, and would
+// take a redelivery for a new one.
 func (s *sender) finish(ctx context.Context, c chores) error {
 	if len(c.unsaved)+len(c.received) == 0 {
 		return nil

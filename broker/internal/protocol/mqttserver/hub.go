@@ -41,8 +41,8 @@ type hub struct {
 	// The goroutine that calls Take and Flush owns the next three fields, and also connection.matched and
 	// connection.isOffered.
 	touched []*connection // the members that subscribe to the current message
-	offered []*connection // the members that were offered a message since the last Flush
-	passed  int           // the bytes since the last Flush
+	offered []*connection // the members that Take has found for any message since the last Flush
+	passed  int           // the size of the messages that had a subscriber since the last Flush, in bytes
 	mu      struct {
 		sync.RWMutex
 		index    index                         // finds the subscriptions that match a delivery
@@ -158,7 +158,8 @@ func (h *hub) retire() []*connection {
 	return slices.Collect(maps.Keys(h.members))
 }
 
-// Take offers a delivery to each member that subscribes to it, once.
+// Take adds a delivery to the waiting messages of each member that subscribes to it. A member gets the message once,
+// however many of its subscriptions match. The members begin to send at the next Flush.
 func (h *hub) Take(d *messaging.Delivery) {
 	h.mu.RLock()
 	h.mu.index.visit(d, func(s *subscription) {
@@ -190,7 +191,8 @@ func (h *hub) Take(d *messaging.Delivery) {
 	}
 }
 
-// Flush lets the members send what they were offered. One write for many messages makes a fan-out fast.
+// Flush lets the members send the messages that Take has given them. One write for many messages makes a fan-out
+// fast.
 func (h *hub) Flush() {
 	for _, c := range h.offered {
 		c.isOffered = false

@@ -30,7 +30,7 @@ func (in *inbound) receive(id uint16, version mqtt.Version, persistent bool) (se
 	if len(in.sequences) >= most {
 		return 0, mqtt.Errorf(mqtt.TooManyInFlight, "more than %d messages of QoS 2 await their PUBREL", most)
 	}
-	if persistent {
+	if persistent { // In a clean session, last stays 0.
 		in.last++
 		if in.producer == 0 {
 			in.producer = base.RandomID()

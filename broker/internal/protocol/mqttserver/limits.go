@@ -98,8 +98,8 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 	if b.ticket != nil {
 		accepted -= ticketOps // The ticket's ops come first. Count only the retained messages.
 	}
-	// Free the packet ids of the refused messages. A repeated PUBLISH with a known id would be acknowledged, but not
-	// retained.
+	// Free the packet ids of the refused messages. Otherwise the client's next attempt would count as a repeat, which
+	// is acknowledged but not retained.
 	for _, r := range b.dropRefused(accepted) {
 		c.inbound.forget(r.id)
 	}

@@ -38,8 +38,9 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64        // the sum of their sizes
 	messages uint32       // the number of the latest retained message: see nextNumber
-	// stamp changes with each new ticket, and serves as the uid of a message that has none. A refused message is
-	// withdrawn by its content. Without the stamp, that could remove an equal message of a later ticket.
+	// stamp changes with each new ticket, and serves as the uid of a retained message that has none. If a queue
+	// refuses a message, the topology withdraws the retained message that has the same bytes. Without the stamp, that
+	// could remove an equal message of a later ticket.
 	stamp uint64
 	// finished is the number of the latest finished ticket. A batch that ends this ticket
 	// resets the field to 0, so that the goroutine doesn't end the ticket too.
@@ -70,6 +71,7 @@ func (o *openTickets) nextNumber() uint32 {
 // begin waits while too many tickets are open. It returns a batch's first ops, which end the finished tickets and
 // begin t. One op ends a ticket together with all earlier tickets of the connection.
 func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []byte) (ops []byte) {
+	// A writer may have MaxTickets tickets, and t is about to become one of them.
 	o.await(reader, mqttstate.MaxTickets-1)
 	fence := t.appendFence(nil)    // The next op applies only if the connection still holds its session.
 	finished := o.finished.Swap(0) // This batch ends the ticket, so the goroutine need not.

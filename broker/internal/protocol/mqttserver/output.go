@@ -164,8 +164,8 @@ func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	return dst
 }
 
-// AppendPiece is offered the rest of a large body. It appends nothing, but reports up to "limit" bytes as taken,
-// because the sender writes the payload itself.
+// AppendPiece is called with the unwritten part of a large body. It appends nothing, because the sender writes the
+// payload itself. It still reports up to "limit" bytes as taken, so that the caller gets to the body's end.
 func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 	return dst, min(len(rest), limit)
 }

@@ -18,12 +18,12 @@ import (
 //	36,861 to 65,529   the session's shared queues, in equal parts
 //
 // Brokers of consecutive releases must agree on these numbers. Release 0.4.0 counts each connection's ids from 1. A
-// client may acknowledge such an id after it has reconnected to a newer broker. The spare ids come first, so that
-// this id doesn't fall into a queue's range.
+// client may acknowledge such a low id after it has reconnected to a newer broker. If the id fell into a queue's
+// range there, it could settle the wrong message. So the lowest ids are the spare ones.
 const (
 	// spareIDs exceeds the number of flights (unacknowledged messages) that a session can have, so freeID always finds an id.
 	spareIDs  = 8191
-	queuedIDs = 28669
+	queuedIDs = 28669 // the number of ids for the own queue, and also for all shared queues together
 	// maxSharedRanges keeps each range larger than the number of flights that a client may have at once. With more
 	// shared queues, several use the same range. Smaller ranges would do more harm, because each queue would repeat
 	// its ids too soon.

@@ -168,6 +168,8 @@ func (c *connection) retain(m *message, a *answer) error {
 		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
 		c.batch.ticket = t
 	}
+	// The batch has a ticket at this point. Number the message, so that a refusal can be matched with it, and add it
+	// to the ticket's size.
 	if c.batch.ticket != nil {
 		a.retained = c.tickets.nextNumber()
 		replaced := r.Size() - growth // the size of the topic's former retained message
@@ -209,8 +211,9 @@ func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties a
 		return nil
 	}
 	err := ch.Publisher.BeginPublish(c.server.exchange, c.keyOf(topic), false)
-	// The key of a topic with a dot depends on the form. If the form has just changed, the bindings are converted
-	// already, and this key may have missed them.
+	// The key of a topic with a dot depends on the form. If the cluster's form has just changed, the bindings have
+	// their new keys already, and this outdated key may match none of them. So drop the message, and end the
+	// connection. The metrics have no separate reason for this case, and count it as MQTTReplaced.
 	if err == nil && hasDot(topic) && c.checkForm() != nil {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return errFormChanged

@@ -98,8 +98,11 @@ func (s *sender) isReady(i int) bool {
 }
 
 // hasRoomFor reports whether the broker's budget for output lets the sender copy a message's properties. If not, it
-// arranges a later call of pump. A sender with messages from a queue never waits. Those messages count against the
-// same budget until they are written, so the sender could be waiting for room that only it can free.
+// arranges a later call of pump.
+//
+// The result is always true while messages from a queue wait in the sender. Those messages count against the same
+// budget until they are written. If the sender waited for the budget, it could be waiting for bytes that only its own
+// writes can free.
 func (s *sender) hasRoomFor(o *outgoing) bool {
 	// Packets before MQTT 5 have no properties.
 	if o.message == nil || s.mu.queued > 0 || s.conn.version < mqtt.V5 {

@@ -90,7 +90,8 @@ func (s *sender) remove(sub *subscription) (needed bool) {
 	return false
 }
 
-// offerQueued takes a delivery from a queue. The queue's prefetch bounds these messages.
+// offerQueued adds a delivery from a queue to the waiting messages, and sends what it can. It checks no limit,
+// because the consumer's prefetch bounds these messages.
 func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if s.conn.hasOldKeys { // The message may be older than a change in how topics become routing keys.
 		d.RoutingKey = s.conn.keyInCurrentForm(d)
@@ -109,7 +110,9 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	o.place = placeOf(d)
 	o.dup = d.Redelivered
 	if ch.isOwnReliableQueue() && !d.Redelivered {
-		s.endOrphans(d.Handout) // Redeliveries precede new messages, so no flight need wait for one now.
+		// Some flights, called orphans, wait for a redelivery of their message. A queue sends its redeliveries before
+		// any new message, so this delivery may end that wait.
+		s.endOrphans(d.Handout)
 	}
 	if !wanted { // All matching subscriptions refuse the message, for example because of No Local.
 		s.settleSoon(o.from, matched[0].refusal(m))
@@ -133,8 +136,9 @@ func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messagin
 	return matched
 }
 
-// offer takes a message from the hub, which can't wait for one client. offer sends nothing yet: the hub starts the
-// sending later, by a call of sender.written.
+// offer adds a message from the hub to the waiting messages. The hub can't wait for one slow client. So if too much
+// waits already, offer drops the message, or ends the connection. It sends nothing yet: the hub starts the sending
+// later, by a call of sender.written.
 func (s *sender) offer(o outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,7 +207,7 @@ func (s *sender) resume(first []outgoing) {
 	s.pump()
 }
 
-// written makes room for the bytes that the socket has taken.
+// written records that the socket has taken n bytes, and sends further messages if it can.
 func (s *sender) written(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -162,7 +162,8 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
-	// After a failed CONNECT, c.persistent may not be set yet, so that session is kept too.
+	// A failed CONNECT may have ended before it set c.persistent. The session may be persistent all the same, so it
+	// is kept too.
 	isKept := c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0
 	if isKept {
 		// The random holder id belongs to no connection, so the topology refuses a late change of this connection.
@@ -194,8 +195,9 @@ func (c *connection) addDeparture(change *mqttstate.Change) {
 	}
 }
 
-// claimError returns an error if CONNECT has not succeeded. Its claim may still be committed later, and the session would
-// then have a holder without a connection. The error makes forgetHolder ask the steward to look for such a session.
+// claimError returns an error unless CONNECT has succeeded. A failed CONNECT's change of the holder may still be
+// committed later, and the session would then have a holder without a connection. The error makes forgetHolder ask
+// the steward to look for such a session.
 func (c *connection) claimError() error {
 	if c.accepted.Load() {
 		return nil

@@ -44,9 +44,10 @@ type takeover struct {
 
 	endsOld   bool // the client asks for a clean start, or the old session has expired
 	willIsDue bool // the old will is due; otherwise the client is back in time, and the new will just replaces it
-	// withholdsExpiry gives the session the expiry 0, so that it ends with its connection, until the old queues are
-	// gone. A further CONNECT in that time finds the session expired, and declares new queues. That CONNECT would
-	// otherwise adopt the old queues, and our late deletion would destroy its messages.
+	// withholdsExpiry guards against a further CONNECT that arrives before this takeover has deleted the old queues.
+	// If that CONNECT resumed the session, it would adopt those queues, and this takeover's deletion would then
+	// destroy its messages. So the session has the expiry 0, and ends with its connection, until the old queues are
+	// gone. The further CONNECT then finds the session expired, and declares new queues.
 	withholdsExpiry bool
 
 	held *mqttstate.Session // the session after replaceHolder

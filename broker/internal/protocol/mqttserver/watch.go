@@ -49,8 +49,8 @@ func (s *Server) watchClients(ctx context.Context) {
 	}
 }
 
-// disconnectAll disconnects all clients of a partitioned broker. After LostTime, the other brokers count them as
-// disconnected anyway. A client that only subscribes would otherwise stay, and get nothing.
+// disconnectAll disconnects all clients of a partitioned broker. A client that only subscribes would otherwise stay
+// connected, and get nothing. After LostTime, the other brokers count these clients as disconnected anyway.
 func (s *Server) disconnectAll(why error) {
 	for _, c := range s.clients() {
 		c.fail(mqtt.Errorf(mqtt.Unavailable, "%v", why))
