@@ -53,6 +53,7 @@ func (c *Client) hold(s *Submission) bool {
 		c.AfterFunc(h.until.Sub(s.since), func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
+			// Sending the held acks starts a new period of holding.
 			h.timerSet, h.until = false, c.Now().Add(ackHold)
 			c.sendWaiting()
 		})

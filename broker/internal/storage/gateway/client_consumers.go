@@ -79,9 +79,12 @@ func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 	})
 }
 
-// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the last
-// argument lists the delivered messages, and Credit settles them. That settlement is a submission, which survives a
-// broken lane. So the leader never mistakes a written message for one that was lost in transit.
+// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the last argument
+// lists the delivered messages, and Credit settles them.
+//
+// After a broken lane, the leader repeats each delivery that is neither reported as unacked nor settled. A MsgCredit
+// may be lost with the lane, but the settlement is a submission, which the Client sends again. So the leader never
+// mistakes a written message for one that was lost in transit.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,9 +184,10 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 // seen them all.
 func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, false, done) }
 
-// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the messages in the
-// argument "failed" count against their delivery limit; nil stands for all messages. The flag sentAway is true if
-// this broker has disconnected the client, because the broker stops, drains or fails.
+// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the messages in the argument
+// "failed" count against their delivery limit; nil stands for all messages. The flag sentAway is true if this broker
+// has disconnected the client, because the broker stops, drains or fails. An auto-delete queue on disk then waits for
+// a new consumer, instead of being deleted.
 func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, done func()) {
 	c.mu.Lock()
 	if c.mu.err != nil {
