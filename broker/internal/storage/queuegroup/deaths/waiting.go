@@ -10,12 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue's dead letters can wait for days: for memory or disk space (package room), or behind maxKept messages that
-// their targets have refused (kept.go). That has two dangers.
+// A queue's dead letters can wait for days. Either memory or disk space is short, which package room calls a lack of
+// room. Or the queue already has maxKept kept messages, which their targets have refused (kept.go). The jobs that
+// can't start meanwhile are "held back". Such a long wait has two dangers.
 //
-// First, a connection stops reading while too many of its rejections have no answer. Its acks would then wait too,
-// although those acks may free the room that the dead letters need. So the leader logs the deaths of rejected
-// messages at once, and answers after that commit. No later leader delivers those messages again.
+// First, a client's rejection is normally answered when its job has finished, and a connection stops reading while
+// too many of its rejections have no answer. Its acks would then wait too, although those acks may free the room that
+// the dead letters need. So the leader logs the deaths of rejected messages at once, even if their job is held back,
+// and answers after that commit. The early answer is safe, because no later leader delivers a message whose death is
+// in the log.
 //
 // Second, each job costs some hundred bytes, although it may have only one message. So the leader merges the jobs
 // that it holds back. Deaths other than rejections are logged only when their job starts. Until then, they cost only
@@ -29,7 +32,8 @@ const maxKept = maxStartedDeaths
 // rejections get no answer yet, which stops their connections.
 const maxLoggedWaiting = 1 << 18
 
-// answer is a callback that waits until a job has finished, but not while the job is held back.
+// answer is a callback, usually the reply to a rejection, that waits until a job has finished. If the queue's jobs
+// are held back, it is called earlier: see answerLater.
 type answer struct {
 	job  *deadLetterJob
 	give func()
@@ -74,9 +78,10 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 // hasMaxKept reports whether the queue has reached maxKept.
 func (l *deadLetterJobs) hasMaxKept() bool { return len(l.kept.messages) >= maxKept }
 
-// mustHoldBack reports whether the jobs have to wait, so that holdBack must log their rejections now. There is one
-// exception. If memory is short and maxLoggedWaiting deaths are logged, it returns false: the jobs still wait, but
-// further rejections are neither logged nor answered.
+// mustHoldBack reports whether the caller must call holdBack, which logs the deaths of waiting rejections. That is
+// the case if the jobs have to wait, for room or because of maxKept. There is one exception. If memory is short and
+// maxLoggedWaiting logged deaths wait already, the result is false: the jobs still wait, but further rejections are
+// neither logged nor answered.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 	if lacks == figures.LacksNothing {
 		return l.hasMaxKept()
@@ -122,7 +127,7 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	for _, j := range waiting {
 		if j.Cause == queue.Rejected {
 			ops = l.appendDeaths(ops, j)
-			j.channel = 0 // The rejection no longer depends on its gateway.
+			j.channel = 0 // A later leader finds these deaths in the log, so the channel need not reject again.
 		}
 		// The job may be merged away, so collect its callbacks of AfterJobs. They are attached again below.
 		after, j.after = append(after, j.after...), nil
@@ -153,9 +158,9 @@ func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	last.after = append(last.after, callbacks...)
 }
 
-// rank orders the jobs that are held back. Retries come first, because they make room for the others. The logged
-// jobs follow, because jobs must finish in the order of their deaths' numbers. A rejection counts as logged, because
-// holdBack is about to log it.
+// rank orders the jobs that are held back. Retries come first, because only they can bring the queue below maxKept,
+// so that other jobs may start. The logged jobs follow, because jobs must finish in the order of their deaths'
+// numbers. A rejection counts as logged, because holdBack is about to log it.
 func (j *deadLetterJob) rank() int {
 	switch {
 	case j.isRetry:
@@ -190,7 +195,8 @@ func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
 // room in a full target queue.
 func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 	lacks := d.Room.Lacks(d.sourceOf(q))
-	// The flag of the warning stays set until all kept messages have left, so it tells that a target was full.
+	// The leader warns once when a full target refuses a dead letter, and notes that in kept.warned. The flag stays
+	// set until all kept messages have left, so it also serves as the sign that they wait for a full target.
 	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
 		return figures.LacksTargetRoom
 	}

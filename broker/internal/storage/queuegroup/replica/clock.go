@@ -9,15 +9,14 @@ import "time"
 // a message ages by elapsed time, even if the brokers' wall clocks differ. Each mirror sets its
 // clock from the leader's entries, to be ready to take over.
 //
-// A broker that has just started doesn't know the age of the last entry until it applies a new
-// entry. While it doesn't know that age, it can become the leader only if no other broker leads,
-// usually because all brokers were stopped. Such a leader takes the time from its wall clock, but
-// never sets the group's time back.
+// A broker that has just started doesn't know how much time has passed since the last entry in its log. It learns the
+// group's time from the first fresh entry of a running leader. If it becomes the leader before that, usually because
+// all brokers were stopped, it takes the time from its wall clock. But it never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
-	// ahead is the group's time minus the time elapsed since c.started, in ns. It is valid if c.known
-	// is true.
+	// The field ahead is the clock's offset, in ns: the group's time is c.ahead plus the time elapsed since
+	// c.started. It is valid if c.known is true.
 	ahead int64
 	known bool
 	term  uint64 // the term of the leader whose entries have set the clock
@@ -36,14 +35,15 @@ func (c *clock) now(last int64) int64 {
 		c.set(max(last, c.wall().UnixNano()))
 	}
 	elapsed := c.sinceStart()
-	// If the clock is behind the last entry, move it forward to that entry's time. If the group's time stood still
-	// until the clock caught up, the mirrors' clocks would run on and get ahead of it.
+	// The group's time must never go back. So if the clock is behind the last entry, move it forward to that entry's
+	// time. Returning max(last, clock) would not do: the group's time would stand still until the clock caught up,
+	// while the mirrors' clocks would run on and get ahead of it.
 	c.ahead = max(c.ahead, last-elapsed)
 	return c.ahead + elapsed
 }
 
-// set updates the clock from the time of a fresh entry. Every entry arrives a little late, so the
-// one with the least delay gives the best estimate.
+// set updates the clock from the time of a fresh entry. Every entry arrives a little late, and so yields an offset
+// that is a little too small. The largest offset comes from the entry with the least delay, so set keeps that one.
 func (c *clock) set(now int64) {
 	if ahead := now - c.sinceStart(); !c.known || ahead > c.ahead {
 		c.ahead, c.known = ahead, true

@@ -47,8 +47,8 @@ func (r *Replica) StartClock(wall func() time.Time) {
 	r.clock = newClock(wall, r.Loop.Now)
 }
 
-// FollowClock sets a mirror's clock from the last applied entry. REQUIRES: the leader of the given term has no later
-// entry.
+// FollowClock sets a mirror's clock from the time in the last applied entry. An old entry would set the clock too far
+// back. REQUIRES: the entry is fresh, which means that the leader of the given term has no later entry.
 func (r *Replica) FollowClock(term uint64) { r.clock.follow(term, r.State.Now()) }
 
 // WallTime reads the wall clock.
@@ -72,10 +72,11 @@ func (r *Replica) Record(q entry.QueueID) (record *topology.Queue) {
 	return record
 }
 
-// MayUseFormats reports whether the group may write data that no client has asked for, such as the settings from a
-// policy. That needs the format level topology.LowestLevel, the lowest that this release writes. A starting broker
-// raises the cluster to that level before it serves clients, but it can lead a group earlier. Safe from any
-// goroutine.
+// MayUseFormats reports whether the cluster has reached topology.LowestLevel, the lowest format level that this
+// release writes. Below that level, a broker of an older release may be unable to read what the group writes.
+// Clients' requests need no such check, because a starting broker raises the cluster to that level before it serves
+// clients. But it can lead a group earlier. So the group must check before it writes data that no client has asked
+// for, such as the settings from a policy. Safe from any goroutine.
 func (r *Replica) MayUseFormats() bool {
 	return r.Topology.FormatLevel() >= topology.LowestLevel
 }
