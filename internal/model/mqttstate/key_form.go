@@ -27,14 +27,15 @@ const (
 
 const sparkplugDot = "___"
 
-// AppendKey appends the routing key of a topic, or the pattern of a filter.
+// AppendKey appends the routing key of a topic. For a topic filter, it appends the binding's pattern, in which MQTT's
+// wildcard "+" becomes AMQP's "*".
 func (f KeyForm) AppendKey(dst, topic []byte) []byte {
 	if f&Sparkplug != 0 {
 		dst, topic = convertNamespace(dst, topic, ".", sparkplugDot, '/')
 	}
 	for _, c := range topic {
 		switch {
-		case c > '/':
+		case c > '/': // A shortcut for most bytes: all that change sort at or below the slash.
 		case c == '/':
 			c = '.'
 		case c == '+':
@@ -50,7 +51,7 @@ func (f KeyForm) AppendKey(dst, topic []byte) []byte {
 // Key is like AppendKey, for a string.
 func (f KeyForm) Key(topic string) string { return string(f.AppendKey(nil, []byte(topic))) }
 
-// AppendTopic appends the topic of a routing key. It can work in place.
+// AppendTopic appends the topic of a routing key. dst may be key[:0], which converts the key in place.
 func (f KeyForm) AppendTopic(dst, key []byte) []byte {
 	if f&Sparkplug != 0 {
 		dst, key = convertNamespace(dst, key, sparkplugDot, ".", '.')
@@ -67,8 +68,10 @@ func (f KeyForm) AppendTopic(dst, key []byte) []byte {
 	return dst
 }
 
-// convertNamespace moves the beginning of a first level such as spBv1.0 from a text to dst, and replaces its dot.
-// It leaves other texts alone.
+// convertNamespace replaces the dot in a Sparkplug namespace, a first level such as spBv1.0. The text is a topic or a
+// key, whose levels end at the separator, and in which the namespace's dot is spelled as the parameter "dot". The
+// function appends "spBv1" and newDot to dst, and returns the text after the dot for the caller to convert. If the
+// text doesn't begin with a namespace, it returns dst and the text unchanged.
 func convertNamespace(dst, text []byte, dot, newDot string, separator byte) (_, rest []byte) {
 	if !bytes.HasPrefix(text, []byte("spAv")) && !bytes.HasPrefix(text, []byte("spBv")) {
 		return dst, text
@@ -83,8 +86,9 @@ func convertNamespace(dst, text []byte, dot, newDot string, separator byte) (_, 
 
 func isNumber(b []byte) bool { return len(b) > 0 && len(bytes.TrimLeft(b, "0123456789")) == 0 }
 
-// Rekey returns a vhost's retained messages in the same order, with their keys in this form. If a topic's key is too
-// long, or belongs to another topic too, Rekey returns only that topic.
+// Rekey returns a vhost's retained messages in the same order, with their keys converted to this form. A message
+// whose key stays is returned as the same pointer. Rekey fails if a new key is too long, or if two topics would share
+// a key. It then returns no messages, and names the topic as the obstacle.
 func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 	rekeyed = slices.Clone(all)
 	moved := map[string]*Retained{}
@@ -103,8 +107,9 @@ func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 	return rekeyed, ""
 }
 
-// BoundFilters yields the queue of each subscription, and its filter without the prefix of a shared subscription.
-// own has the names of the session's own queues.
+// BoundFilters yields, for each subscription, the queue that gets its messages and the filter with which that queue
+// is bound. For the shared subscription $share/GROUP/FILTER, that filter is FILTER. The parameter "own" names the
+// session's two queues for its other subscriptions: one for QoS 0, and one for QoS 1 and 2.
 func (s *Session) BoundFilters(own [2]string) iter.Seq2[string, string] {
 	return func(yield func(queue, filter string) bool) {
 		for filter, qos := range s.Filters() {

@@ -1,6 +1,7 @@
 package mqttstate
 
-// Limits bounds the memory of MQTT's state of all vhosts, in bytes. 0 means no limit. No kind takes room from another.
+// Limits bounds the memory of MQTT's state, summed over all vhosts, in bytes. 0 means no limit. The limits are
+// independent: reaching one of them doesn't affect the others.
 type Limits struct {
 	Retained int64 `json:"retained"`
 	// Sessions bounds the persistent sessions, and separately the clean ones.
@@ -9,11 +10,15 @@ type Limits struct {
 	Queues int64 `json:"queues"`
 }
 
-// WithReserve returns a limit with its reserve. New persistent sessions can't use the reserve, so those that nobody
-// uses don't lock out a client that returns with a will, or a clean session that shares a subscription.
+// WithReserve returns a limit raised by a quarter, the reserve. Abandoned persistent sessions can use a limit up, and
+// would then lock out active clients. So two cases get the raised limit, which new persistent sessions don't get:
+//
+//   - A client reconnects to its persistent session, which grows because the client stores its will again.
+//   - A clean session needs the queue of a shared subscription.
 func WithReserve(limit int64) int64 { return limit + limit/4 }
 
-// Fits reports whether the used bytes may grow. Bytes above the limit may stay, or shrink.
+// Fits reports whether the used bytes may grow by the given amount. A change that adds nothing always fits, even if
+// the used bytes already exceed the limit.
 func Fits(used, growth, limit int64) bool { return growth <= 0 || limit == 0 || used+growth <= limit }
 
 // IsPersistent reports whether the session outlasts its connection.
@@ -27,8 +32,9 @@ func (u Usage) BytesOf(persistent bool) int64 {
 	return u.SessionBytes - u.PersistentBytes
 }
 
-// SessionGrowth returns the kind of the session that a change would leave, and by how many bytes that kind would
-// grow. Flights don't count, because an exchange of QoS 2 that has begun must be able to end.
+// SessionGrowth reports whether the session is persistent after a change, and by how many bytes the change would grow
+// the total of the sessions of that kind, persistent or clean. A session that changes its kind counts with its whole
+// size. Session.Flights is left out, so that no limit keeps an exchange of QoS 2 from ending once it has begun.
 func (s *State) SessionGrowth(c *Change) (persistent bool, growth int64) {
 	old := s.sessions[c.Client]
 	next, applies := c.resultOn(old)
@@ -42,5 +48,5 @@ func (s *State) SessionGrowth(c *Change) (persistent bool, growth int64) {
 	return next.IsPersistent(), growth
 }
 
-// RetainedGrowth returns by how many bytes a message would grow the retained ones.
+// RetainedGrowth returns by how many bytes the retained messages would grow if m replaced the message of its key.
 func (s *State) RetainedGrowth(m *Retained) int64 { return m.Size() - s.RetainedAt(m.Key).Size() }

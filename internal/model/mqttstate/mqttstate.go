@@ -2,12 +2,13 @@
 // the retained messages. State is a pure state machine. It shares the log of the topology's group, because
 // every broker has a copy of that group, but its changes touch no route and no version of the topology.
 //
-// The state machine knows little of MQTT. It changes a session only for the session's holder, which fences a
-// connection whose client has moved on. The changes have these layouts; numbers are uvarints, and texts
-// and bytes have their lengths first:
+// The state machine knows little of MQTT. Each session has a holder, normally the connection that owns it, and each
+// change names the holder that it expects. So once a client has reconnected, the late changes of its old connection
+// are refused. The changes have these layouts; numbers are uvarints, and texts and bytes have their lengths first:
 //
 //	Change    client | IfHolder | parts | the parts that are set, in this order:
-//	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights,  User | Address
+//	          ID | Broker | Tidying (1 byte) | Expiry | Left,  Will | WillDelay,  Subscriptions,  Flights,
+//	          User | Address,  Departure
 //	Retained  Key | Expires | Message
 package mqttstate
 
@@ -26,13 +27,14 @@ import (
 // Holder says who may change a session.
 type Holder struct {
 	ID      uint64 // random and never 0; it changes whenever a connection takes or leaves the session
-	Broker  string // "" while the session waits for its client
-	Tidying bool   // the broker publishes the will or ends the session, and has no client for it
+	Broker  string // the broker of the holder; "" while the session waits for its client
+	Tidying bool   // the holder is no connection but the steward, which publishes the will or ends the session
 	Expiry  uint32 // the seconds for which the session outlasts its connection
 	Left    int64  // when the last connection ended, in Unix milliseconds; 0 while it lasts
 }
 
-// IsAwaySince reports whether the session has waited for its client since the given time, in Unix milliseconds.
+// IsAwaySince reports whether the session waits for its client, and that client left at or before the given time, in
+// Unix milliseconds.
 func (h *Holder) IsAwaySince(when int64) bool { return h.Broker == "" && h.Left <= when }
 
 // Session is the session of one client id. It is immutable. The MQTT server owns the formats of the bytes.
@@ -44,12 +46,13 @@ type Session struct {
 	Subscriptions []byte
 	Flights       []byte // the unfinished exchanges of QoS 2
 	Login
-	// Departure says why the latest connection has ended, if that is known. No limit counts it, so none refuses it.
+	// Departure says why the latest connection has ended, if that is known. Size leaves it out, so that a memory
+	// limit never refuses the change that records the end of a connection.
 	Departure string
 }
 
-// Login describes a session's latest connection, for operators. It is zero if that began below
-// format level 5, or if the session comes from a backup.
+// Login describes a session's latest connection, for operators. It is zero if that connection began while the cluster
+// was below format level 5, or if the session comes from a backup.
 type Login struct {
 	User    string
 	Address string // the client's IP address
@@ -170,8 +173,8 @@ func (u *Usage) count(s *Session, step int64) {
 	}
 }
 
-// These are the bytes that a session and a retained message take beside their texts. They decide
-// which ops a limit refuses, so other values need another format level.
+// These are the bytes that a session and a retained message take beside their texts. They decide which ops a limit
+// refuses, and all replicas must refuse the same ops. So changing them needs a new format level.
 const sessionSize, retainedSize = 256, 128
 
 // Size estimates the session's memory, in bytes.
@@ -205,7 +208,8 @@ func (s *State) Session(client string) *Session { return s.sessions[client] }
 // Sessions returns all sessions, in no order.
 func (s *State) Sessions() iter.Seq[*Session] { return maps.Values(s.sessions) }
 
-// resultOn returns the session that the change makes of another. nil stands for no session.
+// resultOn returns the session that results from applying the change to old. For both sessions, nil means that none
+// exists. applies is false if old doesn't have the holder that the change expects.
 func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
 	next := Session{Client: c.Client}
 	if old != nil {
@@ -231,7 +235,7 @@ func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
 	}
 	if c.Parts&DeparturePart != 0 {
 		next.Departure = c.Departure
-	} else if next.Left == 0 {
+	} else if next.Left == 0 { // The client is connected, so an earlier reason for leaving is outdated.
 		next.Departure = ""
 	}
 	if c.Parts == 0 || next.ID == 0 {
@@ -255,7 +259,7 @@ func (s *State) Apply(c *Change) (applied bool) {
 		s.usage.count(next, 1)
 		base.Put(&s.sessions, next.Client, next)
 	}
-	if next == nil || next.ID != c.IfHolder {
+	if next == nil || next.ID != c.IfHolder { // The holder has lost the session, so its tickets end.
 		s.tickets.forget(c.IfHolder)
 	}
 	s.queues.replace(old, next)

@@ -12,7 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// The queues of sessions have these names. Their ends differ, so no two kinds can collide.
+// The queues of sessions have the following names. Each kind has a different ending, so names of two kinds can't
+// collide.
 //
 //	mqtt-subscription-CLIENTqos0, …qos1             RabbitMQ's names
 //	mqtt-subscription-CLIENTqos0-HASH, …qos1-HASH   for an id with CR or LF, which no queue's name can have
@@ -31,7 +32,8 @@ var lineBreaks = strings.NewReplacer("\r", "", "\n", "")
 
 func hasLineBreak(text string) bool { return strings.ContainsAny(text, "\r\n") }
 
-// shortened returns the part of a text that can stand in a name, within the given number of bytes.
+// shortened makes a text fit for a queue's name. It cuts the text to at most the given number of bytes, and removes
+// CR, LF and invalid UTF-8.
 func shortened(text string, most int) string {
 	return lineBreaks.Replace(strings.ToValidUTF8(text[:min(len(text), most)], ""))
 }
@@ -59,7 +61,8 @@ func IsSharedQueue(name string) bool {
 	return strings.HasPrefix(name, QueuePrefix) && strings.HasSuffix(name, sharedSuffix)
 }
 
-// Filters returns the filters of the session's subscriptions, with their QoS. The MQTT server's doc.go has their format.
+// Filters returns the filters of the session's subscriptions, with their QoS. Each subscription is stored as filter |
+// options | identifier, and the low two bits of the options are the QoS.
 func (s *Session) Filters() iter.Seq2[string, byte] {
 	return func(yield func(string, byte) bool) {
 		for r := varint.NewReader(s.Subscriptions); r.Len() > 0; {
@@ -99,13 +102,15 @@ func (s *Session) SharedQueues() (names []string) {
 	return names
 }
 
-// queueIndex finds the sessions of those queues whose names don't spell a client id.
+// queueIndex tells whether a queue belongs to a session if the queue's name doesn't contain the exact client id, so
+// that the session can't be looked up. That concerns shared subscriptions, and client ids with CR or LF.
 type queueIndex struct {
 	sessions   map[string]int      // how many sessions have each queue
 	lookalikes map[string][]string // see State.Lookalikes
 }
 
-// replace follows a change of a session. Either session may be nil. O(subscriptions) if those have changed.
+// replace updates the index after a session has changed from old to next. Either session may be nil. O(subscriptions)
+// if those have changed.
 func (x *queueIndex) replace(old, next *Session) {
 	if old != nil && next != nil && bytes.Equal(old.Subscriptions, next.Subscriptions) {
 		return
@@ -148,8 +153,10 @@ func (x *queueIndex) countLookalike(client string, step int) {
 	}
 }
 
-// Lookalikes returns the sorted ids of the sessions that differ from the given id only by further CRs and LFs.
-// Release 0.4.0 gave them the queues of that id. The caller must not change the result.
+// Lookalikes returns the sorted client ids of the sessions whose ids contain CR or LF, and equal the given id once
+// those characters are removed. For example, "a\nb" is a lookalike of "ab". Release 0.4.0 removed CR and LF from the
+// names of queues, so a lookalike from that release may still use the queues of the given id. The caller must not
+// change the result.
 func (s *State) Lookalikes(client string) []string { return s.queues.lookalikes[client] }
 
 // Members returns the number of sessions that have a shared subscription's queue.

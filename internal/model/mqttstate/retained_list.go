@@ -10,16 +10,18 @@ import (
 // maxPage bounds the messages of a page. Each change copies one page.
 const maxPage = 128
 
-// retainedList holds retained messages in the order of their keys' words. It takes about 9 bytes for each, while
-// a Tree takes about 250 for each word. A page never changes, so a copy of the outer slice is a snapshot.
+// retainedList holds retained messages, sorted by compareKeys, and split into slices called pages. It takes about 9
+// bytes for each message, while a Tree would take about 250 for each word of a key. A page is never modified, only
+// replaced, so a copy of the outer slice is a snapshot.
 //
 // Invariant: no page is empty.
 type retainedList [][]*Retained
 
-// place is a position in a retainedList. The end has the page len(list).
+// place is a position in a retainedList. The position after the last message has page == len(list).
 type place struct{ page, index int }
 
-// compareKeys orders keys by their words. So a dot precedes every other byte.
+// compareKeys orders keys word by word; dots separate the words. To that end, a dot sorts before every other byte. So
+// a key is directly followed by the keys that extend it with further words: a, a.b, a.c, a-b.
 func compareKeys(a, b string) int {
 	for i := range min(len(a), len(b)) {
 		switch {
@@ -35,7 +37,8 @@ func compareKeys(a, b string) int {
 	return cmp.Compare(len(a), len(b))
 }
 
-// beyond returns the lowest key that follows the given one, and all keys that begin with its words.
+// beyond returns the lowest key that sorts after both the given key and all keys that extend it with further words.
+// For "a", that is "a\x00", because compareKeys puts even the zero byte after the dot in "a.b".
 func beyond(key string) string { return key + "\x00" }
 
 // seek returns the first place whose key is not below the given one. O(log n).
@@ -103,6 +106,7 @@ func (l *retainedList) setPage(i int, page []*Retained) {
 
 // snapshot returns a list that later changes don't touch. It has at least the messages that a pattern matches.
 func (l retainedList) snapshot(pattern []string) retainedList {
+	// The words before the first wildcard are fixed. Only the pages with keys that begin with them are needed.
 	fixed := slices.IndexFunc(pattern, func(word string) bool { return word == "*" || word == "#" })
 	if fixed == 0 {
 		return slices.Clone(l)
@@ -131,31 +135,32 @@ func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
 	}
 }
 
-// matchKey reports whether a pattern matches a key. It also tells about the later keys: none below skipTo
-// matches, and none at all unless more is set.
+// matchKey reports whether a pattern matches a key. The other two results let the caller skip later keys of the
+// sorted list. If skipTo is not "", no later key below skipTo matches. If more is false, no later key matches at all.
 func matchKey(pattern []string, key string) (matches bool, skipTo string, more bool) {
-	start := 0 // of the key's next word; len(key)+1 after the last word
+	start := 0 // the offset of the key's next word; len(key)+1 after the last word
 	for i, wanted := range pattern {
 		if wanted == "#" && i == len(pattern)-1 {
 			return true, "", true
 		}
-		if start > len(key) {
+		if start > len(key) { // The key has too few words.
 			return false, "", true
 		}
 		word, _, _ := strings.Cut(key[start:], ".")
 		switch {
 		case wanted == "*" || wanted == word:
 			start += len(word) + 1
-		case word < wanted:
+		case word < wanted: // The wanted word may still come after the same preceding words.
 			return false, key[:start] + wanted, true
-		case i == 0:
+		case i == 0: // The first word is past the wanted one, as it is in all later keys.
 			return false, "", false
-		default:
+		default: // The word is past the wanted one, so skip all keys with the same preceding words.
 			return false, beyond(key[:start-1]), true
 		}
 	}
 	if start > len(key) {
 		return true, "", true
 	}
+	// The key has too many words, and so have all keys that extend the matched words.
 	return false, beyond(key[:start-1]), true
 }

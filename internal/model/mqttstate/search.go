@@ -9,17 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// Content reads the message's topic and payload. The MQTT server's doc.go draws their envelope.
+// Content returns the message's topic and payload. The topic is in the envelope, the header that precedes the
+// payload. The MQTT server's doc.go has the envelope's layout.
 func (m *Retained) Content() (topic, payload []byte) {
 	r := varint.NewReader(m.Message)
-	for range 3 {
+	for range 3 { // Skip a zero byte, the QoS and the flags.
 		r.Byte()
 	}
-	for range 4 {
+	for range 4 { // Skip the numbers uid, origin, lifetime and born.
 		r.Uvarint()
 	}
 	topic = r.Bytes()
-	r.Bytes()
+	r.Bytes() // Skip the properties.
 	return topic, r.Rest()
 }
 
@@ -29,7 +30,8 @@ func (m *Retained) Topic() string {
 	return string(topic)
 }
 
-// Version returns a digest of the message. A replicated op depends on it, so its formula must stay. O(bytes).
+// Version returns a digest of the message. An op that deletes a retained message names this digest, and every replica
+// compares it, also when it replays an old log. So the formula must never change. O(bytes).
 func (m *Retained) Version() uint64 {
 	sum := sha256.Sum256(m.Message)
 	return binary.BigEndian.Uint64(sum[:])
@@ -45,13 +47,15 @@ func IsFilter(filter string) bool {
 	return filter != ""
 }
 
-// Matching is like Retained, for an operator's filter. A level "*" is no wildcard here, so that the deletion of
-// such a topic spares its siblings. REQUIRES: IsFilter(filter).
+// Matching is like Retained, but takes an MQTT topic filter, with which an operator lists or deletes messages. In
+// MQTT, a level "*" is ordinary text, but Retained treats it as a wildcard. Deleting the topic a/* would then delete
+// a/b too. So Matching drops the keys that don't have a literal "*" there. REQUIRES: IsFilter(filter).
 func (s *State) Matching(form KeyForm, filter string) iter.Seq[*Retained] {
 	all := s.Retained(form.Key(filter))
 	if !strings.Contains(filter, "*") {
 		return all
 	}
+	// form.Key turns "+" into "*". Remove each "+" first, so that only the literal stars remain in the words.
 	words := strings.Split(form.Key(strings.ReplaceAll(filter, "+", "")), ".")
 	return func(yield func(*Retained) bool) {
 		for m := range all {
@@ -111,7 +115,8 @@ func Branches(messages iter.Seq[*Retained], prefix string) iter.Seq[Branch] {
 }
 
 // Stem returns a client id without the end that libraries and programs usually generate: a UUID, or else the part
-// after the last separator, or else the final digits. So the sessions of a client with ever new ids have one stem.
+// after the last separator, or else the final digits. A program that makes up a new id for each connection leaves
+// many sessions behind. They have the same stem, by which an operator can count and select them.
 func Stem(client string) string {
 	const uuid = len("123e4567-e89b-12d3-a456-426614174000")
 	if at := len(client) - uuid; at >= 0 && client[at+8] == '-' && client[at+23] == '-' && strings.Count(client[at:], "-") == 4 {

@@ -6,14 +6,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// Tickets lines up the writers of retained messages. A writer begins a ticket, retains its messages, waits until it
-// is the first in line for all their keys, routes them, and ends the ticket. So the queues get the messages of one
-// topic in the order in which they were retained. All lines follow the log's order, so no two writers wait for each
-// other. A writer may begin further tickets before its queues have the first one's messages. It routes them in order,
-// so it doesn't wait for its own tickets.
+// Tickets makes the queues get the retained messages of one topic in the order in which they were stored. A writer,
+// normally an MQTT connection, first stores a retained message in this state, and then routes it to the queues. Two
+// writers could do those two steps in different orders. So each routing key has a line of tickets, and a writer goes
+// through these steps:
 //
-// A writer stops waiting after a while. When it finishes, the tickets before it count as overtaken, and nobody waits
-// for them again. Otherwise one stalled writer would delay each later message of its topics.
+//  1. It begins a ticket (Begin).
+//  2. It stores its messages, which puts the ticket in the line of each message's key (Join).
+//  3. It waits until no other writer's ticket is before its own in any of those lines (MustWait).
+//  4. It routes the messages, and ends the ticket (End).
+//
+// All lines follow the log's order, so no two writers wait for each other. A writer may begin further tickets before
+// the queues have the first one's messages. It routes them in order, so it doesn't wait for its own tickets. The
+// methods identify a writer as "holder": the Holder.ID of its session.
+//
+// A writer waits only for a limited time, and then routes its messages anyway. When it ends its ticket, the tickets
+// still before it count as overtaken, and nobody waits for them again. Otherwise one stalled writer would delay each
+// later message of its topics.
 //
 // Tickets only advise the writers. No op's result may depend on them, because no checkpoint has them.
 type Tickets struct {
@@ -34,7 +43,7 @@ type ticket struct {
 // Tickets returns the writers' tickets.
 func (s *State) Tickets() *Tickets { return &s.tickets }
 
-// Begin begins a ticket. It ends the holder's oldest one if that has MaxTickets.
+// Begin begins a ticket. If the holder already has MaxTickets, Begin first ends the oldest of them.
 func (t *Tickets) Begin(holder, number uint64) {
 	if open := t.byHolder[holder]; len(open) == MaxTickets {
 		t.End(holder, open[0].number)
@@ -42,7 +51,9 @@ func (t *Tickets) Begin(holder, number uint64) {
 	base.Put(&t.byHolder, holder, append(t.byHolder[holder], &ticket{holder: holder, number: number}))
 }
 
-// End ends a ticket, and its holder's earlier ones. The tickets that they have overtaken stay in line for Withdraw.
+// End ends a ticket, and its holder's earlier ones. Any tickets before them in a line are marked as overtaken. Those
+// stay in line, because their writers may still be refused, and then need the messages that they have replaced: see
+// Withdraw.
 func (t *Tickets) End(holder, number uint64) {
 	for _, mine := range t.upTo(holder, number) {
 		for key := range mine.replaced {
@@ -54,7 +65,8 @@ func (t *Tickets) End(holder, number uint64) {
 	}
 }
 
-// upTo returns a holder's tickets that end with the given one. It returns none if that ticket is unknown.
+// upTo returns a holder's tickets, from the oldest up to and including the one with the given number. It returns none
+// if that ticket is unknown.
 func (t *Tickets) upTo(holder, number uint64) []*ticket {
 	open := t.byHolder[holder]
 	return open[:1+slices.IndexFunc(open, func(mine *ticket) bool { return mine.number == number })]
@@ -107,7 +119,8 @@ func (t *Tickets) Join(holder uint64, key string, replaced *Retained) {
 	}
 }
 
-// MustWait reports whether another holder's earlier ticket has one of a ticket's keys, and is not overtaken.
+// MustWait reports whether, in the line of any of a ticket's keys, another holder's ticket comes before it and is not
+// overtaken.
 func (t *Tickets) MustWait(holder, number uint64) bool {
 	mine := lastOf(t.upTo(holder, number))
 	if mine == nil || len(t.byHolder) == 1 {
@@ -123,7 +136,8 @@ func (t *Tickets) MustWait(holder, number uint64) bool {
 	return false
 }
 
-// IsAwaited reports whether another holder is in line behind one of the tickets that End would end.
+// IsAwaited reports whether another holder is in line behind the given ticket, or behind an earlier ticket of the
+// same holder.
 func (t *Tickets) IsAwaited(holder, number uint64) bool {
 	if len(t.byHolder) == 1 {
 		return false
@@ -139,7 +153,8 @@ func (t *Tickets) IsAwaited(holder, number uint64) bool {
 	return false
 }
 
-// Replaced returns the message that a key had before a ticket, or nil.
+// Replaced returns the message that a key had before a ticket replaced it, or nil if the key had none. known is false
+// if the ticket is unknown, or is not in that key's line.
 func (t *Tickets) Replaced(holder, number uint64, key string) (m *Retained, known bool) {
 	if mine := lastOf(t.upTo(holder, number)); mine != nil {
 		m, known = mine.replaced[key]
@@ -147,8 +162,12 @@ func (t *Tickets) Replaced(holder, number uint64, key string) (m *Retained, know
 	return m, known
 }
 
-// Withdraw puts the former message of a key back, if the key still has the refused one. A later writer may have
-// replaced the refused one. If that writer is refused too, it must also go back to the former message.
+// Withdraw undoes the storing of a retained message whose publish was then refused. isRefused recognizes that
+// message, and former is the message that it replaced. If the key still has the refused message, Withdraw puts former
+// back.
+//
+// A later writer may already have replaced the refused message, which its ticket then remembers. If that writer were
+// refused too, it would put the refused message back. So Withdraw makes such a ticket remember former instead.
 func (s *State) Withdraw(isRefused func(*Retained) bool, former *Retained) {
 	for _, later := range s.tickets.lines[former.Key] {
 		if isRefused(later.replaced[former.Key]) {

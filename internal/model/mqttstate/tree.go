@@ -54,6 +54,8 @@ func (t *Tree[V]) Delete(key string) {
 // VisitPatterns calls f with the value of each pattern that matches a key.
 func (t *Tree[V]) VisitPatterns(key string, f func(V)) { t.visit(key, true, f) }
 
+// visit matches the remaining words of a key against the patterns below t. more is false if no word remains. An empty
+// key can't say that, because a word may be empty.
 func (t *Tree[V]) visit(key string, more bool, f func(V)) {
 	if t == nil {
 		return
@@ -69,7 +71,7 @@ func (t *Tree[V]) visit(key string, more bool, f func(V)) {
 	}
 	word, key, more := strings.Cut(key, ".")
 	t.children["*"].visit(key, more, f)
-	if word != "*" && word != "#" {
+	if word != "*" && word != "#" { // The children with these two names were handled above.
 		t.children[word].visit(key, more, f)
 	}
 }
