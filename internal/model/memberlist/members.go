@@ -15,8 +15,9 @@ type Members struct {
 	Version uint64 `json:"version"`
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
-	// Founders holds the sorted names of the brokers that created the cluster. A founder's position in this list
-	// gives it a small number, on which the routes between brokers and the ids of clients depend.
+	// Founders holds the sorted names of the brokers that created the cluster. A founder's position in this list is
+	// its slot, the small number that addresses it in the backbone. The length of the list enters the ids of channels
+	// and consumers.
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
@@ -34,7 +35,8 @@ type Members struct {
 	GroupsBy Chooser `json:"groups_by,omitempty"`
 	// StandbyRate limits what each broker sends to each standby, in bytes per second. 0 means no limit.
 	StandbyRate int64 `json:"standby_rate,omitempty"`
-	// Takeover describes the latest promotion of a standby. LinksStopped is set from then until an operator starts the links.
+	// Takeover describes the latest promotion of a standby. LinksStopped is set from that promotion until an operator
+	// starts the links (shovels, federation links and so on) again.
 	Takeover     *entry.Takeover `json:"takeover,omitempty"`
 	LinksStopped bool            `json:"links_stopped,omitempty"`
 }
@@ -51,8 +53,8 @@ const (
 
 // Member is a current or former broker of the cluster.
 type Member struct {
-	// Number identifies the broker and is never reused. The groups of in-memory queues and the ids of
-	// channels are derived from it.
+	// Number identifies the broker and is never reused. The id of the group for the broker's in-memory queues is
+	// derived from it, and so are the ids of the broker's channels.
 	Number uint64      `json:"number"`
 	Name   string      `json:"name"`
 	State  MemberState `json:"state"`

@@ -51,8 +51,9 @@ func (p *Policy) HasFormerRules() bool {
 	return false
 }
 
-// Revise gives the new rules to a policy that a user has just written. Release 0.3.0 can't read a backup with the
-// flag Revised. So Revise sets the flag only if the policy has a setting whose rules differ.
+// Revise gives the new rules to a policy that a user has just written. It sets the flag Revised only if the policy
+// has a setting whose rules differ. For other policies the flag would change nothing, and would only keep release
+// 0.3.0 from reading a backup.
 func (p *Policy) Revise() {
 	p.Revised = p.Revised || p.HasFormerRules()
 }

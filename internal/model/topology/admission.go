@@ -8,11 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A broker with an outdated topology could route a publish past a new binding. Asking the leader before each publish
-// would be slow, so the rare change of the topology waits instead. An op in the log admits a broker. The client that
-// asked for a change gets its answer only once every admitted broker has applied it, or has lost its admission. An
-// admitted broker may therefore route at once. This file stores the admissions, and package freshness has the
-// protocol.
+// A broker with an outdated topology could miss a new binding when it routes a publish. Asking the leader before each
+// publish would be slow, so the rare change of the topology waits instead. It waits for the "admitted" brokers, each
+// of which an op in the log has admitted. The client that asked for a change gets its answer only once every admitted
+// broker has applied it, or has lost its admission. An admitted broker therefore knows every answered change, and may
+// route at once. This file stores the admissions, and package freshness has the protocol.
 
 // setAdmission replaces a broker's admission. The token 0 ends it.
 type setAdmission struct {

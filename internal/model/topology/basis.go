@@ -11,14 +11,15 @@ import "sync/atomic"
 //	exchange.stamp   the exchange gains or loses a binding, or is deleted
 //	Queue.stamp      the queue is deleted
 //	vhost.additions  the vhost gains a queue or an exchange
-//	State.stamp      any op for which stampsItsChanges is false is applied, or the State is replaced
+//	State.stamp      an op may have changed routes in any other way, or the State is replaced
 //
 // Stamps are atomic, so that publishers read them without the State's lock. Each stamp is allocated on its own, so
 // that a cached route does not keep a deleted object in memory. No checkpoint stores stamps.
 type stamp = atomic.Uint64
 
-// stampsItsChanges reports whether an op raises the stamps of all that it changes. These are the ops
-// that clients send all the time. Every other op invalidates all routes, which is always safe.
+// stampsItsChanges reports whether an op itself raises the stamps of all that it changes. These are the ops that
+// clients send all the time. For the other ops, State.carryOut raises State.stamp, which invalidates all routes and
+// is always safe. It omits that only for the ops that can't change a route, such as those on MQTT's sessions.
 func stampsItsChanges(o op) bool {
 	switch o.(type) {
 	case declareQueue, deleteQueue, deleteOwned, bind, unbind, declareExchange, deleteExchange:

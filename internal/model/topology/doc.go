@@ -43,8 +43,8 @@
 //
 // # Nil errors
 //
-// The Check functions return *amqp.Error, nil on success. Compare the result with nil before
-// converting it to error: an error that contains a nil *amqp.Error is not nil.
+// Most Check functions return *amqp.Error, nil on success. Compare the result with nil before converting it to error:
+// an error that contains a nil *amqp.Error is not nil.
 //
 // # Batch
 //

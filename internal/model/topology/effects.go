@@ -28,8 +28,8 @@ const (
 	// InUse: the delete has the if-unused flag, and the exchange has bindings. MQTT's conditional ops also have
 	// this result if their condition fails.
 	InUse
-	// Refused: the op would change the default exchange or a predeclared one, or remove the last
-	// administrator.
+	// Refused: the op would change the default exchange or a predeclared one, or remove the last administrator. Or it
+	// can't convert an MQTT topic to another form of routing key (topic_keys.go).
 	Refused
 	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
@@ -58,8 +58,8 @@ type OpResult struct {
 	// done. It is set if this op was recorded as a changed setting or as a removal. A recorded declaration doesn't
 	// count, because it may be a mere side effect of the request.
 	Journaled bool
-	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
-	// If a result is sent to another broker, only Code and Name travel.
+	// Name is usually the name of the object that caused the failure. For the code Full, it is the error text. If a
+	// result is sent to another broker, only Code and Name travel.
 	Name string
 	// Queue is the queue that the op created, found already declared, or deleted. The field Exchange
 	// is set in the same way by ops on exchanges.

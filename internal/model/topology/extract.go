@@ -103,7 +103,8 @@ func (s *State) extractLimitsAndParameters(to *State, do func(op)) {
 		if p.IsHidden() || p.IsTracing() {
 			continue
 		}
-		// Global parameters are copied only if all vhosts are selected. Only then does the new state have users.
+		// Global parameters are copied only if all vhosts are selected. Only then were the users copied, so their
+		// number serves as the test.
 		if !p.IsGlobal() || to.users.Len() > 0 {
 			do(putParameter{p}) // This op doesn't store p.Owner.
 		}

@@ -160,8 +160,8 @@ func (o raiseRepairEpoch) append(dst []byte) []byte {
 // AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far.
 func AppendRaiseRepairEpoch(dst []byte) []byte { return raiseRepairEpoch{}.append(dst) }
 
-// nextRepairEpoch raises the repair epoch by one. The epoch never passes the entry's index, so that a later
-// raiseRepairEpoch still raises it.
+// nextRepairEpoch raises the repair epoch by one, but not above the index of the op's entry. A later raiseRepairEpoch
+// sets the epoch to the index of its own entry, and that must still be a rise.
 type nextRepairEpoch struct{}
 
 func (nextRepairEpoch) apply(s *State, _ *Effects) OpResult {
@@ -169,6 +169,8 @@ func (nextRepairEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but the epochs of consecutive repairs stay close together,
-// however many other entries lie between them. REQUIRES: the cluster has reached CountedRepairsLevel.
+// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but raises the epoch only by one. When a repair recreates a
+// queue, the epoch chooses one of a limited number of generations of message ids. Consecutive epochs choose different
+// generations, whereas two arbitrary log indexes could choose the same one, so that the queue would reuse ids.
+// REQUIRES: the cluster has reached CountedRepairsLevel.
 func AppendNextRepairEpoch(dst []byte) []byte { return append(dst, byte(opNextRepairEpoch)) }

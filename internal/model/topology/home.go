@@ -46,12 +46,12 @@ type Place struct {
 // PlaceBeforeEpochs returns the queue's place before its first relocation with an epoch, or its present place if
 // there was none.
 //
-// A relocation below the format level HoldEpochLevel has no epoch. Only after such a relocation may the queue's
-// message ids repeat, and only then does the result change.
+// A relocation below the format level HoldEpochLevel has no epoch, and the queue may reuse message ids after it. A
+// relocation with an epoch never causes that. So the result changes exactly when the ids may begin to repeat.
 //
-// That matters to a job that passes messages on to another queue. The target detects duplicates by the job's
-// producer name and the message's id, so it would drop a new message with a reused id. Such a job therefore puts
-// the place into its producer name.
+// That matters to a job that passes messages on to another queue. The target detects duplicates by the job's producer
+// name and the message's id, so it would drop a new message with a reused id. Such a job therefore puts the place
+// into its producer name, and gets a new name whenever ids may repeat.
 func (q *Queue) PlaceBeforeEpochs() Place {
 	if q.Epoch == 0 {
 		return Place{q.Group, q.Arrival}

@@ -8,8 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
-// A broker with an outdated topology may send a message to a deleted queue whose name now belongs to a new queue. If
-// the old queue took the message, it would be lost. So a queue on disk is deleted in two steps:
+// Suppose that a queue is deleted, and a new queue gets its name. A broker with an outdated topology may still send a
+// message for that name to the old queue. If the old queue's group took the message, the message would be lost with
+// the old queue. So a queue on disk is deleted in two steps, in this order:
 //
 //  1. Its group deletes it, and refuses its messages from then on.
 //  2. The topology frees its name.

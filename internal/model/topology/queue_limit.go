@@ -6,8 +6,9 @@ import "fmt"
 // for its own work (Queue.IsInternal). The rule needs a format level, because all replicas must refuse the same
 // declarations.
 //
-// Policies ignore these queues too, but at every level, because replicas can't disagree there: a queue in memory
-// has only one replica, and no release applies policies to the stored queue of an x-recent-history exchange.
+// Policies skip these queues too. That rule needs no format level, because it can't make the replicas of a queue
+// disagree. An internal queue in memory has only one replica. The queue of an x-recent-history exchange has several,
+// but no release applies policies to it.
 const OwnQueuesLevel = 5
 
 // isLimited reports whether the queue limit of q's vhost applies to q.

@@ -62,8 +62,9 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	// s.applied must be 0 until here, or the restore would sign all users out of the web page. The op putUser sets a
-	// user's session epoch to s.applied, and no later record could lower that epoch to its stored value.
+	// s.applied must be 0 until here, or the restore would sign all users out of the web page. A user's cookies are
+	// valid only with that user's session epoch, which the checkpoint stores in a record after the user's. The op
+	// putUser sets the epoch to s.applied, and that later record can only raise it.
 	s.applied = applied
 	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil

@@ -26,9 +26,9 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 
 // AppendRaiseSessionEpoch appends an op that ends the user's web sessions that have a lower epoch.
 //
-// REQUIRES: the given epoch is at most the user's current epoch plus one, so that an epoch never exceeds the log
-// entry's index. That matters because a change of the user sets the epoch to its entry's index, which must be a new
-// epoch.
+// A change of the user sets the epoch to the index of its log entry, and ends the sessions only if that index is a
+// new epoch. So this op must never take the epoch above the index of its own entry. REQUIRES: the given epoch is at
+// most the user's current epoch plus one.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

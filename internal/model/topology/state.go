@@ -37,7 +37,7 @@ type State struct {
 
 	// These fields describe the whole cluster.
 	members     *memberlist.Members
-	admissions  map[string]uint64 // the id of each broker's admission, by the broker's name
+	admissions  map[string]uint64 // the token of each broker's admission, by the broker's name
 	formatLevel uint64
 	restarts    uint64 // counts the restarts of the whole cluster; see Restarts
 	repairEpoch uint64 // rises when a leader undoes a half-finished change of a queue; see RepairFence

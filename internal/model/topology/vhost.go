@@ -11,7 +11,7 @@ type Vhost struct {
 	Name, Description string
 	Tags              []string
 	// DefaultQueueType is the type of queues declared without x-queue-type;
-	// "" means classic.
+	// "" leaves the choice to the broker's default: see Vhost.QueueType.
 	DefaultQueueType string
 }
 
