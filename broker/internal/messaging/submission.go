@@ -16,15 +16,15 @@ import (
 type submission struct {
 	gateway.Submission
 	buffer    *groupBuffer
-	size      int
+	size      int    // the bytes that it reserves in the flow-control windows
 	number    uint64 // counts the reader's submissions from 1, so that a Mark can wait for those up to a number
 	confirms  []confirmRange
-	unproved  routing.UnprovedRoutes
-	relocated []relocatedAcks
-	ackers    []*Channel     // the channels whose close waits for these acks: see unstoredAcks
-	result    func(txResult) // receives a transaction's result, on the group's goroutine
-	// needsQueue is set for a transaction with a mandatory publish or acks. The submission then fails if a publish finds its
-	// queues deleted.
+	unproved  routing.UnprovedRoutes // the routes that must be checked before the answer
+	relocated []relocatedAcks        // the acks that must also go to their queue's new group before the answer
+	ackers    []*Channel             // the channels whose close waits for these acks: see unstoredAcks
+	result    func(txResult)         // receives a transaction's result, on the group's goroutine
+	// needsQueue makes the submission fail if a publish finds all its queues deleted. Only transactions set it: see
+	// txPart.needsQueue.
 	needsQueue bool
 	// followsRedeclare is set if the client redeclared a queue just before these publishes, and the buffer's
 	// redeclarePace therefore counts the submission as in flight.
@@ -55,7 +55,7 @@ func (b *groupBuffer) submitAsReader(s *submission) {
 type verdict struct {
 	nacksAll    bool // the submission as a whole has an error
 	failed      bool // a publish is not stored, and no queue's limit is the reason: see Channel.HasFailedPublish
-	untold      bool // a queue has refused a publish that gets no nack
+	untold      bool // a queue has refused a publish that was sent without confirms, so no nack reports it
 	provisional bool // the submission has succeeded before the disks of a majority have it
 }
 
@@ -74,8 +74,9 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 	return results
 }
 
-// complete takes a submission's outcome, on the group's goroutine. Usually it answers at once. But acks may have to follow
-// their queue, and routes may need a check. Those steps wait for other brokers, so they get a goroutine of their own.
+// complete takes a submission's outcome, on the group's goroutine. Usually it answers at once. But two steps may have
+// to come first: sending acks on to the new group of a relocated queue, and checking that the publishes' routes were
+// current. Those steps wait for other brokers, so they get a goroutine of their own.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
 	// o.Gone says that the group was lost with all its queues. If a publish through the default exchange has named a
@@ -110,7 +111,8 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}
-	// A mandatory publish whose queues are all deleted counts as refused.
+	// A mandatory publish whose queues are all deleted counts as refused: it is too late to return the message, and a
+	// confirm alone would say that a queue has it.
 	if len(o.Ops) > 0 {
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}
@@ -153,6 +155,8 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 	}
 	flight := b.submitter.inFlight
 	b.submitter.cpu.stalls.wait(slot, func() { flight.beginDeadLetters(ch, size) })
+	// The callback runs when the group has answered. If the queue is being relocated, its new group may have the
+	// messages, so the rejections are sent there too.
 	b.group.DeadLetter(ch.id, q, messages, func() {
 		b.submitter.service.forwardRejections(q, messages, func(err error) { flight.endDeadLetters(ch, size, err != nil) })
 	})

@@ -18,8 +18,9 @@ import (
 )
 
 // submitter hands a connection's publishes and settlements to their groups. It collects them in one groupBuffer for
-// each group, until the next flush. A wait of the reader that may be long begins with a flush: otherwise confirms and
-// relocations would wait with it. The reader owns the submitter, unless a method says otherwise.
+// each group, until the next flush. The reader flushes before any wait that may be long. Otherwise the buffered
+// publishes would get no confirms during that wait, and would hold up the relocation of their queues. The reader owns
+// the submitter, unless a method says otherwise.
 type submitter struct {
 	service   *Service
 	outbox    *output
@@ -31,7 +32,7 @@ type submitter struct {
 	consumers *consumerSet
 	cancelled func(queue.ConsumerID, bool) // a group calls it when a consumer's queue is deleted
 
-	// The buffers have a lock because waiting requests look them up too.
+	// The map has a lock, because requests that run on their own goroutines (Channel.run) look up buffers too.
 	buffers struct {
 		sync.Mutex
 		byID map[entry.GroupID]*groupBuffer
@@ -112,8 +113,9 @@ func (s *submitter) hasWork() bool { return len(s.dirty) > 0 || !s.tally.isEmpty
 // noteFreedKeys records that a buffered settlement frees a key of a queue that deduplicates.
 func (s *submitter) noteFreedKeys() { s.freesKeys = true }
 
-// flushFreedKeys must precede each publish. A client may ack a message, and then publish another with the same deduplication
-// key. A buffer puts acks behind publishes, so the queue would drop the new message. Such acks are therefore submitted first.
+// flushFreedKeys must precede each publish. A client may ack a message, which frees its deduplication key, and then
+// publish another message with that key. A buffer submits its publishes before its acks, so the queue would still have
+// the key, and would drop the new message as a duplicate. Such acks are therefore submitted first.
 func (s *submitter) flushFreedKeys() {
 	if s.freesKeys {
 		s.flush()
@@ -164,7 +166,8 @@ func (s *submitter) takeProvisional() []*groupBuffer {
 	return buffers
 }
 
-// AdoptRelocations submits the publishes that were routed before the latest relocation.
+// AdoptRelocations submits the publishes that were routed before the latest step of a relocation. It then wakes the
+// relocations that wait for those publishes: see isSettled.
 func (s *submitter) AdoptRelocations() {
 	if count := s.service.metadata.Relocations(); count != s.adopted.Load() {
 		s.flush()
@@ -191,7 +194,8 @@ func (s *submitter) AwaitRelocation(since uint64) bool {
 	return s.service.metadata.Relocations() != since || !s.outbox.IsClosing()
 }
 
-// beginCommit makes relocations wait until endCommit, because another goroutine submits a transaction.
+// beginCommit makes relocations wait until endCommit. A transaction is submitted by a goroutine of its own, so an idle
+// reader doesn't prove that the transaction's publishes have reached their groups.
 func (s *submitter) beginCommit() { s.committing.Add(1) }
 
 // endCommit undoes beginCommit. It is safe from any goroutine.
@@ -201,7 +205,8 @@ func (s *submitter) endCommit() {
 }
 
 // isSettled reports whether the connection has submitted all publishes that it routed while Metadata.Relocations was
-// below the given value. Safe from any goroutine. A relocation waits for that before the queue switches groups.
+// below the given value. A relocation waits for that before the queue switches groups. Despite its name, the method has
+// nothing to do with the settlement of deliveries. Safe from any goroutine.
 func (s *submitter) isSettled(count uint64) bool {
 	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
 }

@@ -51,7 +51,8 @@ func (v *supervisor) followRelocatedQueues() {
 		if v.hasToFollow(s) {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
-			// The queue was deleted before the consumer could follow it, so no group tells the consumer.
+			// The queue may have been relocated and then deleted, before the consumer was attached to the new group. No
+			// group reports that deletion to the consumer, so it is reported here.
 			v.consumerCancelled(s.id, s.queue.InMemory())
 		}
 	}

@@ -64,7 +64,8 @@ func (t *tally) published(ch *channelCounts, r *routing.Route, size uint64) {
 	t.sizes.Sizes[sizeClass(size)]++
 }
 
-// appended counts messages of the stream protocol, which have so many bytes together.
+// appended counts the messages that a client of the stream protocol has appended. size is their total in bytes. They
+// all count in the size class of their average.
 func (t *tally) appended(ch *channelCounts, messages, size uint64) {
 	e := t.entry(ch, nil)
 	e.Publish, e.queued = e.Publish+messages, e.queued+messages

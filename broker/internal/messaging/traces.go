@@ -37,7 +37,7 @@ type tracedClient struct {
 type channelTraces struct {
 	client   *clientInfo
 	protocol string
-	unacked  atomic.Int64 // the length of mu.deliveries, which spares most acks the lock
+	unacked  atomic.Int64 // len(mu.deliveries); while it is 0, an ack need not take the lock
 	mu       struct {
 		sync.Mutex
 		publishes  map[uint64][]*traces.Traced // by confirm tag
@@ -72,7 +72,7 @@ func (t *channelTraces) report(m *traces.Traced, step traces.Step) {
 	m.Report(step)
 }
 
-// copyToFirehose adds the client to a copy, and publishes it.
+// copyToFirehose fills in the client's details and the message's further routing keys, and publishes the copy.
 func (tr *tracer) copyToFirehose(m traces.Copy, bcc entry.Keys) {
 	c := tr.client
 	m.Vhost, m.Connection, m.User, m.Channel = c.vhost, c.name, c.user, tr.number

@@ -10,10 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
-// This file reports a delivery to the traces that match its message, and later how the delivery has ended: by an
-// ack, a rejection or a requeue. The message's bytes are gone by then, so the channel remembers each traced delivery
-// in between. It first asks Traced.Remember for permission. After a refusal, the trace counts the delivery's end as
-// missed. Otherwise the channel must call Traced.Forget when it drops the delivery.
+// This file reports a delivery to the traces that match its message, and later how the delivery has ended: by an ack, a
+// rejection or a requeue. The message's bytes are gone by then, so the channel remembers each traced delivery in
+// between. The number of remembered messages is limited, so the channel first calls Traced.Remember. If that returns
+// false, the trace counts the delivery's end as missed. Otherwise the channel must call Traced.Forget when it drops the
+// delivery.
 
 // tracedDelivery is a traced message that its consumer has not settled.
 type tracedDelivery struct {
@@ -51,7 +52,8 @@ func (tr *tracer) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 		return
 	}
 	t.remember(unackedDelivery{to.channelQueue, d.message}, tracedDelivery{traced, to.tag})
-	if !to.channel.IsOpen() { // The close may have missed this delivery.
+	// The channel may have closed just before the delivery was remembered. Its traceClose has then missed the delivery.
+	if !to.channel.IsOpen() {
 		tr.traceClose()
 	}
 }
@@ -74,7 +76,9 @@ func (tr *tracer) traceChunk(to *consumer, c chunks.Chunk) {
 func (t *channelTraces) remember(key unackedDelivery, d tracedDelivery) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if former, ok := t.mu.deliveries[key]; ok { // The writer encodes a delivery again after a pause of the process.
+	// The delivery may be remembered already: after a pause of this process, the writer takes unwritten deliveries out
+	// of its buffer, and encodes them again (stale.go).
+	if former, ok := t.mu.deliveries[key]; ok {
 		former.message.Forget()
 	}
 	t.mu.deliveries[key] = d

@@ -20,7 +20,9 @@ import (
 // BCC keys.
 func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, tag uint64, field, body []byte) {
 	scope := tr.scope()
-	if scope == nil || uint64(len(body)) != in.size { // The body began to arrive before the trace, and was dropped.
+	// Publisher.assemble doesn't keep the body of an unroutable publish that is neither mandatory nor traced. So the
+	// body is missing if the trace began while it was arriving.
+	if scope == nil || uint64(len(body)) != in.size {
 		return
 	}
 	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}

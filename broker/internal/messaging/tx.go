@@ -35,10 +35,11 @@ type transaction struct {
 	returns     []byte // the encoded returns of unroutable mandatory publishes
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
-	fansOut     bool   // true if some publish is routed to more than one relocatable queue
+	fansOut     bool   // some publish is routed to more than one relocatable queue: see redirect
 	carriesAcks bool   // there is one part, with acks that its group applies only if it stores the publishes
 	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
-	// fewestGroups is the smallest number of groups that any publish to several groups has, or 0 without one.
+	// fewestGroups concerns the publishes that go to several groups. It is the smallest number of groups among them, or
+	// 0 if there is no such publish. See mayHaveLostFanOut.
 	fewestGroups int
 	unproved     routing.UnprovedRoutes
 	traced       []*traces.Traced // the publishes that traces follow
@@ -75,11 +76,11 @@ type txPart struct {
 	// or acks wait for it, the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
-	relocated   []relocatedAcks
-	delays      bool // some publish is delayed
-	// needsQueue is set if some mandatory publish goes only to this group. The commit then fails if a
-	// publish of this part finds its queues deleted, because it is too late to return the message. If acks
-	// depend on the publishes, each publish counts as mandatory here.
+	relocated   []relocatedAcks // the acks that must also go to their queue's new group
+	delays      bool            // some publish is delayed
+	// needsQueue makes the commit fail if a publish of this part finds all its queues deleted. It is set if some
+	// mandatory publish goes only to this group, because it is then too late to return the message. If acks depend on
+	// the publishes, takeDependent also sets it for publishes that are not mandatory (hasSolePublish).
 	needsQueue bool
 	// hasSolePublish is set if any publish, mandatory or not, goes only to this group.
 	hasSolePublish bool
@@ -146,6 +147,7 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	from.transactions.uncommitted.publishes.Add(1)
 	tx.bytes += added
 	from.parts.holding.add(added)
+	// The limit has a margin for one message of the largest size.
 	if tx.bytes > maxTxBytes+int(from.parts.service.config.MaxMessageSize) {
 		return amqp.PreconditionFailed("transaction larger than %d bytes", maxTxBytes)
 	}
@@ -198,7 +200,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		return context.WithTimeout(ctx, limit)
 	}
 	ch.runWithin(ctx, withTimeout, func(ctx context.Context) error {
-		defer ch.conn.Hold(-tx.bytes)
+		defer ch.conn.Hold(-tx.bytes) // Release the memory that transaction.publish has counted.
 		switch err := tx.commitBefore(ctx, ch, later); {
 		case err == errRefused:
 			return partialCompletion()
@@ -293,7 +295,8 @@ func (ch *Channel) Rollback() error {
 	for _, s := range settled {
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
-		ch.conn.supervisor.watch(from.timeout(from.queue)) // The consumer timeout's checks may have ended meanwhile.
+		// The checks for the consumer timeout may have stopped while the delivery counted as settled. Restart them.
+		ch.conn.supervisor.watch(from.timeout(from.queue))
 	}
 	return nil
 }

@@ -29,9 +29,10 @@ import (
 //
 // One step is enough if the transaction only publishes, or only settles, or if all its settlements are requeues.
 //
-// A dependent ack travels with the publishes, and the group applies it only if it has stored them all. A commit uses
-// such acks if one entry can hold the whole transaction, and so saves the second step. If the group skips them, the
-// commit goes on as if they had never been sent.
+// A commit can also save the second step if one entry of one group can hold the whole transaction. The acks then go
+// into the same submission as the publishes, as dependent acks: the group applies them only if it has stored all those
+// publishes. The group may skip the acks although the first step succeeds. The commit then submits them again, as plain
+// acks in the second step.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -41,8 +42,8 @@ const leavingGrace = time.Second
 func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
 // takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
-// none must wait. If they fit into the publishes' entry, it also appends them there as dependent acks.
-// REQUIRES: the parts hold only publishes.
+// none must wait. If they fit into the publishes' entry, it also appends them there as dependent acks. The result is
+// then submitted only if the group skips those acks. REQUIRES: the parts hold only publishes.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
 		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel
@@ -52,6 +53,8 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if tx.carriesAcks {
 		tx.parts[0].appendDependentAcks(later.settled)
 	}
+	// Acks will follow, so the publishes must survive an election, and each must reach a queue. needsQueue covers the
+	// publishes to one group, and mayHaveLostFanOut covers the others.
 	if later != nil || tx.precedes {
 		for i := range tx.parts {
 			p := &tx.parts[i]
@@ -116,9 +119,10 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 	return later.commit(ctx, c).err
 }
 
-// mayHaveLostFanOut reports whether a publish to several groups may have found its queues deleted in all of them. The
-// result doesn't tell the publishes apart. So the answer is true if as many submissions lack a queue as such a publish
-// has groups. A wrong "true" only makes the client repeat the transaction.
+// mayHaveLostFanOut reports whether a publish to several groups may have found its queues deleted in all of them, so
+// that no queue has the message. The result only counts the submissions in which some publish found no queue, and
+// doesn't say which publish. A lost publish to n groups causes at least n such submissions. So the answer is true if
+// their count reaches the smallest n in the transaction. A wrong "true" only makes the client repeat the transaction.
 func (tx *transaction) mayHaveLostFanOut(result txResult) bool {
 	return tx.fewestGroups > 0 && result.withoutQueue >= tx.fewestGroups
 }
@@ -132,8 +136,8 @@ func (tx *transaction) noteAcked(ch *Channel, counted *tally) {
 	ch.prefetch.free()
 }
 
-// outlastClient is like context.WithTimeout, but the result ends only leavingGrace after the request's context. A client
-// that commits and hangs up still wants its acks to count.
+// outlastClient is like context.WithTimeout, but when the request's context ends, the result lasts for another
+// leavingGrace. A client that commits and hangs up still wants its acks to count.
 func outlastClient(request context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(request), limit)
 	forget := context.AfterFunc(request, func() {

@@ -22,8 +22,9 @@ func (tx *transaction) followRelocations(c *Connection) {
 		tx.relocations = c.service.metadata.Relocations()
 		parts, held := tx.parts, false
 		tx.parts = nil
-		// A queue's publishes may be in two parts: older ones for its former group, and newer ones for its present
-		// group. Two passes keep their order.
+		// A relocated queue's publishes may be in two parts: older ones in the part of its former group, and newer ones
+		// in the part of its present group. To keep their order, the first pass takes only the publishes whose queue
+		// has changed its group, and the second pass takes the others.
 		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.
 			for i := range parts {
 				p := &parts[i]

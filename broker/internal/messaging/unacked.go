@@ -43,7 +43,7 @@ type unacked struct {
 		chunks  []*chunk
 		spare   *chunk // the last freed chunk, reused so that acking one by one allocates nothing
 		count   int
-		expired uint64 // the highest tag whose delivery has timed out
+		expired uint64 // the highest tag whose delivery the consumer timeout has removed (unacked_age.go)
 	}
 }
 
@@ -98,7 +98,8 @@ func (u *unacked) put(tag uint64, e unackedDelivery, now int64) {
 	}
 	c.live |= 1 << (tag % unackedChunk)
 	c.entries[tag%unackedChunk] = e
-	// Count the delivery for the detection of stuck consumers, and for its consumer's prefetch.
+	// Count the delivery for the detection of stuck consumers (pace), and for its consumer's prefetch (window). A
+	// restored delivery counts as delivered again, because clear has counted it as settled.
 	e.channelQueue.pace.delivered++
 	e.channelQueue.window.count(1)
 	u.mu.count++
@@ -160,10 +161,10 @@ func (u *unacked) clear(c *chunk, word, bit uint64) {
 	u.mu.chunks, u.mu.base = u.mu.chunks[empty:], u.mu.base+uint64(empty)
 }
 
-// takeUpTo removes every delivery with a tag up to the given one, in order of the tags, and calls
-// fn with each. If no delivery has the given tag, takeUpTo removes nothing and returns false. The
-// channel then fails, as in RabbitMQ. Tag 0 stands for all deliveries, and is valid even if there
-// are none. A tag that has timed out is valid too.
+// takeUpTo removes every delivery with a tag up to the given one, in order of the tags, and calls fn with each. If no
+// delivery has the given tag, takeUpTo removes nothing and returns false. The channel then fails, as in RabbitMQ. There
+// are two exceptions. Tag 0 stands for all deliveries, and is valid even if there are none. A tag up to mu.expired is
+// valid too, because the consumer timeout may have removed its delivery without the client's knowledge.
 func (u *unacked) takeUpTo(tag uint64, fn func(uint64, unackedDelivery)) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

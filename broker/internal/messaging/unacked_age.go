@@ -41,7 +41,7 @@ func (u *unacked) age(origin time.Time, ages map[*channelQueue]time.Duration) {
 	})
 }
 
-// expire removes a subscription's deliveries, and returns their messages.
+// expire removes all deliveries of a consumer or Get that has timed out, and returns their messages.
 func (u *unacked) expire(of subscription) map[*channelQueue][]entry.Range {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -13,7 +13,9 @@ import (
 func (p *Publisher) unroutable(r *routing.Route, mandatory bool, tag uint64, properties, body []byte) {
 	c := p.parts
 	p.countUnroutable(r, mandatory)
-	if mandatory && (tag == 0 || !p.incoming.Unrefreshed) { // A nack must not come with the claim that no queue is bound.
+	// The tag is 0 without confirms. A return says that no queue is bound, which this broker doesn't know for an
+	// unrefreshed publish. With confirms, such a publish therefore gets only its nack.
+	if mandatory && (tag == 0 || !p.incoming.Unrefreshed) {
 		returned := p.channel.appendReturn(nil, r, properties, body) // The body may be large, so encode it without the lock.
 		c.outbox.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}

@@ -14,10 +14,10 @@ import (
 // The answer to a close promises that the channel's acks are stored. A plain ack has no answer of its own, so a close is
 // the only way in which its client can learn that the message won't come again.
 //
-// A closing channel calls Group.EndChannel, but the answer to that call doesn't prove that the acks are stored. A
-// gateway without a leader gives that answer itself, a standalone broker gives it before its fsync, and an ack may
-// still have to follow its queue to another group. Connection.AwaitStored would prove it, but would also wait for
-// the groups of all other channels.
+// A closing channel calls Group.EndChannel, but the answer to that call doesn't prove that the acks are stored, for
+// three reasons. A gateway that has no leader answers the call itself. A standalone broker answers it before its fsync.
+// And the acks for a relocated queue may still be on their way to the queue's new group. Connection.AwaitStored would
+// prove it, but would also wait for the groups of all other channels.
 //
 // So each channel counts its submissions with acks, and its close waits for them. A submission is provisional if it
 // has succeeded, but a power failure may still undo it. After a failed or provisional one, the close sends that group

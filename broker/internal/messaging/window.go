@@ -12,7 +12,7 @@ import "sync/atomic"
 type window struct {
 	limit   int32
 	unacked atomic.Int32
-	lifted  atomic.Bool
+	lifted  atomic.Bool // the consumer is ending, so the limit does not apply: see liftWindow
 	// The flag "holds" is set while a delivery is held back. Later deliveries must then wait too, even those of a
 	// replacement, so that the order is kept. The writer owns the flag.
 	holds bool
@@ -45,14 +45,15 @@ func (w *window) admits(ch *Channel) bool {
 	return !w.holds
 }
 
-// reopen is called before the writer offers the held-back deliveries again.
+// reopen clears the flag "holds". The writer calls it before it retries the held-back deliveries, in their order.
 func (w *window) reopen() {
 	if w != nil {
 		w.holds = false
 	}
 }
 
-// liftWindow lets all deliveries of an ending consumer pass, because they must precede its end. REQUIRES: the outbox's lock is held.
+// liftWindow removes the limit of a consumer that is ending. The client must get all the consumer's deliveries before
+// the notice of its end, so a held-back delivery would hold up that notice. REQUIRES: the outbox's lock is held.
 func (cs *consumerSet) liftWindow(s *consumer) {
 	w := s.channelQueue.window
 	if w == nil {

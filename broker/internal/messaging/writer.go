@@ -33,12 +33,12 @@ type writer struct {
 	slot   slots.Slot
 	// width gives the sizes of the current batch's writes. They are small while the broker has much unread output.
 	width   *width
-	buffer  []byte    // output that is not written yet
-	counted int       // the buffer's bytes that are counted in the budget Output
-	encoded []encoded // the deliveries that are in the buffer
-	large   loadedBody
-	// unfinished lists the large deliveries whose rest waits until a client that pulls has room again (see
-	// writer_large.go).
+	buffer  []byte     // output that is not written yet
+	counted int        // the buffer's bytes that are counted in the budget Output
+	encoded []encoded  // the deliveries that are in the buffer
+	large   loadedBody // the large body that is being written, and the memory that is reserved for it
+	// unfinished lists the large deliveries that are partly written. Each waits until the flow control of its client,
+	// which pulls, allows the next piece (see writer_large.go).
 	unfinished []unfinished
 
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
@@ -46,7 +46,8 @@ type writer struct {
 	// epoch counts the pauses of this process, as by SIGSTOP, up to the writer's last check. A delivery of an
 	// earlier epoch may be stale: the leader may have reassigned its message while this process was paused.
 	epoch uint32
-	// heldBack lists the deliveries that may be stale (see stale.go), and those for which the client has no room.
+	// heldBack lists the deliveries that must wait: they may be stale (see stale.go), or the client's flow control or
+	// the consumer's prefetch doesn't allow them yet.
 	heldBack []delivery
 
 	tally tally // counts for the current batch
@@ -181,7 +182,7 @@ func (w *writer) encode(d *delivery) error {
 	if !channel.IsOpen() || !w.life.isRunning() {
 		return nil
 	}
-	if d.isEnd {
+	if d.isEnd { // This is no message, but the answer to the consumer's cancel.
 		w.encodeEnd(d)
 		return nil
 	}
@@ -190,7 +191,8 @@ func (w *writer) encode(d *delivery) error {
 	if (d.epoch != w.epoch || to.heldBack > 0) && !w.stillOwned(d) {
 		return nil
 	}
-	// The delivery also waits while a client that pulls has no room, or the consumer's prefetch is used up.
+	// The delivery also waits while the flow control of a client that pulls allows no delivery, or while the consumer's
+	// prefetch is used up.
 	if (channel.pull != nil && !channel.pull.HasRoom()) || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
@@ -215,8 +217,8 @@ func (w *writer) encode(d *delivery) error {
 		return w.encode(d) // The wait has freed the content, so start over.
 	}
 	if isLarge || len(content.Body) >= w.width.write {
-		// A large body is written immediately and can't be held back later, so check one last time
-		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
+		// A large body is written immediately and can't be held back later, so check one last time whether the delivery
+		// is stale. flush is called because it updates w.epoch. After prepareBody, it has nothing to write.
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -230,6 +232,8 @@ func (w *writer) encode(d *delivery) error {
 // appendDelivery gives a delivery its tag, and lets the protocol append it.
 func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody []byte) error {
 	to, channel := d.to, d.to.channel
+	// The delivery uses up one unit of the credit that the client has given, and one of the credit that was passed on
+	// to the group (granted).
 	if channel.pull != nil {
 		channel.pull.credit.Use(1)
 		to.granted = max(to.granted-1, 0)
@@ -276,7 +280,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 		}
 		return d.to.stream.content(d, stored), nil
 	}
-	if d.to.lostBodies.Load() {
+	if d.to.lostBodies.Load() { // The queue was in another broker's memory, and has ended.
 		return entry.Content{}, log.ErrNotFound
 	}
 	if d.to.identities != nil {

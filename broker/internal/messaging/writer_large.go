@@ -18,8 +18,8 @@ import (
 //
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
 //
-// A client that pulls may also run out of room in the middle of a body. The writer then frees the body, goes on with
-// other output, and loads the body again when the client has room.
+// A client that pulls has flow control of its own (Puller.HasRoomForPiece), which may stop a body in the middle. The
+// writer then frees the body, goes on with other output, and loads the body again when the client allows more.
 //
 // While the broker has much unread output, writers send smaller bodies in pieces too (output_memory.go). Those
 // bodies need no reservation.
@@ -67,8 +67,9 @@ var (
 	errNoRoom  = errors.New("the connection has ended while a large message waited for memory")
 )
 
-// isEncoded reports whether load returns the whole message as the body. Only a consumer that pulls gets the
-// sections, and they can be as large as a body.
+// isEncoded reports whether load has the protocol encode the whole message, and returns the result as the body. It does
+// so if the message's AMQP 1.0 sections are large, because only a body can be sent in pieces. Only a consumer that
+// pulls gets those sections.
 func (d *delivery) isEncoded(content *entry.Content) bool {
 	return len(content.Sections) >= largeBody && d.to.channel.pull != nil
 }
@@ -177,8 +178,8 @@ func (w *writer) growBody(size int) {
 // writes to the socket, so reserveBody must send the heartbeats while it waits: the argument "beat" is their
 // interval, or 0 for none. It may free the previous body.
 //
-// It returns errNoRoom if the connection ends first. Hundreds of clients can leave at once, so their writers
-// must not load their bodies without room.
+// It returns errNoRoom if the connection ends first. The writer must then give up the body: hundreds of clients can
+// leave at once, and their bodies would fill the memory if each writer loaded its own beyond the budget.
 func (w *writer) reserveBody(size int, beat time.Duration) error {
 	if size < largeBody {
 		return nil
@@ -232,8 +233,9 @@ func (w *writer) prepareBody(d *delivery) (goesOn bool, err error) {
 	return w.afterWait(w.reserveBody(int(d.ref.Size), w.client.heartbeat/2))
 }
 
-// afterWait takes the result of a wait for memory, and reports whether a delivery may begin. If the broker is closing
-// the connection, the delivery is skipped, so that the client gets the reason.
+// afterWait takes the result of a wait for memory, and reports whether a delivery may begin. If the wait has ended
+// because the broker closes the connection, the delivery is skipped without an error. An error would make the writer
+// drop its remaining output, including the close that tells the client the reason.
 func (w *writer) afterWait(err error) (goesOn bool, _ error) {
 	if err == errNoRoom && !w.life.isRunning() {
 		return false, nil

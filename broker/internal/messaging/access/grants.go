@@ -114,8 +114,8 @@ func (g *grants) age() (aged bool) {
 	if revoked {
 		g.forget()
 	} else if len(g.given) >= maxPermits {
-		// A full cache keeps the right to the vhost, whose question has no Kind, because an outage of the backend
-		// would otherwise stop every operation.
+		// Empty the full cache, but keep the right to the vhost, whose question has no Kind. Every check needs that
+		// right, so without the cached answer an outage of the backend would stop every operation.
 		maps.DeleteFunc(g.given, func(q login.Question, _ bool) bool { return q.Kind != "" })
 	}
 	aged = revoked || (!g.until.IsZero() && time.Now().After(g.until))

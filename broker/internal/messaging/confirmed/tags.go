@@ -67,6 +67,8 @@ func (c *Tags) Append(dst []byte, to Encoder) []byte {
 	if count > 0 {
 		dst = to.AppendAck(dst, top, count > 1)
 	}
+	// The tags above c.low follow a publish that has no answer yet. The flag "multiple" would confirm that publish too,
+	// so each of these tags gets an ack of its own.
 	for _, r := range c.unsent {
 		for tag := max(r.first, c.low+1); !r.nack && tag <= r.last; tag++ {
 			dst = to.AppendAck(dst, tag, false)
@@ -116,6 +118,7 @@ func (c *Tags) advance() {
 			break
 		}
 	}
+	// If no bit above c.low is set, the publishes are confirmed in order again, and need no words.
 	if (len(c.words) == 1 && c.words[0]>>((c.low+1)%64) == 0 && (c.low+1)/64 == c.base) || len(c.words) == 0 {
 		c.words = nil
 	}

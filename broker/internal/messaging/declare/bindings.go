@@ -157,9 +157,9 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 	return isNew, replays, err
 }
 
-// addUnlessAlarm is like Metadata.Add, for a binding that needs a replay. It refuses the binding during an alarm,
-// which blocks the replay. Only a new binding gets the history, so a binding that was made without the history would
-// never get it.
+// addUnlessAlarm is like Metadata.Add, for a binding that needs a replay. An alarm would block the replay, so the
+// binding is refused during an alarm. Making the binding anyway would lose the history: only a new binding gets a
+// replay, and the client's retry would find that the binding exists.
 func (b *Broker) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if alarm := b.AwaitAlarm(ctx); alarm != "" {
 		raftgroup.GiveOps(ops)

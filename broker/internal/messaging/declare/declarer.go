@@ -44,8 +44,9 @@ type Channel interface {
 	// BoundSubscription limits the size of a new queue that a protocol has made for a subscriber. Beyond the limit,
 	// the subscriber is disconnected.
 	BoundSubscription(*topology.Queue)
-	// NoteRedeclaration says that the client has redeclared a queue of the group, and that the answer doesn't wait
-	// for the commit of its earlier publishes. Its next publish may then linger.
+	// NoteRedeclaration says that the client has redeclared a queue of the group, and that the answer doesn't wait for
+	// the commit of its earlier publishes. A client that redeclares before each publish sends its publishes one by one.
+	// Its next publish may therefore linger, so that several publishes share one log entry.
 	NoteRedeclaration(entry.GroupID)
 }
 

@@ -50,7 +50,8 @@ func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer f
 		Vhost: c.Vhost, Name: m.Name, Kind: m.Type, Durable: m.Durable,
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	}
-	// RabbitMQ checks the type first. After this error, a federation link declares a fanout exchange instead.
+	// RabbitMQ checks the type before the permissions. Federation links rely on this error: a link that gets it
+	// declares a fanout exchange instead.
 	if !topology.IsKnownKind(m.Type) {
 		return topology.UnknownExchangeKind(m.Type)
 	}

@@ -93,7 +93,9 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		d.Channel.WillDeclareExclusive()
 	}
 	d.Channel.Run(ctx, func(ctx context.Context) error {
-		if orphan != nil { // That queue's deletion has begun, but may still be waiting for a majority.
+		// The orphan's owner has left, so its deletion has begun, but may still be waiting for a majority. Delete it
+		// here too, so that the name is free before the declaration.
+		if orphan != nil {
 			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
 			if _, err := c.Broker.Metadata.Change(ctx, ops); err != nil {
 				return err
@@ -217,7 +219,8 @@ func (d *Declarer) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 	return nil
 }
 
-// mustCount reports whether the declaration of an existing queue must request the queue's counts.
+// mustCount reports whether the declaration of an existing queue must ask the queue's group for the counts. That
+// request has two other effects, so it may be needed even if the client wants no counts.
 func mustCount(c *Client, q *topology.Queue, m QueueSpec) bool {
 	if !m.SkipCounts {
 		return true

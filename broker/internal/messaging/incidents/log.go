@@ -1,5 +1,8 @@
 // Package incidents finds unroutable publishes, and messages that return to their queue again and again.
-// Connections note such incidents without reading the clock. A periodic look adds the time.
+//
+// Connections note such incidents without reading the clock. Every few seconds, the broker calls Log.Unroutable and
+// Log.Loops. Such a call is a look: it gives its own time to the incidents that were noted since the last look, and
+// returns the cases that an operator should see.
 package incidents
 
 import (
@@ -15,7 +18,8 @@ import (
 const (
 	// MaxCases limits the cases of each reason that a broker keeps.
 	MaxCases = 1000
-	// An incident is reported until it has not recurred for twice its last interval, within these bounds.
+	// An incident is reported until it has been quiet for twice the interval between its last two occurrences. That
+	// time is at least shortestQuiet, and at most longestQuiet.
 	shortestQuiet, longestQuiet = time.Minute, 10 * time.Minute
 	// A queue has a redelivery loop if a message has returned ManyReturns times, and is still being
 	// delivered loopTime later. So a message that quickly reaches its delivery limit is no loop.
@@ -51,8 +55,9 @@ type unrouted struct {
 	latest apitypes.Case
 }
 
-// loop is the record of a queue's deliveries that have returned many times. It follows one of these
-// messages, the witness.
+// loop is the record of a queue's deliveries that have returned many times. A series of different messages that each
+// return a few times and then leave is no loop. So the record follows one of these messages, the witness, to see
+// whether that one keeps returning.
 type loop struct {
 	recurrence
 	latest       apitypes.Case
@@ -60,7 +65,7 @@ type loop struct {
 	witnessSince time.Time // when a look first found the witness
 	// These fields say what was delivered since the last look: any such message, and the witness.
 	delivered, witnessed bool
-	proven               bool
+	proven               bool // the witness was still delivered loopTime after witnessSince, so the loop is reported
 }
 
 // Log holds a broker's recent incidents. The zero value is ready for use.
@@ -111,6 +116,7 @@ func (in *Log) AddReturned(q entry.QueueID, message entry.MessageID, describe fu
 	}
 	if !l.delivered {
 		l.latest, l.delivered = describe(), true
+		// The witness may have left the queue, so another message takes its place after witnessTime.
 		if message != l.witness && l.last.Sub(l.witnessSince) >= witnessTime {
 			l.witness, l.witnessSince = message, time.Time{}
 		}

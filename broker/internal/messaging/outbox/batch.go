@@ -23,7 +23,9 @@ type Batch[D, B any] struct {
 	Segments     []Segment[B] // the order in which the two are written
 	RecheckStale bool         // the writer must first retry the deliveries that it has held back
 
-	ends int // in units of endBytes: 1 for each consumer's end, plus the memory of the InOrder and Body segments
+	// ends counts the unread output that is neither control bytes nor messages, in units of endBytes. Each consumer's
+	// end adds 1. Despite the name, the InOrder and Body segments add their memory here too.
+	ends int
 }
 
 // Segment is one step of a batch. Invariant: exactly one field is set.

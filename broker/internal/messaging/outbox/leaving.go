@@ -36,8 +36,9 @@ func (m *Monitor) HasLeft() bool {
 	return m.client != clientThere
 }
 
-// Released records that the reader has released the client's resources, as requested
-// by ClientHasLeft. mayWait says whether the reader may block again.
+// Released records that the reader has released the client's resources, as requested by ClientHasLeft. mayWait says
+// that publishes of the client may remain in the socket, so the reader may pause again, for example during an alarm.
+// Without mayWait, the connection counts as closing, and never waits again.
 func (m *Monitor) Released(mayWait bool) {
 	m.Lock()
 	defer m.Unlock()

@@ -17,10 +17,12 @@ type Monitor struct {
 	room sync.Cond // wakes the goroutines that wait for room, or for the writer's progress
 
 	// The lock guards these fields.
-	ending  bool // no more output is accepted, and the writer exits when all is written
-	dead    bool // nothing can be written any more
-	closing bool // the connection has failed, or the client has left and none of its publishes remain
-	client  clientState
+	ending bool // End was called: no more output is accepted, and the writer exits when all is written
+	dead   bool // Kill was called: nothing can be written any more
+	// closing is set in two cases: this broker closes the connection (SendClose), or the client has left, its resources
+	// are released, and none of its publishes remain to be read (Released).
+	closing bool
+	client  clientState   // whether the client has closed its socket: see leaving.go
 	isOver  bool          // the client has left, or the reader has stopped; the connection then counts in m.ends
 	ends    *atomic.Int64 // a server's count of ending connections, or nil: see CountEndIn
 
@@ -41,9 +43,10 @@ func (m *Monitor) Wake() {
 	m.room.Broadcast()
 }
 
-// MustNotWait reports whether the connection is dead, is being closed by this broker, or has to
-// release its client's resources. In these cases, requests that were already read are submitted without
-// waiting for room, because a group may lack a majority for a long time. REQUIRES: the lock is held.
+// MustNotWait reports whether all waits for room must end. That is so in three cases: the connection is dead, it is
+// closing (see the field), or its client has left and the reader has yet to release the client's resources. Requests
+// that were already read are then submitted without waiting for room, because a group may lack a majority for a long
+// time. REQUIRES: the lock is held.
 func (m *Monitor) MustNotWait() bool {
 	return m.dead || m.closing || m.client == clientLeft
 }

@@ -23,9 +23,10 @@ type Outbox[D, B any] struct {
 	reader readerState
 }
 
-// Init prepares the outbox of a connection that has started at the given time. An idle outbox puts its large buffers into
-// the pool, which all outboxes of one type should share. A busy connection is idle between its batches, and would otherwise
-// grow a new buffer for each.
+// Init prepares the outbox of a connection that has started at the given time. All outboxes of one type should share
+// the pool "spare". To save memory, an outbox gives up its large slice of deliveries whenever it is idle. But even a
+// busy connection is idle between its batches. The slice therefore goes into the pool, so that the next batch need not
+// grow a new one.
 func (o *Outbox[D, B]) Init(started time.Time, spare *sync.Pool) {
 	o.started = started
 	o.spare = spare
@@ -84,7 +85,8 @@ func (o *Outbox[D, B]) SendClose(isFirst func() bool, encode func([]byte) []byte
 	return sent
 }
 
-// IsClosed reports whether SendClose was called, or the client has left for good. REQUIRES: the lock is held.
+// IsClosed reports whether SendClose was called, or the client has left and none of its publishes remain to be read.
+// REQUIRES: the lock is held.
 func (o *Outbox[D, B]) IsClosed() bool { return o.closing }
 
 // SendInOrder queues a function that the writer calls in its turn. The size gives the bytes that it keeps in memory.

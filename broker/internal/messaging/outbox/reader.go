@@ -33,8 +33,8 @@ func (o *Outbox[D, B]) mustNotRead() bool {
 	return o.reader.isBlocked || isBehind
 }
 
-// SetBlocked says whether an alarm blocks the client. If readsOn is set, AwaitReadable doesn't wait for that alarm.
-// REQUIRES: the lock is held.
+// SetBlocked says whether an alarm blocks the client. Normally the reader then pauses in AwaitReadable. With readsOn it
+// goes on reading, because the protocol stops the publishes by itself. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) SetBlocked(blocked, readsOn bool) {
 	o.reader.isBlocked = blocked && !readsOn
 	if blocked {

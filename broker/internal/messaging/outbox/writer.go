@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// writerState holds the writer's goroutine, and its progress with the output.
+// writerState holds the writer's goroutine, and its progress with the output. An idle writer may end its goroutine to
+// save memory. The writer then "rests", and new output starts another goroutine for it.
 type writerState struct {
 	restart func()         // starts the goroutine again; nil until StartWriter
 	running sync.WaitGroup // counts that goroutine
@@ -34,8 +35,9 @@ func (o *Outbox[D, B]) signal() {
 	o.writer.ready.Signal()
 }
 
-// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. A new goroutine
-// has to grow its stack, so a writer with more than one batch per second keeps its own. REQUIRES: the lock is held.
+// mayRest reports whether the idle writer should give up its goroutine, which takes about 5 KiB. Starting a goroutine
+// again is costly, because it has to grow its stack. So a writer keeps its goroutine if it has averaged more than one
+// batch per second since the connection began. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) mayRest() bool {
 	const firstBatches = 8 // the answers to a client's first requests
 	return o.writer.restart != nil && o.writer.takes <= firstBatches+uint64(time.Since(o.started)/time.Second)
@@ -83,8 +85,8 @@ func (o *Outbox[D, B]) isIdle() bool {
 	return len(o.next.Segments) == 0 && len(o.confirms) == 0 && !o.dead && !o.writer.recheckStale
 }
 
-// RecheckStale asks the writer to retry the deliveries that it has taken but could not write yet, for example
-// because their client had no room.
+// RecheckStale asks the writer to retry the deliveries that it has taken but could not write yet. Despite the name,
+// this covers every reason for holding a delivery back, such as the client's flow control.
 func (o *Outbox[D, B]) RecheckStale() {
 	o.Lock()
 	defer o.Unlock()

@@ -88,6 +88,8 @@ func (t *Timer[S]) checkIn(d time.Duration) {
 	at := c.Now().Add(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// A scheduled check stays if it comes no later than the new one, or if it has already begun and can't be stopped.
+	// Otherwise the call of t.mu.stop cancels it.
 	if !c.Running() || (t.mu.stop != nil && (!at.Before(t.mu.next) || !t.mu.stop())) {
 		return
 	}

@@ -39,9 +39,13 @@ type Target struct {
 	Queues []entry.QueueID
 	Quorum replicate.Quorum // the strongest ack quorum among the queues
 	Early  bool             // all the queues let a publish take effect before its fsync
-	// Arrival identifies a queue's last relocation below the format level topology.HoldEpochLevel, or is 0. After
-	// such a relocation, the new group could drop a producer's retry because another of its queues has the message.
-	// So a publish to several queues adds this number to its producer's name.
+	// Arrival keeps a group from dropping an idempotent producer's retry that one of its queues still needs. Suppose
+	// that group A has stored a publish, group B has not, and B's queue is then relocated to A. A would take the retry
+	// for a duplicate. So in a publish to several queues, the producer's name includes this number, which changes with
+	// such a relocation.
+	//
+	// Only relocations below the format level topology.HoldEpochLevel count, because from that level on the group knows
+	// which of its queues have a publish. For a queue without such a relocation, the number is 0.
 	Arrival uint64 // the highest value among the queues
 }
 

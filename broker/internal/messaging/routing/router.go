@@ -55,6 +55,7 @@ type Submitter interface {
 
 // Find returns the route of a publish, or the error that the publish causes.
 func (rt *Router) Find(exchange, key []byte) (*Route, error) {
+	// The change may be a step of a relocation, which waits until the publishes with older routes are submitted.
 	if version := rt.Broker.Metadata.Version(); version != rt.version {
 		rt.Submitter.AdoptRelocations()
 		rt.version = version
@@ -114,7 +115,7 @@ func (rt *Router) empty() {
 	rt.rights = rt.Access.Version()
 }
 
-// dropSoon makes the next publish clear the cache.
+// dropSoon makes the next publish clear the cache, by pretending that the cache is too large.
 func (rt *Router) dropSoon() { rt.weight = maxRoutes + 1 }
 
 // count adds (sign 1) or subtracts (sign -1) the size of the route whose key is in rt.scratch. It returns

@@ -37,8 +37,8 @@ type UnprovedRoutes struct {
 	named routeList // of the publishes that name their queues
 	ahead routeList // of the publishes that went ahead of their proofs
 
-	// The routes in the list "ahead" were all current if this broker has kept one admission from their first proof
-	// to their last.
+	// While a broker has an admission, no change of the topology is answered before that broker has it. So the routes
+	// in the list "ahead" were all current if this broker has kept one admission from their first proof to their last.
 	admission uint64           // of the first proof
 	proof     *freshness.Proof // the last one
 }
@@ -61,7 +61,8 @@ func (u *UnprovedRoutes) Add(r UnprovedRoute) {
 	u.admission, u.proof = cmp.Or(u.admission, r.proof.Admission()), r.proof
 }
 
-// Size estimates the bytes of the routes that only u keeps in memory. At worst, each message has a route of its own.
+// Size estimates the memory of the routes that went ahead, in bytes. It matters if each message has a route of its own,
+// which no cache holds or counts.
 func (u *UnprovedRoutes) Size() int { return routeBytes * len(u.ahead.earlier) }
 
 // IsProved reports whether the routes that went ahead are known to have been current.

@@ -97,8 +97,9 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 			}
 		}
 	}
-	// During a network partition, most publishes stop waiting soon. But a publish to a durable queue needs a
-	// majority anyway. Such a publish keeps waiting if a failure would make its client repeat it.
+	// During a network partition, most publishes stop waiting soon, and are then unrefreshed. That gains nothing for a
+	// publish to a durable queue, which needs a majority anyway. So such a publish keeps waiting if giving up would
+	// make it fail, and its client would have to repeat it.
 	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys // Movable counts the queues on disk.
 	mayBeRepeated := isAnswered || in.Options.Sequence > 0
 	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)
@@ -130,8 +131,9 @@ func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.Ra
 // be outdated, and its client must repeat it. So these publishes wait instead:
 //
 //   - those of the broker's own clients, some of which can't repeat a publish;
-//   - a publish with a sequence number, unless each queue can record that number itself: the group would drop the
-//     repetition as a duplicate, also for the queue that the publish has missed;
+//   - a publish with a sequence number, unless each queue can record that number itself. A group normally records the
+//     number once for all its queues. It would drop the repetition as a duplicate, so the queue that the publish has
+//     missed would never get the message;
 //   - an unroutable publish, because there is nothing to submit.
 func (v *Verifier) mayGoAhead(in *Publish) bool {
 	if len(in.Route.Targets) == 0 || v.InProcess {

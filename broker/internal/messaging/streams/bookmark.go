@@ -13,9 +13,10 @@ import (
 
 // A mark is a delivery without a message, which tells a consumer its position: see marks.go.
 //
-// A consumer with marks may name itself in the argument x-stream-reader. It then begins after the offset that is
-// stored under that name, and each ack stores an offset. A nack only gives credit. The client could instead send its
-// offset in a publish, but an alarm would block that publish, and the user would need the right to write.
+// A consumer with marks may name itself in the argument x-stream-reader. It then begins after the offset that is stored
+// under that name, and each ack stores an offset. A nack stores nothing, and only gives credit. The alternative was to
+// let the client store its offset with a publish. But an alarm would block that publish, and the user would need the
+// right to write.
 //
 // The stored offset names the last handled message, as with the stream protocol's clients. A reader that begins
 // at offset 0 has handled none, so it stores 0 minus 1, which wraps around to the largest uint64.

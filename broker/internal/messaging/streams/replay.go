@@ -14,8 +14,8 @@ import (
 // speed. Go's scheduler has no priorities, so each step of a queue's confirm would wait behind it for milliseconds.
 // Therefore a broker's replays share Replays.Rate while its queues get messages.
 //
-// A replay pauses only for its own work. With one token bucket for all, readers that take a batch and leave
-// would run up a debt, and the others would stand still until it is paid.
+// Each replay pauses only for its own work, at its share of that rate. One token bucket for all replays would be
+// unfair: readers that take one batch and leave would run up a debt, and the others would stand still until it is paid.
 
 const (
 	// MaxBatch bounds the deliveries of one batch.
@@ -30,7 +30,8 @@ const (
 	// maxReplayPause bounds a pause, because a replay learns only at its next read that the stream has grown, and
 	// that it must speed up (see ReplayLead).
 	maxReplayPause = 100 * time.Millisecond
-	// queueRest is how long the queues count as busy after a message.
+	// queueRest is how long the queues count as busy after one of them has got a message. Replays are limited only
+	// while the queues are busy.
 	queueRest = time.Second
 	// A replay is never slowed below ReplayLead times the speed of its stream's publishers. Otherwise it could fall
 	// further behind, until retention removes the messages ahead of it.
@@ -90,7 +91,9 @@ type Replays struct {
 	// Enqueues returns a number that grows while the broker's queues get messages.
 	Enqueues func() uint64
 
-	pausing atomic.Int64 // A limited replay pauses most of the time, so this counts those that share the rate.
+	// pausing counts the replays that are pausing now. A limited replay pauses most of the time, so this is about the
+	// number of replays that share the rate.
+	pausing atomic.Int64
 	paused  atomic.Int64 // the sum of all pauses, in nanoseconds
 	mu      struct {
 		sync.Mutex
@@ -108,7 +111,9 @@ func (r *Replays) queuesBusy() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, count := time.Now(), r.Enqueues()
-	if count != r.mu.enqueues && now.Sub(r.mu.checked) < queueRest { // After a longer gap, the messages may be old.
+	// A changed count says only that a message came since the last check. If that check was long ago, the message may
+	// be old, and doesn't count.
+	if count != r.mu.enqueues && now.Sub(r.mu.checked) < queueRest {
 		r.mu.busyTill = now.Add(queueRest)
 	}
 	r.mu.enqueues, r.mu.checked = count, now
