@@ -41,7 +41,8 @@ func CheckListening(address string) error {
 	return nil
 }
 
-// CheckAdvertised checks the syntax of HOST or HOST:PORT. It also accepts "" and "-".
+// CheckAdvertised checks the syntax of an address that is given to clients: HOST or HOST:PORT. It also accepts "",
+// which stands for the default, and "-", which advertises nothing.
 func CheckAdvertised(address string) error {
 	host := strings.Trim(address, "[]")
 	if h, p, err := net.SplitHostPort(address); err == nil {
@@ -77,7 +78,10 @@ func MayLeadTo(address, listens string) bool {
 		ips, _ := net.LookupHost(host)
 		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
 	}
-	ip := net.ParseIP(host) // For a host name, ip is nil and matches no network.
+	// The listener is on a wildcard. A host name, or an IP address outside this machine's networks, may lead here in a
+	// way that this machine can't see. For a loopback address or one within those networks, the result is false, and
+	// the caller finds the address with Current. For a host name, ip is nil and matches no network.
+	ip := net.ParseIP(host)
 	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
@@ -88,6 +92,9 @@ func Current(listens, former string, others []string) string {
 	if !isWildcardHost(host) {
 		return listens
 	}
+	// The former host is unusable in two cases: this machine no longer has that IP address, or it is a loopback address
+	// and another broker is on another machine. The new host is then the local address that routes to a broker on
+	// another machine, or to the first of the others if there is no such broker.
 	remote := slices.IndexFunc(others, func(address string) bool { return address != former && isRemote(address) })
 	if isRemote(former) || (isLoopback(former) && remote >= 0) {
 		if address, err := Towards(listens, others[max(remote, 0)]); err == nil {

@@ -83,7 +83,9 @@ func (m *Monitor) SetMemoryLimit(bytes int64) { m.memoryLimit.Store(bytes) }
 // SetDiskFreeLimit changes the minimum free disk space, in bytes.
 func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.diskFreeLimit.Store(bytes) }
 
-// DelayReserve keeps the log from creating its reserve files, or lets it create them.
+// DelayReserve keeps the log from creating its reserve files, or lets it create them. The log uses these files to set
+// disk space aside for the time when the disk is full. A starting broker delays them while it writes its streams' files
+// again, because on a full disk they would take the space that those files need.
 func (m *Monitor) DelayReserve(delay bool) { m.delaysReserve.Store(delay) }
 
 // CheckNow makes Watch check at once, and waits until the alarms reflect the current limits.
@@ -130,7 +132,7 @@ func (m *Monitor) IsNearWatermark() bool {
 func (m *Monitor) DiskRoom() int64 {
 	free, err := m.Files.FreeSpace(m.Data)
 	if err != nil {
-		return math.MaxInt32 // No alarm begins then.
+		return math.MaxInt32 // Report plenty of space, because a failed measurement raises no alarm.
 	}
 	return free - m.diskFreeLimit.Load()
 }
@@ -162,7 +164,7 @@ type memoryCheck struct {
 // check returns the memory use that measure reports, and whether the alarm is on. It collects garbage
 // before it raises the alarm, and then once in collectEvery checks. collect returns the use that remains.
 func (c *memoryCheck) check(limit int64, measure, collect func() int64) (used int64, alarm bool) {
-	mark := limit
+	mark := limit // the use at or below which the alarm is off; lower while the alarm is on
 	if c.lasted > 0 {
 		mark -= limit / clearFraction
 	}
@@ -277,7 +279,8 @@ func (m *Monitor) Alarm() apitypes.Alarm {
 	return apitypes.NoAlarm
 }
 
-// collect collects twice before it lets an alarm begin, because the pools' unused buffers survive one collection.
+// collect collects garbage, and returns the memory use. If that use would raise the alarm, it collects again, because
+// the unused buffers in a sync.Pool survive one collection.
 func (m *Monitor) collect() int64 {
 	used := collectGarbage()
 	if used > m.memoryLimit.Load() && !m.memory.Load() {

@@ -18,7 +18,8 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 		c.welcome(name)
 		c.Founding.wake() // If this broker waits to found a cluster, it has just accepted another founder.
 	case expected == 0: // The peer is a replacement, and this broker has no incarnation on record for it.
-		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
+		// That happens if this broker has lost its own data too. It must then learn from the topology whether an
+		// operator has admitted the peer: see admitReplacements.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	case c.Layout.IsStandby(name):
 		c.Logger.Error("a standby has come back without its data: start it empty, with --standby --join", "broker", name)

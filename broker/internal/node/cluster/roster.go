@@ -118,8 +118,8 @@ func (r *Roster) connectPeer(m *memberlist.Members, b *memberlist.Member) {
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
 	if latest.State == memberlist.Removed {
-		// A newer list has removed the broker, so don't connect: nothing would end the connection. The removed
-		// broker would then keep running, because it asks about its removal only when it can't reach a majority.
+		// A newer list has removed the broker, so don't connect: nothing would end the connection. That would keep the
+		// removed broker running, because a broker asks whether it was removed only when it can't reach a majority.
 		return
 	}
 	if err := r.lanes.Backbone().AddPeer(b.Name, placement.BackboneSlot(m, b), r.addressOf(latest)); err != nil {

@@ -8,9 +8,10 @@ import (
 )
 
 // promisesFile is a file in the data directory. For each group whose replica this broker has dropped, it stores the
-// replica's last log position. These positions are called promises, because the broker has acked the entries up to
-// each position. Those acks still bind the broker after the drop, because the broker uses the same raft id if it
-// gets a replica of the group again.
+// replica's last log position. These positions are called promises, because the broker has acked the entries up to each
+// position. If the broker gets a replica of the group again, it uses the same raft id, so other brokers may still rely
+// on those acks. Until its new log reaches the promise, the broker therefore doesn't lead the group, and doesn't vote
+// for a candidate whose log ends before the promise.
 const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its
