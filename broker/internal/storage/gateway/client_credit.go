@@ -2,8 +2,10 @@ package gateway
 
 import "github.com/mirrormq/mirrormq/queue"
 
-// A consumer that pulls (queue.Consumer.Pulls) gets messages only while it has credit, which its connection grants
-// with Client.Credit. This file has the call that takes unused credit back.
+// A consumer that pulls (queue.Consumer.Pulls) gets messages only when its client asks for them. The leader delivers
+// to any consumer only while its count of uncredited deliveries is below MaxUnwritten. A consumer that pulls starts
+// with that count at the limit, and its connection grants credit by lowering the count with Client.Credit. This file
+// has the call that takes unused credit back.
 
 // NewReclaim asks the leader to take back all credit of a consumer. If the flag "drain" is set, the leader first
 // delivers as many ready messages as the credit allows. The reply follows the last delivery.

@@ -19,9 +19,9 @@ func (c *Client) checkSession(now time.Time) {
 	}
 	c.mu.checkedAt = now
 	epoch, greeting := c.Pause.Epoch(), c.mu.greetings
-	// The content of the answer does not matter. In every release, the leader answers this call only in
-	// a live session, and only after a majority has confirmed its leadership. So any answer proves that
-	// the session is alive.
+	// The check borrows the call MsgHasMember, and ignores the content of the answer. In every release, the leader
+	// answers this call only in a live session, and only after a majority has confirmed its leadership. So any
+	// answer proves that the session is alive.
 	c.callLocked(NewHasMember(0), func(answer *Message) {
 		if answer != nil && c.confirmSession(greeting, epoch) {
 			// Tell the connections, which have held their deliveries back since the pause.

@@ -14,10 +14,10 @@ func (c *Client) Receive(from string, m *Message) {
 		return
 	}
 	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
-		// The leader sent this message before it got the latest MsgHello, and will take back any
-		// deliveries in the message. Example: the answer to a MsgGet is in flight while the Client sends a
-		// new MsgHello and repeats the call, so the leader answers twice. If the Client accepted the first
-		// answer and ended the call, the delivery in the second answer would reach no AMQP client.
+		// The leader sent this message before it got the latest MsgHello. Drop it: the leader will repeat or requeue
+		// its deliveries. Accepting it could strand a delivery. Example: a MsgGet's answer is in flight while the
+		// Client resumes and repeats the call, so the leader answers twice. If the first answer ended the call, the
+		// delivery in the second answer would reach no AMQP client.
 		//
 		// Results of submissions remain valid. Dropping them would delay their confirms until the session resumes.
 		c.mu.Unlock()
@@ -53,7 +53,7 @@ func (c *Client) Receive(from string, m *Message) {
 			c.OnOwnership()
 		}
 	case MsgReply:
-		// A reply that names a consumer has its rank among single active consumers. Keep that for the next leader.
+		// A reply that names a consumer carries its rank among single active consumers. Keep it for the next leader.
 		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
 			f.Precedence = m.Consumer.Precedence
 			f.resuming = false

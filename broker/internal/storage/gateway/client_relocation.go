@@ -10,9 +10,10 @@ import (
 // This file has the calls that relocate a queue to another group. They all go to the queue's old group.
 
 // TakeOver returns the ops that create the given queues in their new group: see queue.Machine.AppendTakeOver. The
-// epoch is the number of the relocation, and the queues must be sealed with that number. TakeOver also returns the
-// queues that the ops leave out, because this group lacks them, their messages still hold deduplication keys, or the
-// ops would get too large.
+// epoch is the number of the relocation, and the queues must be sealed with that number.
+//
+// TakeOver also returns the queues that the ops leave out. A queue is left out if this group lacks it, if it is not
+// sealed with that number, if its messages still hold deduplication keys, or if the ops are too large already.
 func (r Requests) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := r.leader.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()

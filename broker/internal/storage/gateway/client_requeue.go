@@ -34,9 +34,11 @@ func (f Failed) among(q entry.QueueID, ranges []entry.Range) []entry.Range {
 	return f[q].Intersect(ranges)
 }
 
-// requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
-// channel until they are dead-lettered. Sending only MsgClose would not be enough. The current leader
-// would requeue the messages, but a new leader would not know that they had been delivered.
+// requeueUnacked submits ops that requeue a closed channel's unacked messages. It leaves out the rejected messages,
+// which stay with the channel until they are dead-lettered.
+//
+// The leader would also requeue the messages when it gets MsgClose. But if that leader failed first, the next one
+// would not know that they had been delivered. A submission, in contrast, is sent again to each new leader.
 // REQUIRES: mu held.
 func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	ch := c.mu.channels[id]

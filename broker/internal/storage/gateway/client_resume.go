@@ -184,9 +184,9 @@ func (c *Client) sendConsumers() {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
-	// unreported begins with all unacked messages. The loop over the consumers sends each consumer's messages in its
-	// MsgAttach, and removes them here unless the consumer is no-ack. The loop over the channels sends the rest in
-	// MsgUnacked.
+	// unreported begins with all unacked messages. The loop over the consumers sends each consumer's share in its
+	// MsgAttach, and deletes that share from the map. (A no-ack consumer sends its own set of unwritten messages
+	// instead.) The loop over the channels sends the rest in MsgUnacked.
 	unreported := c.mu.channels.unackedByReceiver()
 	// attached holds the channels that a MsgAttach with unacked messages has named.
 	attached := make(map[queue.ChannelID]bool)

@@ -25,9 +25,10 @@ type Submission struct {
 	// Done, if set, is called once: when the quorum is reached, or when the ops are refused. It runs on
 	// a goroutine of the broker and must not block.
 	Done func(raftgroup.Outcome)
-	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
-	// holds acks, or if no client will be told the outcome. WantsConfirm is set if the submission holds
-	// publishes that must be nacked when the timeout expires, even if NoTimeout is set.
+	// NoTimeout makes the Client keep the submission until a leader has applied it, however long that takes. It is
+	// set if the submission holds acks, or if no client will be told the outcome. WantsConfirm is set if the
+	// submission holds publishes whose client waits for a confirm. If both are set, the timeout still calls Done, so
+	// that the publishes are nacked, but the Client keeps the submission.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry, so that more ops share it. MayLinger is set if the
 	// submission holds only acks. MayWait allows a briefer delay, and is set if the publisher keeps sending without
@@ -156,7 +157,7 @@ func (c *Client) sendWaiting() {
 			c.disconnect()
 		}
 	}
-	// No ack is held back on purpose any longer, so the count of held acks starts again.
+	// Any acks that Client.hold had held back are now sent, or wait only for room on the lane. So reset their count.
 	c.mu.waiting, c.mu.held.messages = slices.Delete(c.mu.waiting, 0, sent), 0
 }
 
@@ -260,17 +261,20 @@ func mayCompleteAtMirror(quorum replicate.Quorum, settlements []Settlement) bool
 }
 
 // AppliedAtMirror confirms publishes once this broker's own replica has applied them, unless the leader's result
-// came first. The replica and the leader compute the same result. The leader may apply the entry after this confirm,
-// but no client can notice that: the leader answers no question about a queue before it has applied all that it has
-// proposed. The argument voters is the number of voters that the group has now.
+// came first. The replica and the leader compute the same result.
+//
+// The confirm may come before the leader has applied the entry, but no client can notice that. The leader has
+// proposed the entry, and its answers to questions about a queue include all publishes that it has proposed. The
+// argument voters is the number of voters that the group has now.
 func (c *Client) AppliedAtMirror(term uint64, voters int, r *queue.Result, index uint64) {
 	if r.Session != c.Session {
 		return
 	}
 	c.mu.Lock()
 	s := c.submission(term, r.Seq)
-	// This shortcut is only for a group that should have three voters and has three. While a replica is being
-	// replaced, a commit may need fewer disks than the ack quorum does.
+	// The shortcut assumes that a commit satisfies the ack quorum. While a replica is being replaced, a commit may
+	// need fewer disks than that quorum does. So the shortcut is only for a group that should have three voters, and
+	// has three.
 	completes := s != nil && s.WantsConfirm && mayCompleteAtMirror(s.Quorum, s.Settlements) && voters == 3 && c.Voters == 3
 	c.mu.Unlock()
 	if completes {

@@ -20,8 +20,10 @@ const MaxDelayed = 1024
 const delayedFields = 8
 
 // NewDelayed asks for the group's time, and for the delayed messages that a relocated queue has left in this group.
-// The list starts at the given message id. A queue keeps its id when it leaves a group and comes back. The argument
-// "number" (QueueCounts.Number) changes then, so it keeps a late request from reading the wrong messages.
+// The list starts at the given message id.
+//
+// The argument "number" is the queue's QueueCounts.Number. A queue that leaves a group and comes back keeps its id,
+// but gets another number. So a late request from an earlier relocation doesn't match, and gets no messages.
 func NewDelayed(q entry.QueueID, number uint64, from entry.MessageID) *Message {
 	return &Message{Kind: MsgDelayed, Queue: q, m: number, n: uint64(from)}
 }

@@ -73,8 +73,8 @@
 // # The leader is lost
 //
 //  1. The Client hears of a new leader (SetLeader) and sends MsgHello.
-//  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
-//     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
+//  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgLimit
+//     and MsgUnacked for each channel, MsgSubmit for each submission without a result (oldest
 //     first), the unanswered MsgDeadLetter calls, MsgResumed, and the other calls that have no answer yet.
 //  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
 //     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to

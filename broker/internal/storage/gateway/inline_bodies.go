@@ -74,8 +74,9 @@ func (b *inlineBodies) put(m *Message) {
 	if from.kept == 0 {
 		return
 	}
-	// trim removes empty messages only from the front. So one body that is never taken would keep all later messages
-	// in the list. A message is empty if it has no bodies left. Remove the empty ones when they are the majority.
+	// An element of b.messages is empty once it has no bodies left. trim removes empty elements only from the front,
+	// so one body that is never taken would keep all later elements in the list. Therefore remove all empty elements
+	// here, once they are the majority.
 	if len(b.messages) > 2*len(b.bodies)+16 {
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}

@@ -55,8 +55,8 @@ type CopyRequest struct {
 
 // BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. A backup must
 // capture a relocated queue in its old group first, or it could miss a message in transit. If two groups exchange
-// queues, that order is possible only part by part. The zero value selects all queues. Brokers understand other
-// values from format level 4 on.
+// queues, neither can go first as a whole. The backup then captures the leaving queues of both groups first, and the
+// rest afterwards. The zero value selects all queues. Brokers understand other values from format level 4 on.
 type BacklogPart struct {
 	Leaving     []entry.QueueID // in ascending order
 	OnlyLeaving bool            // false selects the rest

@@ -215,6 +215,7 @@ func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
 	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
 }
 
+// adoption reads the reply to a MsgAdopt.
 func (m *Message) adoption() (ops []byte, missing []entry.QueueID) { return m.data, m.Queues() }
 
 // NewExpiries asks when messages expire.

@@ -16,7 +16,8 @@ import (
 // ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {
 	chunks.Probe
-	// Members is the version of the cluster's member list from which the sender knows the group's replicas.
+	// Members is the version of the sender's list of the cluster's members. The sender may accept a gap once all
+	// replicas on that list have answered, so a replica with a newer list refuses the probe.
 	Members uint64
 }
 

@@ -9,8 +9,9 @@ import (
 // Ownership says whether a channel still owns a delivery after a pause of this broker's process
 // (SIGSTOP, for example). During the pause, the leader may have given the message to another consumer.
 //
-// After a pause, the Client resumes its session and claims its channels' unacked messages. The leader refuses the
-// claim to a message that the channel has lost.
+// After a pause, the Client asks whether its session has survived. If so, the channels own all their deliveries. If
+// not, the Client resumes the session and reports its channels' unacked messages. Each such report is a claim. The
+// leader refuses the claim to a message that the channel has lost.
 type Ownership uint8
 
 const (
@@ -42,10 +43,11 @@ const maxRefusals = 16
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
 	// partial collects refusals until a leader has answered all claims. The method finish then moves them to the
-	// list "finished", from which OwnershipOf answers. A further pause may interrupt the answers, so each refusal
-	// keeps its own epoch. Example: the leader refuses a message in epoch 1, and then delivers it to the same
-	// channel again. The broker is paused again, and the answers are complete only in epoch 2. The refusal from
-	// epoch 1 must not apply to the second delivery.
+	// list "finished", from which OwnershipOf answers.
+	//
+	// A further pause may interrupt the answers, so each refusal keeps its own epoch. Example: the leader refuses a
+	// message in epoch 1, and then delivers it to the same channel again. The broker is paused again, and the
+	// answers are complete only in epoch 2. The refusal from epoch 1 must not apply to the second delivery.
 	partial  []refusals
 	finished []refusals // in ascending order of epoch
 }
@@ -82,7 +84,9 @@ func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
 	o.partial = nil
 	if o.known(epoch) {
-		return // The ownership of earlier deliveries is already known.
+		// The epoch was answered before, so the deliveries from before its pause are decided. The new refusals come
+		// from a later resumption in the same epoch, and are not needed.
+		return
 	}
 	o.epoch = epoch
 	o.finished = append(o.finished, partial...)

@@ -50,7 +50,9 @@ func (srv *Server) Suspect(broker string) {
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
-	r.neverReached = srv.peers.NeverReached() // Call this before srv.living, so that a broker reached between the calls is in both lists.
+	// A broker may be reached between the next two calls. In this order it is then in both lists. In the opposite
+	// order it would be in neither, and would not be awaited.
+	r.neverReached = srv.peers.NeverReached()
 	for _, broker := range slices.Concat(r.neverReached, srv.living()) {
 		r.awaited[broker] = true
 	}

@@ -37,7 +37,8 @@ type Server struct {
 
 	sessions []*Session // ascending by broker
 	recovery recovery
-	early    []earlyMessage
+	// early holds the messages that wait until Lead is called.
+	early []earlyMessage
 }
 
 // Peers is a Server's view of the other brokers. The methods are called on the group's loop.
@@ -102,8 +103,9 @@ func (srv *Server) suspendTimeout() time.Duration { return cmp.Or(srv.grace, Sus
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts, an idle loop
-// stays idle (quiescent), because monitoring sends such a request every few seconds.
+// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts (NewCountNow) or for the
+// queues whose counts have changed (MsgChanges), an idle loop stays idle (quiescent), because monitoring sends such
+// a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() || m.Kind == MsgChanges {
 		return srv.loop.CallReadOnly(f)
@@ -234,10 +236,11 @@ func (srv *Server) suspend(s *Session) {
 // BrokerLost suspends the session of an unreachable broker, and then dismisses the session, which requeues its
 // messages. If SetGrace has set a time, BrokerLost only suspends the session.
 //
-// Between the two steps, it commits an empty entry. A leader that is itself partitioned can't commit, so it
-// dismisses no session. If the lost broker is reachable again after the commit, that broker keeps its messages. A
-// slow commit (longer than SuspectTimeout) suggests that this leader's own lanes were broken, and are just being
-// restored. The lost broker then gets a short time (AliveTime) to resume its session.
+// The fault may lie with this leader's own network, so BrokerLost commits an empty entry between the two steps. A
+// leader that is itself partitioned can't commit, so it dismisses no session. If the lost broker is reachable again
+// after the commit, that broker keeps its messages. A slow commit (longer than SuspectTimeout) suggests that this
+// leader's own lanes were broken, and are just being restored. The lost broker then gets a short time (AliveTime) to
+// resume its session.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Session is the leader's state for one broker's Client. Each MsgHello opens a session, which
-// resumes any earlier session with the same ID. The methods are called on the group's loop.
+// Session is the leader's state for one broker's Client. Each MsgHello creates a new Session value. If the Server
+// has an earlier one with the same ID, the new value takes over its consumers and unacked messages: the session
+// "resumes". The methods are called on the group's loop.
 type Session struct {
 	server *Server
 	broker string
@@ -31,9 +32,9 @@ type Session struct {
 
 	greeting uint64     // the number of the Client's MsgHello; repeated in the answer to MsgResumed
 	backlog  []*Message // messages received in the states "applying" and "contesting"
-	// claims holds the Messages that are deferred while the session resumes. The first of them is a
-	// claim: it refers to deliveries that may have gone to other consumers. All later Messages for the
-	// Handler are queued behind it.
+	// claims holds the Messages that must wait until the other sessions have resumed: see mustAwaitOthers. The first
+	// of them is a claim, which reports a consumer or unacked messages that an earlier leader may have taken from
+	// this session. All later Messages for the Handler are queued behind it, to keep their order.
 	claims []*Message
 	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
@@ -171,9 +172,10 @@ func (s *Session) finishResume() {
 }
 
 // mustAwaitOthers reports whether m must wait until the other sessions have resumed. That is the case if an earlier
-// leader dismissed this session and may have delivered the session's unacked messages to other consumers. The acks
-// of those consumers may still be in flight. The session's old consumers wait too, because another consumer may have
-// had exclusive use of their queue since.
+// leader dismissed this session and may have delivered the session's unacked messages to other consumers. Those
+// consumers must first report the messages, or resubmit their acks for them, so that this session doesn't get them
+// back. The MsgAttach of each of the session's old consumers waits too, because another consumer may have had
+// exclusive use of their queue since.
 func (s *Session) mustAwaitOthers(m *Message) bool {
 	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)

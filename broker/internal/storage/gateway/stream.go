@@ -73,8 +73,8 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 }
 
 // SearchStream looks for a stream's first chunk that is not older than the given time. The leader finds only the
-// chunk's file. So the results are that file's first offset, and the lowest chunk time to accept from there on. The
-// caller puts both into a chunks.Query.
+// file that holds the chunk, and the replica that reads the file does the rest. So the results are that file's first
+// offset, and the lowest chunk time to accept from there on. The caller puts both into a chunks.Query.
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
