@@ -59,8 +59,9 @@ func (a *absence) miss(q entry.QueueID) {
 // beginGrace is called when this broker becomes the leader, and when it gives a broker up.
 func (a *absence) beginGrace() { a.graceEnd = a.replica.Loop.Now().Add(absenceGrace) }
 
-// noteResumed is called when a broker has resumed its session. Within the grace, that counts as a use of all queues,
-// so the broker's clients have the whole x-expires of their queues to reconnect.
+// noteResumed is called when a broker has resumed its session. The broker's clients may have lost their connections
+// during its absence, and need time to reconnect. So within the grace, the resumption counts as a use of all queues,
+// which restarts their x-expires.
 func (a *absence) noteResumed() { a.resumedAt = a.limit(a.replica.Loop.Now()) }
 
 // missesBroker reports whether a broker may have consumers that this leader doesn't know. It takes O(brokers) time.
@@ -86,7 +87,8 @@ func (a *absence) assumedUse(now time.Time) time.Time {
 // lost.
 func (a *absence) missesConsumer(q entry.QueueID) bool { return a.missed[q] && a.awaitsBroker() }
 
-// leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one has ended.
+// leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one
+// has ended.
 func (a *absence) leavesOrphan(q entry.QueueID) bool {
 	return a.replica.InMemory && a.missesConsumer(q)
 }
@@ -100,7 +102,8 @@ func (a *absence) nextCheck() (at time.Time, any bool) { return a.graceEnd, len(
 // endOrphans acts once all brokers are back or the grace is over. It passes each orphan that still has no consumer
 // to Metadata.LastConsumerGone, which deletes the queue if it is auto-delete.
 func (a *absence) endOrphans() {
-	// Each orphan is also in a.missed. That map must be cleared at the end even if there are no orphans.
+	// Test a.missed rather than a.orphans, because the map must be cleared even if there are no orphans. Each orphan
+	// is in the map too.
 	if len(a.missed) == 0 || a.awaitsBroker() {
 		return
 	}

@@ -34,11 +34,13 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	if a.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
 	}
+	// Tell monitoring that the queue's number of consumers may have changed.
 	a.recorder.Changes.Note(spec.Queue)
 	if err := a.replica.Dispatcher.Attach(spec); err != nil {
 		return err
 	}
-	// A standalone broker may deliver a message before its fsync, unless the consumer forbids that.
+	// A standalone broker may deliver a message before the message's fsync (see early.go), unless the consumer
+	// forbids that.
 	if spec.NeedsDurable {
 		a.early.deliverOnlyDurable(spec.Channel)
 	}
@@ -110,11 +112,12 @@ func (a *attachments) restoreUnacked(
 	if len(held) == 0 {
 		return nil
 	}
-	// A relocating queue may already have copied the messages to its new group. And if another consumer has become the
-	// single active one, only that consumer may get messages.
+	// A session that a leader has dismissed normally gets back the messages that are still ready. There are two
+	// exceptions. A queue that has departed for another group may already have copied the messages there. And if
+	// another channel has the queue's single active consumer, only that consumer may hold messages.
 	servedElsewhere := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
 	if servedElsewhere && a.sessions.MayBeReassigned(s.gateway.ID()) {
-		refused = held // An earlier leader has dropped the session, so it gets nothing back from such a queue.
+		refused = held
 	} else {
 		refused = a.replica.Dispatcher.RestoreUnacked(id, channel, q, held)
 	}

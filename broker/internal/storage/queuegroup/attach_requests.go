@@ -11,9 +11,9 @@ import (
 // whose client waits for the reply. One without a call number comes from a resuming session, and reattaches an
 // existing consumer.
 
-// serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
-// until the leader knows the earlier ones, because one of them may have exclusive use of the queue. It also
-// waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
+// serveAttach attaches a consumer, or replies with the reason for a refusal. Under a new leader, a new consumer
+// waits until the gateways have reported the existing consumers, because one of them may have exclusive use of the
+// queue. It also waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
 // cancelled if the queue is deleted.
 func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
@@ -48,8 +48,8 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 // tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
 func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from := s.gateway // Keep this session: s.gateway is replaced if the gateway resumes during a wait.
-	// attachOrFollow attaches the consumer. If only a relocation's exclusive use of the queue prevents that, it
-	// accepts the consumer all the same, without deliveries.
+	// A relocation may be reading the queue with an exclusive consumer of its own. If only that prevents the attach,
+	// attachOrFollow accepts the client's consumer all the same, but that consumer gets no deliveries here.
 	err := a.relocations.attachOrFollow(s, m)
 	switch {
 	case err == nil:

@@ -16,8 +16,8 @@ import (
 // This file deletes the stored auto-delete queues, which are those on disk. If the leader sees a client end such a
 // queue's last consumer, it deletes the queue at once. If the queue loses that consumer in any other way, the client
 // may come back, so the queue waits for a new consumer. That covers each case in which the leader can't know why the
-// consumer ended: an election, a broken lane, a restart of all brokers or a relocation. The log only says that the
-// queue has had a consumer, so each new leader starts the wait again.
+// consumer ended: an election, a broken lane, a restart of all brokers or a relocation. The log says only that the
+// queue has had a consumer, and not when that consumer ended. So each new leader starts the wait again.
 //
 // The leader proposes the deletion itself, instead of sending a request that could reach a later leader. So a leader
 // that was paused and replaced can't delete a queue for which the new leader still awaits a consumer.
@@ -72,6 +72,7 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 		return
 	}
 	a.unconsumed.forget(c.Queue)
+	// Record the first consumer in the log. An auto-delete queue that has never had one is not deleted.
 	if !info.Settings.HadConsumer {
 		a.replica.OwnOps = queue.AppendNoteConsumer(a.replica.OwnOps, c.Queue)
 	}
@@ -107,7 +108,9 @@ func (a *autoDelete) expectReconnects(chosen func(entry.QueueID) bool) {
 func (a *autoDelete) awaitConsumer(info *queue.Info) {
 	if info.Settings.HadConsumer && a.replica.Dispatcher.Consumers(info.ID) == 0 && a.unconsumed.queues[info.ID] == nil {
 		a.unconsumed.watch(info.ID, consumerWait)
-		a.absence.miss(info.ID) // Neither a new leader nor a new group knows which broker had the former consumer.
+		// The former consumer may still exist at an absent broker. Neither a new leader nor a relocated queue's new
+		// group knows which broker had it.
+		a.absence.miss(info.ID)
 	}
 }
 
@@ -171,8 +174,9 @@ func (a *autoDelete) deleteUnconsumed() {
 	}
 }
 
-// mayEnd reports whether a queue without consumers can be deleted now. Its dead letters must have left, and a
-// requeue may still cause one. While it changes groups, it may have consumers in the other group.
+// mayEnd reports whether a queue without consumers can be deleted now. The deletion must wait for the queue's dead
+// letters to be published. It also waits for pending requeues, because a requeue may make a message die. And it
+// waits for the end of a relocation, because the queue may have consumers in the other group.
 func (a *autoDelete) mayEnd(id entry.QueueID) bool {
 	if !a.deletions.isThereToStay(id) || a.requeues.isPending(id) || a.deaths.HasJobs(id) || a.relocations.isSealed(id) {
 		return false

@@ -11,10 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The bodies of messages stay in the log entries that brought them. An entry is "released" when its last message has
-// left its queue, and its space can then be freed. But three readers may still need such an entry: a backup (a
-// capture), the tracer while it examines discarded messages, and a standby that may fall back to an earlier state.
-// This file frees an entry only when none of them does.
+// The bodies of messages stay in the log entries that brought them. The state "releases" an entry when the entry's
+// last message has left its queue. This file then drops the entry (Bodies.Release), which frees its space. But three
+// readers may still need a released entry: a backup (a capture), the tracer while it examines discarded messages,
+// and a standby that may fall back to an earlier state. So an entry is dropped only when none of them needs it.
 
 // compaction owns the log entries that no message needs any more, and decides when their space is freed.
 type compaction struct {
@@ -26,7 +26,8 @@ type compaction struct {
 	onFreed       func(bytes uint64)      // may be nil
 	hasSavedState func() bool             // answers keepsFormerState; may be nil
 
-	// released holds the entries that are dropped after the current round of the loop.
+	// released holds the released entries that are not dropped yet. They are normally dropped at the end of the
+	// round.
 	released []uint64
 	// droppedUnused is set once dropUnusedEntries has done its work, after a restart or a new checkpoint.
 	droppedUnused bool
@@ -36,7 +37,7 @@ type compaction struct {
 // applied notes the entries that have lost their last message.
 func (c *compaction) applied(fx *queue.Effects) { c.released = append(c.released, fx.Released...) }
 
-// installed releases the entries that the state of a new checkpoint doesn't need.
+// installed drops the entries that the state of a new checkpoint doesn't need.
 func (c *compaction) installed() {
 	c.droppedUnused = false
 	c.dropUnusedEntries()
@@ -104,29 +105,31 @@ func (c *compaction) thinEntries() {
 	if t == nil || !t.IsDue(c.replica.State, floor) || c.captures.AnyOpen() || c.tracer.examining || c.keepsFormerState() {
 		return
 	}
-	// A starting broker may not have raised the format level yet. No pass begins before it has.
+	// A pass writes data that no client has asked for. That must wait until the cluster has a format level that this
+	// release writes, and a starting broker may not have raised the level yet.
 	if c.replica.MayUseFormats() {
 		t.Begin(c.replica.State, floor)
 	}
 }
 
-// dropUnusedEntries releases the entries that a restored state doesn't need, once.
+// dropUnusedEntries drops the entries that a restored state doesn't need. It does so once after a restart, and once
+// after each installed checkpoint.
 func (c *compaction) dropUnusedEntries() {
 	if !c.droppedUnused && !c.keepsFormerState() {
 		c.droppedUnused = true
-		// Keep an entry if it has a message in a queue, or if a backup holds it. That backup releases it later.
+		// Keep an entry if it has a message in a queue, or if a backup holds it. That backup drops it later.
 		c.replica.Bodies.Retain(func(index uint64) bool { return c.replica.State.Live(index) || c.captures.Postpone(index) })
 	}
 }
 
 // keepsFormerState reports whether this broker is a standby that still needs the bodies of an earlier state. A
-// standby saves its state at the cut before it receives a checkpoint, because a takeover needs all groups at the
-// cut.
+// takeover needs all groups at the same cut, and a checkpoint from the leader may move this group past that cut. So
+// a standby saves its state before it receives a checkpoint, and keeps that state's bodies.
 func (c *compaction) keepsFormerState() bool {
 	return c.hasSavedState != nil && c.hasSavedState()
 }
 
-// releaseBodies drops the entries that were released in this round, unless traces may still need them.
+// releaseBodies drops the released entries, unless traces, a standby or a backup may still need them.
 func (c *compaction) releaseBodies() {
 	c.examineWaiting()
 	if len(c.released) > 0 && !c.tracer.examining && !c.keepsFormerState() {

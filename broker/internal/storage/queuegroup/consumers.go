@@ -51,8 +51,8 @@ type consumer struct {
 	detached, expelled bool
 	ofStream           bool          // it reads a stream, so its own broker delivers: see streams.go
 	turn               *gateway.Turn // nil unless it competes to be a stream's single active consumer
-	// The leader commits a number for each turn before it tells the consumer to start. The field granted holds that
-	// number between the two steps, and is 0 otherwise: see turns.go.
+	// Each turn has a number, its epoch. The leader first commits the epoch, and then tells the consumer to start.
+	// The field granted holds the epoch between those two steps, and is 0 otherwise: see turns.go.
 	granted uint64
 	// graceEnd is a time on the group's clock, or 0. If the consumer ends before that time, its auto-delete queue
 	// waits for a new consumer instead of being deleted: see auto_delete.go.

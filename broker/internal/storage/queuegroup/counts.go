@@ -37,7 +37,8 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Ready += stream.Next - stream.First
 	c.Bytes += stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
-	// A mirror has no dispatcher, so it knows none of the figures below this block.
+	// A mirror has no dispatcher, so it knows none of the figures below this block. It computes DueIn from its wall
+	// clock, which stands in for the group's clock.
 	if cs.replica.Dispatcher == nil {
 		if c.Delayed > 0 {
 			c.DueIn = time.Duration(max(info.NextDue-cs.replica.WallTime().UnixNano(), 0))

@@ -71,9 +71,9 @@ func (d *Delays) readEntries(indexes []uint64) {
 	})
 }
 
-// proposeDue proposes the ops that make due messages ready, one submission at a time. The submission lingers as acks
-// do, because an entry of its own would make other clients' publishes wait for the disk. It lingers only briefly if
-// the group has fallen behind.
+// proposeDue proposes the ops that make due messages ready, one submission at a time. An entry for these ops alone
+// would cost an fsync, and other clients' publishes would wait behind it. So the submission lingers as acks do, to
+// share an entry with other ops. It lingers only briefly if the group has fallen behind.
 func (d *Delays) proposeDue() {
 	at, any := d.replica.Dispatcher.NextDue()
 	if !any || d.proposed {

@@ -58,7 +58,8 @@ func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply
 				reply(gateway.NewReply(gateway.ErrInUse))
 			case !deadLettered && d.deaths.HasJobs(m.Queue):
 				reply(gateway.NewReply(gateway.ErrDeadLettering))
-			// Dead letters that their target refuses may stay in this queue, so the queue doesn't count as empty.
+			// With the strategy at-least-once, a dead message stays in this queue until its target accepts it. Such
+			// a message is not ready, but the deletion would lose it, so the queue doesn't count as empty.
 			case ifEmpty && d.deaths.MayKeep(m.Queue):
 				reply(gateway.NewReply(gateway.ErrNotEmpty))
 			default:

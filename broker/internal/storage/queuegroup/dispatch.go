@@ -40,14 +40,15 @@ func (ds *deliveries) dispatch() {
 // extra attachReply with the consumer's new rank, and precedes any delivery. To keep the queue's order, the consumer
 // waits until its predecessor's messages are requeued.
 func (ds *deliveries) activate(id queue.ConsumerID) {
-	// The group's own ops may hold that requeue. Submit them first, so that the pause covers them.
+	// The pause below lasts only until the earlier submissions are applied. The predecessor's requeue may still be
+	// among the group's own ops, so submit those first.
 	if len(ds.replica.OwnOps) > 0 {
 		ds.replica.ProposeOwn()
 	}
 	ds.requeues.pauseUntilApplied(id)
 	if ds.relocations.isLeaving(ds.consumers.byID[id]) {
-		// This consumer is about to follow the queue to its new group, and must not overtake the
-		// consumer that is active there.
+		// The queue is being relocated, and this consumer is about to attach in the new group. Another consumer may
+		// be active there already. So this one stays paused, and is not told that it is active.
 		ds.replica.Dispatcher.Pause(id)
 		return
 	}

@@ -11,9 +11,9 @@ import (
 // harmless:
 //
 //   - Only a standalone broker has early entries, so the power failure also ends every gateway that
-//     knows the lost ids. A broker that joins later gets a delivery or a replica only after an entry that has
-//     waited for the disk. That entry changes the group's members, or has the op AddRecipient, which records
-//     that a session gets deliveries.
+//     knows the lost ids. A broker that joins later can't learn such an id either. It gets a replica only after
+//     an entry that changes the group's members. It gets a delivery only after the op AddRecipient, which records
+//     that a session gets deliveries. Both wait for an fsync, which makes all earlier entries durable.
 //   - The group's own ops wait for the disk. They include the high-water marks and AddRecipient, so a
 //     message that survives is marked as redelivered if a client may have seen it.
 //   - A link gets only durable messages. Its destination remembers their ids, and would drop a later

@@ -60,8 +60,9 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			reply(gateway.NewGetReply(one, gs.deliveries.inlineBodies(from, one), remaining))
 		case remaining > 0 && !gs.relocations.isArriving(q):
 			// Messages are ready, but the next one is above the high-water mark. Commit a higher mark (the op
-			// Reserve), then retry. A queue that is still arriving from another group may hold ready messages back
-			// for the older ones, so it is left to the cases below.
+			// Reserve), then retry. A queue that is still arriving from another group is left to the cases below.
+			// Its ready messages may be waiting for older messages from that group, and a higher mark would not
+			// help.
 			gs.replica.OwnOps = gs.replica.Dispatcher.AppendReserves(gs.replica.OwnOps)
 			if len(gs.replica.OwnOps) > 0 {
 				gs.replica.ProposeOwn()

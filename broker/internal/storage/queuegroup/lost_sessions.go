@@ -5,18 +5,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// The leader gives up a session at two moments: when its broker is lost (Release), and when it has not reported to a
-// new leader in time (PrepareDispatch). Each of the two methods calls many parts, so they belong to the Group
-// itself.
+// The leader gives up a session in two cases. The gateway.Server may dismiss the session, because its broker is lost
+// or has not resumed it in time (Release). Or the session may fail to report to a new leader in time
+// (PrepareDispatch). Each of the two methods calls many parts, so they belong to the Group itself.
 //
 // The session's broker may only be paused or partitioned, and may reconnect with its consumers. So both methods
 // protect those consumers' queues from deletion for a while (absence, autoDelete). They also postpone the choice of
 // another single active consumer for streams (turns).
 
-// Release removes the channels and consumers of a gateway whose broker is gone. One log entry both
-// requeues their messages and removes the gateway's session from the log. Another consumer gets one
-// of these messages only after that entry is committed. From then on, every later leader knows that
-// the session was dropped.
+// Release removes the channels and consumers of a dismissed session. One log entry both requeues their messages and
+// removes the gateway's session from the log. Another consumer gets one of these messages only after that entry is
+// committed. From then on, every later leader knows that the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
 	// First finish the ordinary closes that are pending, so that their messages don't count as lost with this
 	// broker.

@@ -26,8 +26,8 @@ type Operator struct {
 	deposed base.Signal // this broker has lost the lead, or the loop has ended
 }
 
-// Browse returns up to limit messages of a queue, starting behind the given id. It changes nothing.
-// The messages are in the order of their ids if byID is set, and otherwise in the order of delivery.
+// Browse returns up to limit messages of a queue, starting after the given id. It changes nothing. The messages are
+// in the order of their ids if byID is set, and otherwise in the order of delivery.
 func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int, byID bool) (list []queue.Browsed, err error) {
 	add := func(m queue.Browsed) bool {
 		list = append(list, m)
@@ -55,6 +55,7 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 			refusal = ErrInTransit
 			return
 		}
+		// ahead is how far the group's clock is ahead of the wall clock. It is negative if that clock is behind.
 		ahead := o.replica.Time() - o.replica.WallTime().UnixNano()
 		maxDue := math.MaxInt64 + min(ahead, 0) // A later due time would overflow when "ahead" is subtracted.
 		last = o.replica.State.LastDelayed(q)

@@ -34,7 +34,9 @@ func (ps *Policies) Apply(queues []*topology.Queue) {
 			return // Only the leader proposes settings.
 		}
 		if !ps.replica.MayUseFormats() {
-			return // A starting broker has yet to raise the format level. It applies all policies again then.
+			// Settings from a policy need a format level that this release writes, and a starting broker may not
+			// have raised the level yet. Once it has, it applies all policies again.
+			return
 		}
 		n := min(len(queues), maxCheckedQueues)
 		ps.proposeSettings(queues[:n])

@@ -119,7 +119,9 @@ type shortcuts struct {
 	lease    bool // the ReadIndex round, for counts and get-empty
 }
 
-// shortcutsFor returns the shortcuts that a queue allows. A queue that is being relocated or deleted allows none.
+// shortcutsFor returns the shortcuts that a queue allows. Streams and auto-delete queues allow none, nor does a
+// queue that is in memory, or is being relocated or deleted. Only a classic queue without x-expires allows the read
+// lease.
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {

@@ -97,10 +97,10 @@ func (e *queueExpiry) deleteUnused() {
 	}
 }
 
-// isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time. Each
-// CONNECT may give the session another expiry, but the queue's argument x-expires never changes. So that argument
-// deletes no queue while the queue has a session. An expiry from a policy does delete the queue, because an operator
-// has asked for it.
+// isKeptBySession reports whether an MQTT session still needs a queue that has been unused for the given time. Such
+// a queue must live as long as its session. Each CONNECT may give the session another expiry, but the queue's
+// argument x-expires never changes, so it may be too short. That argument is therefore ignored while the queue has a
+// session. An expiry from a policy does delete the queue, because an operator has asked for it.
 func (e *queueExpiry) isKeptBySession(id entry.QueueID, unused time.Duration) (kept bool) {
 	e.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)

@@ -12,7 +12,8 @@ import (
 func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	answer := from.IfServed(func() {
 		if c := ds.consumers.byID[m.Consumer.ID]; c != nil {
-			// Reattach sets the number of deliveries that have used up credit. The maximum leaves the consumer none.
+			// A consumer's credit is MaxUnwritten minus its count of unwritten deliveries. Reattach sets that count,
+			// so passing MaxUnwritten leaves the consumer no credit.
 			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten)
 		}
 		from.Reply(m, gateway.NewReply(nil))

@@ -56,7 +56,8 @@ func (rel *relocations) isLeaving(c *consumer) bool {
 }
 
 // attachOrFollow attaches a consumer. The carrier usually consumes exclusively, so it may block a consumer that has
-// not followed the queue yet. Such a consumer is accepted too, but marked as expelled: it gets no deliveries here.
+// not followed the queue yet. A refusal would end that consumer, so it is accepted and marked as "expelled": it gets
+// no deliveries here, and only waits for its connection to move it to the new group.
 func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := rel.attacher.attachOrResume(s, m)
@@ -87,10 +88,11 @@ func (rel *relocations) hasCarrier(q entry.QueueID) bool {
 // expel stops deliveries to all of a queue's consumers except the carrier. Each of these consumers
 // is detached later by its connection.
 func (rel *relocations) expel(q entry.QueueID) {
+	// A late request from an earlier relocation must not stop the consumers of a queue that has come back since.
 	// Epoch numbers the queue's latest relocation. If the queue has had one but is not sealed, it is not leaving
-	// this group now.
+	// this group now, so the request is such a late one.
 	if info, _ := rel.replica.State.Queue(q); info.Epoch != 0 && !info.Sealed {
-		return // The request belongs to an earlier relocation, and the queue has come back.
+		return
 	}
 	rel.noteDeparture(q)
 	for _, id := range slices.Sorted(maps.Keys(rel.consumers.byID)) {

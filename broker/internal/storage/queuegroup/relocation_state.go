@@ -39,9 +39,9 @@ func (rel *relocations) isMoving(id entry.QueueID) bool {
 	return info.Sealed || info.Arriving || (record != nil && record.Home() != topology.Home{Group: rel.replica.ID})
 }
 
-// isElsewhere reports whether the queue belongs to another group. The local topology may lag. But
-// if the queue was relocated to this group, even a lagging topology names this group as the queue's
-// destination (the field Next).
+// isElsewhere reports whether the topology assigns the queue to another group. The local topology may lag, and still
+// name the old group of a queue that has come here. But it then names this group as the destination (the field
+// Next), so such a queue doesn't count as elsewhere.
 func (rel *relocations) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	rel.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -57,8 +57,9 @@ func (rel *relocations) isArriving(q entry.QueueID) bool {
 }
 
 // getAwaitsArrival reports whether basic.get waits for the messages that are coming from a queue's former group.
-// basic.get doesn't wait if the queue is ordered by key. That queue's relocation waits for unacked messages. The
-// asking client may hold one, so each would wait for the other.
+// basic.get doesn't wait if the queue is ordered by key, because that could deadlock. The relocation of such a queue
+// waits until its unacked messages are settled. The asking client may hold one of them, and may not settle it before
+// its basic.get is answered.
 func (rel *relocations) getAwaitsArrival(q entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(q)
 	return info.Arriving && info.Settings.GroupHeader == "" // GroupHeader names the header with the key.

@@ -112,8 +112,8 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	rs.sessions.trust(from)
 	rs.absence.noteResumed()
 	if rs.cluster != nil && !rs.server.Recovering() {
-		// The gateway's broker may have just started. Submit an empty entry, so that the replica on that broker can
-		// set its copy of the group's clock: each entry carries the leader's time.
+		// The gateway's broker may have just started, and its replica then doesn't know the time on the group's
+		// clock. Each entry carries that time, so submit an empty one.
 		rs.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)
@@ -151,8 +151,8 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	}
 	var lost []queue.Delivery
 	resend := func(d queue.Delivery) { lost = append(lost, d) }
-	// Resume passes the lost deliveries that can be sent again to resend. It returns the lost deliveries of
-	// detached consumers, which must be requeued.
+	// Dispatcher.Resume calls the function "resend" for each lost delivery that can be sent again. It returns the
+	// lost deliveries of detached consumers, which must be requeued.
 	unreceived := rs.requeues.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
 		return rs.replica.Dispatcher.Resume(channels, has, resend)
 	})

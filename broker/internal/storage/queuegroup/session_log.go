@@ -64,9 +64,9 @@ func (l *sessionLog) hasPendingOps() bool { return l.term.pending > 0 }
 // logSession logs a session whose clients want messages. Nothing is delivered until that op is
 // committed.
 //
-// An untrusted session is logged only after it has resumed. If it were logged earlier and this leader
-// failed, the next leader would trust the session. That leader would then give the session messages
-// that other clients have received since.
+// logSession ignores a session that is not trusted yet; FinishResume calls it again for that session. If such a
+// session were logged at once and this leader failed, the next leader would trust the session. That leader would
+// then give the session messages that other clients have received since.
 func (l *sessionLog) logSession(from *gateway.Session) {
 	if l.term.trusted[from.ID()] && !l.term.logged[from.ID()] {
 		l.term.logged[from.ID()] = true
@@ -151,9 +151,9 @@ func (l *sessionLog) AllSessionsKnown() bool {
 	})
 }
 
-// MayBeReassigned reports whether the messages that a session claims may have gone to other
-// clients. That is the case if an earlier leader dropped the session, and the session has not
-// finished reporting to this leader.
+// MayBeReassigned reports whether the messages that a session claims may have gone to other clients. That is assumed
+// for each session that is not trusted (see termSessions.trusted). The log doesn't tell a session that a leader has
+// dropped from one that is new, so the result is true for both until they have finished reporting.
 func (l *sessionLog) MayBeReassigned(s entry.SessionID) bool { return !l.term.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered. The commit is enough:

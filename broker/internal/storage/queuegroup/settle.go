@@ -29,10 +29,10 @@ type settlements struct {
 // NoteSettled removes the messages that m settles or requeues from their channels. It also adds the publishes of m
 // to the forecast of the queues' lengths (forecast.go).
 //
-// A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that is already
-// applied. Such a submission may have requeued a message that has since been delivered to the same channel again. A
-// submission that is not applied yet may settle messages that no channel holds under this leader. Those messages
-// look ready, so Dispatcher.Resubmitted keeps them from being delivered.
+// A resuming session repeats its unanswered submissions, which needs care in two cases. If the submission is already
+// applied, NoteSettled skips it. It may have requeued a message that the same channel has since received again, and
+// the channel must keep that message. If the submission is not applied yet, it may settle messages that no channel
+// holds under this leader. Those messages look ready, so Dispatcher.Resubmitted keeps them from being delivered.
 //
 // A dependent ack takes effect only if the earlier ops of its submission succeed. So its messages stay with their
 // channel until the ack is applied, and a resuming session reports them as unacked.

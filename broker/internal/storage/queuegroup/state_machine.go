@@ -84,7 +84,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.expiry.applied(fx)
 		g.autoDelete.applied(fx)
 		g.recorder.Applied(fx)
-		// fx.Unannotated lists the queues that had no room for a message's annotations.
+		// fx.Unannotated lists the queues that have dropped a message's annotations, because of a size limit.
 		g.memory.warnOfUnannotated(fx.Unannotated)
 		g.streams.applied(fx)
 		g.forecaster.applied(fx.Results)
@@ -113,8 +113,8 @@ func (g *Group) Lead(term uint64) {
 	// After a takeover, the lost site may have delivered any message up to this index.
 	g.Replica.Dispatcher.Inherit(g.config.Inherited)
 	g.memory.lead()
-	// A sweep is an op that drops expired deduplication keys. It waits until a starting broker has raised the format
-	// level.
+	// A sweep is an op that drops expired deduplication keys. That op needs a format level that a starting broker
+	// may not have raised yet, so sweeps wait until it has.
 	g.Replica.Dispatcher.SweepIf(g.Replica.MayUseFormats)
 	g.compaction.releaseBodies()
 	g.startTimers()
@@ -140,6 +140,7 @@ func (g *Group) startTimers() {
 func (g *Group) Follow() {
 	g.server.Follow()
 	g.Operator.deposed.Notify()
+	// Only a leader reports discarded messages to traces, so tell the traces that they may miss the last ones.
 	g.config.Tap.LostLead()
 	g.Deaths.CancelJobs()
 	g.Replica.Dispatcher, g.Replica.OwnOps = nil, g.Replica.OwnOps[:0]
@@ -264,10 +265,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 	}, nil
 }
 
-// Installed is called when the log has stored the checkpoint from Restore. Only then do the
-// checkpoint's entries count as applied. Until the checkpoint is stored, the log may still hold an
-// uncommitted entry at the index of a checkpoint's entry, and a reader would mistake the uncommitted
-// entry for the committed one.
+// Installed is called when the log has stored the checkpoint from Restore. Only then do the checkpoint's entries
+// count as applied. Until then, the log may still hold an old, uncommitted entry at an index that the checkpoint
+// covers. If that index counted as applied, a reader would take a message's body from the wrong entry.
 func (g *Group) Installed() {
 	g.compaction.installed()
 	g.applied.set(g.Replica.State.Applied())

@@ -108,9 +108,9 @@ func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) 
 }
 
 // skew returns how far the leader's wall clock is ahead of the group's clock. Streams date their chunks by the wall
-// clock, so each entry carries this difference. The result is 0 if the group has no streams, if a starting broker
-// has yet to raise the format level, or if the difference is too small to matter. Chunks ignore changes below
-// queue.ClockStep.
+// clock, so each entry carries this difference. The result is 0 if the group has no streams, or if a starting broker
+// has yet to raise the format level for the op that carries the difference. It is also 0 if the difference is too
+// small to matter, since chunks ignore changes below queue.ClockStep.
 func (s *streams) skew() time.Duration {
 	if !s.hasStreams {
 		return 0

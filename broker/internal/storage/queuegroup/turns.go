@@ -96,8 +96,8 @@ func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 }
 
 // cancelReplaced ends a consumer whose turn has gone to another one without its knowledge. Its client then
-// subscribes again. Telling it to stop would not do: it would wait for its last offset to be stored, but the stream
-// ignores offsets with its old epoch.
+// subscribes again. Merely telling the consumer to stop would not do. A stopping consumer waits until its last
+// offset is stored, and the stream ignores offsets with an old epoch.
 func (ts *turns) cancelReplaced(c *consumer) {
 	ts.detach(c.ID, byClient, func() {})
 	c.session.gateway.Send(gateway.NewCancelled(c.ID))
@@ -160,8 +160,8 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 		return false
 	}
 	next, epoch := members[chosen], ts.epochOf(key)
-	// The member may start only if the team's latest epoch was committed for it. beginTurn stores the epoch that it
-	// has committed in the member's field "granted".
+	// Starting a member takes two passes. The first commits a new epoch, which beginTurn stores in the member's
+	// field "granted". A later pass starts the member, if that epoch is still the team's latest.
 	if next.granted == 0 || next.granted != epoch {
 		ts.beginTurn(key, next)
 		return false

@@ -28,7 +28,8 @@ var ErrCapturing = errors.New("broker: another backup is under way")
 // Set owns a group's open captures, and the log entries that they hold.
 type Set struct {
 	replica *replica.Replica
-	// There is a hold for each gateway.BacklogPart, because a backup keeps both parts open at once.
+	// A hold is the set of entries that one capture keeps. A backup may have a capture of each gateway.BacklogPart
+	// open at once, so there are two.
 	leaving, rest hold
 	// followers holds the captures that still take in new messages. The group's loop owns this field.
 	followers []*Capture
@@ -74,6 +75,7 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 	c.latecomers.Keep = func(id entry.QueueID, of *queue.Settings) bool { return part.Has(id) && (keep == nil || keep(of)) }
 	var now int64
 	state, err := raftgroup.Ask(ctx, s.replica.Loop, func() *queue.Snapshot {
+		// If ctx has ended, the caller has given up, so begin no hold.
 		if ctx.Err() != nil || !c.hold.begin(c) {
 			return nil
 		}

@@ -17,7 +17,8 @@ type hold struct {
 	owner    *Capture
 	from, to uint64 // the range of held entries
 	// postponed lists the held entries that have no live message any more. They are released when the reader has
-	// passed them. The key is the number of an entry's chunk, index / HoldChunk.
+	// passed them. They are grouped into chunks of HoldChunk consecutive indexes, and the key is the chunk's number,
+	// index / HoldChunk.
 	postponed map[uint64][]uint64
 }
 

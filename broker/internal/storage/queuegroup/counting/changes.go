@@ -13,6 +13,7 @@ import (
 // cursor holds such a number. Nothing is recorded before the first question, so the list costs nothing if no sampler
 // asks.
 type Changes struct {
+	// questions counts the calls of Since in this term, and so is the number of the latest question.
 	questions uint64
 	// The map "after" holds, for each queue, the number of the last question before the queue's latest change. It is
 	// nil until the first question.

@@ -84,7 +84,8 @@ func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, ranges []entry.Range, done func()) {
 	j := d.deadLetter(q, why, 0, ranges)
 	j.isRetry, j.retried = true, done
-	// StartJobs logs a job's deaths if j.last is 0. These deaths are logged already, so use a logged death's number.
+	// j.last is the sequence number of the job's last death. If it is 0, StartJobs logs the job's deaths. These
+	// deaths are logged already, so borrow the number of the last finished death, which is not 0.
 	j.last = l.finished
 }
 

@@ -48,8 +48,8 @@ func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
 	}
-	// Confirm leadership, and then look again. If this broker is no longer the leader, it may lack a message that a
-	// relocation has brought from another group.
+	// A message may seem to be gone only because this broker has lost the lead, and has not seen a relocation bring
+	// that message from another group. So confirm leadership, and then look again.
 	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
 }
 
@@ -66,9 +66,10 @@ func inOrderOf(request, taken []entry.Range) (sorted []entry.Range) {
 	return sorted
 }
 
-// rejectLate dead-letters messages, whoever holds them. A message that is leaving the queue for another reason is
-// "undecided", because it may still come back. rejectLate then tries again in each round. It does the same for a
-// message that a relocation may have copied, so that message has reached its new group before the callback is
+// rejectLate dead-letters messages, whichever channel holds them. Two kinds of messages are "undecided", and can't
+// be taken yet. One is leaving the queue for another reason, such as a move, but comes back if that fails. The other
+// may have been copied to another group by a relocation. While any message is undecided, rejectLate tries again in
+// each round, and the callback waits. So a relocated message has reached its new group before the callback is
 // called.
 func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)

@@ -35,8 +35,10 @@ func (d *Tracker) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Qu
 // dead, which package backlog needs to move them. Safe from any goroutine.
 func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
 	return raftgroup.Ask(ctx, d.replica.Loop, func() (found []deadletter.Message) {
-		// A queue's deaths are numbered. All dead messages up to this number have left the queue, so none of them
-		// will be published again.
+		// A queue's deaths are numbered, and each target queue remembers the numbers that it has received, to drop
+		// duplicates. All dead messages up to the number "settled" have left this queue, so none of them will be
+		// published again. Each dead letter carries that number, so that its target can store all numbers up to it
+		// as one range.
 		settled := d.Settled(q)
 		found = make([]deadletter.Message, 0, entry.Count(ranges))
 		for _, r := range ranges {

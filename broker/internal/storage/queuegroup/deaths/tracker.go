@@ -154,8 +154,10 @@ func (d *Tracker) deadLetter(q entry.QueueID, why queue.Cause, channel queue.Cha
 	j := &deadLetterJob{Job: &deadletter.Job{Source: d, Queue: q, Cause: why, Ranges: slices.Clone(ranges)}, channel: channel}
 	j.size = entry.Count(ranges)
 	j.Done = func() {
-		// The worker of an ending broker gives its jobs up, so nothing that waits for them may go on. The gateway
-		// that rejected the messages still holds them, and asks the next leader. The same holds if the loop has ended.
+		// If the broker is ending, the worker calls Done although it has given the job up. The job must not finish
+		// then, or a rejection would be answered without its dead letters. Without an answer, the gateway that
+		// rejected the messages asks the next leader. The same happens if the loop has ended, because Call then does
+		// nothing.
 		if d.IsEnding != nil && d.IsEnding() {
 			return
 		}
@@ -188,7 +190,8 @@ func (d *Tracker) Lead() {
 // back, for example for lack of memory, it still logs the deaths of rejected messages, and then answers those
 // rejections: see waiting.go.
 func (d *Tracker) StartJobs() {
-	// Wait for the topology, because a broker that has just started may not have raised the format level yet.
+	// The op that logs a death needs a format level that a starting broker may not have raised yet. So wait until
+	// the topology is ready.
 	if len(d.due) == 0 || !d.Worker.IsTopologyReady() {
 		return
 	}
@@ -278,9 +281,9 @@ func (d *Tracker) remaining(j *deadLetterJob) (left []keptMessage) {
 	return left
 }
 
-// finishJobs finishes a queue's completed jobs, in order. The order matters because a
-// repeated rejection waits only for the last job, although the rejected messages may be in an
-// earlier job.
+// finishJobs finishes a queue's completed jobs, in order. The order matters for a rejection that a gateway repeats.
+// Its messages may be in any unfinished job, but its answer waits only for the last one. So the end of a job must
+// imply the end of all earlier jobs.
 func (d *Tracker) finishJobs(q entry.QueueID) {
 	l := d.queues[q]
 	for len(l.jobs) > 0 && l.jobs[0].isHandled {
@@ -378,8 +381,8 @@ func (d *Tracker) KeepRecord(record *topology.Queue) { d.unregistered[record.ID]
 func (d *Tracker) KeptRecord(q entry.QueueID) *topology.Queue { return d.unregistered[q] }
 
 // DiscardVhost gives up the unfinished dead letters of a deleted vhost's queues. They must not reach a later vhost
-// of the same name. Call it after queuegroup.Deletions.Discard, which stores the records that it drops. Safe from
-// any goroutine.
+// of the same name. DiscardVhost drops the records that KeepRecord has stored, so call it after
+// queuegroup.Deletions.Discard, which calls KeepRecord. Safe from any goroutine.
 func (d *Tracker) DiscardVhost(vhost string) {
 	d.replica.Loop.Call(func() {
 		// Without a queue's record, the worker can't route its dead letters.
