@@ -17,6 +17,10 @@ type TopicAccess struct {
 }
 
 // RefusedKey returns the first of the routing keys that the user's topic permission refuses, if there is one.
+//
+// A topic permission only narrows the user's permission for the exchange. So RefusedKey refuses nothing to a name
+// that has no topic permission, even if no such user exists, as with Operator. REQUIRES: the caller also checks the
+// permission for the exchange (Permits), which refuses a deleted user.
 func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused string, found bool) {
 	u := s.users[a.User]
 	if u == nil || len(u.topics) == 0 {
@@ -49,7 +53,7 @@ func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused s
 func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 	u, where := s.users[a.User], topicKey{a.Vhost, a.Exchange}
 	if u == nil || u.topics[where] == nil {
-		// Without a topic permission, a user may use all keys. An unknown user may use none.
+		// Without a topic permission, a user may use all keys. Unlike in RefusedKey, an unknown user may use none.
 		return func(string) bool { return u != nil }
 	}
 	given := u.topics[where].TopicPermission
@@ -68,9 +72,9 @@ func (s *State) TopicRule(a TopicAccess) func(key string) bool {
 // value for this access. If there are any, the caller must compile the permission again.
 //
 // With LiteralDots, the plain names are unsafe. Suppose that each user may use the keys that begin with {username}.
-// MQTT's topic ann/lee is then meant for the user "ann". But its routing key is ann.lee, which a user named
-// "ann.lee" could use too. To prevent that, dots and slashes are swapped in each name, as they are in a topic. This
-// holds for the clients of all protocols.
+// MQTT's topic ann/lee is then meant for the user "ann". But its routing key is ann.lee, which a user named "ann.lee"
+// could use too. To prevent that, dots and slashes are swapped in each name, as they are in a topic: the user
+// "ann.lee" gets the keys that begin with ann/lee. The names are swapped for the clients of all protocols.
 func (a *TopicAccess) variablesFor(p *TopicPermission) (pairs []string) {
 	add := func(variable, value string) {
 		if strings.Contains(p.Write, variable) || strings.Contains(p.Read, variable) {

@@ -16,7 +16,8 @@ func (s *State) SessionEpoch(name string) uint64 {
 	return 0
 }
 
-// RaiseSessionEpoch ends a user's web sessions that have a lower epoch. It returns false if they have ended already.
+// RaiseSessionEpoch ends a user's web sessions that have a lower epoch. It returns false if they have ended already,
+// or if the user doesn't exist.
 func (s *State) RaiseSessionEpoch(name string, epoch uint64) bool {
 	u := s.users[name]
 	if u == nil || epoch <= u.sessionEpoch {
