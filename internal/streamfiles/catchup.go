@@ -14,9 +14,9 @@ import (
 // The checkpoint is at the given index of the log. Readers see nothing new until the group installs the checkpoint
 // with Reset.
 //
-// CatchUp first removes what the checkpoint no longer has, so the files never need more room than the result.
-// It keeps what an earlier call has fetched, also one before a restart. It leaves a gap only where all other
-// replicas have answered that they lack the chunks.
+// CatchUp first removes what the checkpoint no longer has, so the files never take more disk space than they do at
+// the end. It keeps the chunks that an earlier call has fetched, even if the broker has restarted since. It leaves a
+// gap only where all other replicas have answered that they lack the chunks.
 func (c *Copy) CatchUp(streams Streams, index uint64) error {
 	if len(streams) == 0 {
 		return nil
@@ -98,18 +98,19 @@ func (c *Copy) beginCatchUp(streams Streams, index uint64) bool {
 	return true
 }
 
-// setAwaited notes the lists of the checkpoint that is being fetched. When another replica asks for a chunk (Probe),
-// this one can then answer for those segments too. REQUIRES: dropExpired has run for that checkpoint, so that no
-// file belongs to a former stream.
+// setAwaited notes the segment lists of the checkpoint that is being fetched. When another replica asks for a chunk
+// (Probe), this one can then answer from the files of those segments too. REQUIRES: dropExpired has run for that
+// checkpoint. Until then, a file with the right name may belong to a deleted stream that had the same id.
 func (c *Copy) setAwaited(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.awaited = streams
 }
 
-// dropExpired removes the segments that a later checkpoint doesn't have. That checkpoint is committed, so retention
-// or a deletion has ended them for good, even if the catch-up fails. A stream can be recreated under its id, so a
-// segment counts as the same only if the time of its first chunk (Oldest) is equal too.
+// dropExpired removes the segments that a later checkpoint doesn't have. That is safe even if the catch-up then
+// fails: the checkpoint holds only committed state, so retention or a deletion has removed those segments for good. A
+// stream can be recreated under its id, so a segment counts as the same only if the time of its first chunk (Oldest)
+// is equal too.
 func (c *Copy) dropExpired(later Streams) error {
 	c.mu.Lock()
 	for q, s := range c.mu.streams {

@@ -57,8 +57,8 @@ type Copy struct {
 	reader    *segmentReader
 	context   context.Context
 	cancel    context.CancelFunc
-	repairing chan struct{}  // holds an element during a repair
-	syncing   longlock.Mutex // makes a Sync wait for files that an earlier Sync has taken
+	repairing chan struct{}  // a lock that holds an element during a repair or a catch-up
+	syncing   longlock.Mutex // held during Sync, so that none returns while another still syncs its files
 
 	mu struct {
 		sync.Mutex
@@ -71,7 +71,8 @@ type Copy struct {
 		// joinable holds the writes to which further chunks may be added. Invariant: each is its stream's newest
 		// job, has not begun, and is followed only by other appendJobs.
 		joinable map[entry.QueueID]*appendJob
-		// A writer runs while done < queued. Both count the jobs so far.
+		// jobs holds the jobs that the writer has not taken yet. queued counts all jobs that were ever added, and
+		// done those that have finished. A writer runs while done < queued.
 		jobs         []func() error
 		queued, done uint64
 		pending      int                 // bytes of the chunks in the unfinished jobs
@@ -149,8 +150,8 @@ func (c *Copy) Close() {
 	}
 }
 
-// Apply makes the changes of the log's entry at an index, in the background. It takes over the chunks. It waits
-// only if the disk is far behind.
+// Apply makes the changes of the log's entry at an index, in the background. The chunks then belong to the Copy,
+// which recycles their buffers. Apply waits only if the disk is far behind.
 func (c *Copy) Apply(changes []chunks.Change, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +180,8 @@ func (c *Copy) Reset(streams Streams, index uint64) {
 	c.enqueue(func() error { return c.reset(streams) })
 }
 
-// enqueue adds a job that no later chunk overtakes. REQUIRES: mu held.
+// enqueue adds a job that must run before all later chunks are written. A later chunk would overtake the job if it
+// joined an earlier write, so enqueue closes all waiting writes to further chunks. REQUIRES: mu held.
 func (c *Copy) enqueue(job func() error) {
 	clear(c.mu.joinable)
 	c.addJob(job)

@@ -29,8 +29,8 @@
 // writes a checkpoint. So the files are durable up to the checkpoint. After a crash, Open cuts them back to that
 // point, and the replay of the log writes the rest again.
 //
-// Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another
-// replica. It serves a flipped bit, a lost file, and a new mirror. It also checks each segment once a week.
+// Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another replica.
+// It repairs a flipped bit or a lost file, and fills a new mirror. It also checks each segment once a week.
 //
 // # Catching up
 //
@@ -42,12 +42,14 @@
 // # Gaps
 //
 // A gap is a series of chunks that no replica can supply. The other chunks keep their places, and the gap's bytes
-// stay as they are, so a read there fails like any read of damage. The gap's records all hold its end and its
-// position. The file FIRST.gap makes Open start a repair, which then probes the other replicas until one has the chunks.
+// stay as they are, so a read there fails like any read of damage. In the index, each chunk of a gap has the same
+// record: the offset after the gap, and the position at which the gap begins. The file FIRST.gap makes Open start a
+// repair, which then probes the other replicas until one has the chunks.
 //
-// A catch-up accepts a gap only if every other replica has answered that it lacks those chunks. So a gap never
-// stands in for a chunk that the group still has. The rule has no exception for a broker that is down: the group
-// could later drop that broker's replica without a successor, for example when the number of replicas is lowered.
+// A catch-up accepts a gap only if every other replica has answered that it lacks those chunks. So a gap never stands
+// in for a chunk that the group still has. The rule has no exception for a broker that is down, which may have the
+// only good copy of those chunks. Once the catch-up has succeeded, the group could drop that broker's replica without
+// a successor, for example when the number of replicas is lowered. The chunks would then be lost.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

@@ -92,8 +92,9 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if probeErr != nil && needsAll {
 		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", probeErr)
 	}
-	// Shorten g to the end of the shortest gap that another replica reports. That replica may have the chunks from
-	// there on, so the common gap can't be longer.
+	// Each other replica has reported a gap that begins at "at", and may have the chunks after its gap. So the common
+	// gap can't be longer than the shortest one. look never reports a gap beyond the segment's end, so pretend that
+	// the segment ends where the shortest gap does.
 	for _, other := range others {
 		if to := other.Gap.To; to.Position < g.Bytes {
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time

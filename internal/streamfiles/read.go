@@ -67,7 +67,8 @@ func (c *Copy) Await(ctx context.Context, q entry.QueueID, offset uint64) error 
 //
 // Errors: ErrClosed; *Damage, for which the caller should call Repair or RepairSoon.
 func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
-	if cap(buffer) > largeChunk { // The buffer may be a large chunk from an earlier Read, which other readers share.
+	// Don't overwrite a large buffer. It may be a chunk from an earlier Read, which other readers share.
+	if cap(buffer) > largeChunk {
 		buffer = nil
 	}
 	// The loop retries in one case: a read has failed because its segment was removed meanwhile. The next round then
@@ -105,7 +106,8 @@ func (c *Copy) Read(q chunks.Query, buffer []byte) (chunks.Run, error) {
 }
 
 // cutFor returns the stream's cut: the offset up to which an operator has removed its messages. The files may still
-// hold those messages. A query without the flag Retained, such as a repair's, gets them too, so its cut is 0.
+// hold those messages, and only a query with the flag Retained must skip them. For another query, such as a repair's,
+// cutFor returns 0.
 func (c *Copy) cutFor(q chunks.Query) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

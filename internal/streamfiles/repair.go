@@ -35,8 +35,9 @@ var ErrGone = errors.New("streamfiles: the segment was removed")
 // purpose says why a segment is filled. An ordinary repair passes the zero value; CatchUp and Complete don't.
 type purpose struct {
 	index uint64 // the index of a catch-up's checkpoint
-	// needsAll accepts a gap only if all replicas have answered that they lack its chunks. It is set if success lets
-	// the group delete another replica, which might be the only one that has them.
+	// needsAll accepts a gap only if all replicas have answered that they lack its chunks. It is set if the group may
+	// delete another replica once the filling has succeeded. A replica that has not answered might be the only one
+	// with those chunks.
 	needsAll bool
 	// reached is told each position up to which the segment is filled. It may be nil.
 	reached func(position uint64)
@@ -181,7 +182,8 @@ func (c *Copy) repair(ctx context.Context, key segmentKey, why purpose) error {
 				damage = found
 			}
 		})
-		if _, there = c.listed(key); !there { // The repair may have created the removed files again.
+		// If the segment was removed during the repair, fill's writes may have created its files again.
+		if _, there = c.listed(key); !there {
 			c.removeSegment(key)
 			return nil
 		}
@@ -264,11 +266,12 @@ func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q c
 	if failure == nil || errors.Is(failure, ErrGone) {
 		return chunks.Finding{Data: run.Data}, failure
 	}
-	// The fetch has failed, so probe all replicas. Only a repair expects its segment in this replica's lists: a
-	// catch-up also fills new segments.
+	// The fetch has failed, so probe all replicas. If the segment has meanwhile left this replica's lists, it was
+	// removed on purpose, and its missing chunks are no gap. A catch-up can't use that check, because it also fills
+	// new segments, which are not in the lists yet.
 	catchesUp := why.index > 0
 	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, why.needsAll)
-	if _, there := c.listed(key); !there && !catchesUp { // Retention has overtaken the repair, and that is no gap.
+	if _, there := c.listed(key); !there && !catchesUp {
 		return chunks.Finding{}, ErrGone
 	}
 	if errors.Is(err, ErrNoProbes) { // This cluster can't probe, so report the fetch's error.

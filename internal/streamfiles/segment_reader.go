@@ -145,8 +145,8 @@ func (s *segmentReader) readChunks(path string, position, remaining uint64, maxB
 	if size <= largeChunk {
 		return finish(data)
 	}
-	// A large chunk is read again from its start. Thousands of readers may wait to read it, and none should hold
-	// the bytes that it has read so far.
+	// A large chunk is read again from its start. Only a few such reads run at a time, so thousands of readers may
+	// have to wait. If each kept the chunk's beginning meanwhile, those buffers would take much memory.
 	readLarge := func() ([]byte, error) { return finish(nil) }
 	if into.sharesLargeChunks {
 		return s.large.share(filePlace{path, position}, readLarge)

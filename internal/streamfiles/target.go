@@ -97,8 +97,10 @@ func (d *directory) dropTarget() error {
 	return d.files.SyncDirectory(d.root)
 }
 
-// dropped returns how many of a stream's oldest segments the catch-up to t has removed. After a loss of power, some
-// removed files may be back, so the count runs up to the last missing segment.
+// dropped returns how many of a stream's oldest segments the catch-up to t has removed. It looks only at the segments
+// that t no longer has. The catch-up may have stopped before it removed them, and a loss of power may have brought
+// some removed files back. So the count includes the newest of those segments whose file is missing, and all older
+// ones.
 func (d *directory) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 	first, keepsAny := t.firsts[q]
 	for i, g := range s.Segments {
