@@ -92,7 +92,8 @@ type annotator struct {
 	bytes int // the sum of annotations.bytes in all queues
 }
 
-// annotate applies an Annotate. If the queue or the group has no room, the message keeps its former annotations.
+// annotate applies an Annotate. If the new annotations would exceed the queue's or the group's limit, the message
+// keeps its former ones.
 func (an *annotator) annotate(q *queueState, op *Op, fx *Effects) {
 	// In this op, the field Number is the message's id.
 	id := op.Number

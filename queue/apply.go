@@ -32,7 +32,8 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	}
 	before := m.current.now
 	m.current.now = max(m.current.now, b.Now)
-	// Time has passed, so forget the old records by which repeated dead letters and publishes are recognized.
+	// The group keeps records by which it recognizes repeated dead letters and publishes. The clock has advanced, so
+	// forget the records that have expired.
 	m.receipts.sweep(before)
 	m.producers.sweepFormer(before)
 	m.producers.forgetIdle(m.current.now)
@@ -71,10 +72,10 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	return nil
 }
 
-// repeatResults reproduces the results of a submission that was already applied, because the
-// gateway never received them. Only failures are reported again: those of publishes, of writes to streams, of
-// relocation steps that name an epoch, and of the op SettleIfStored. A failure does not promise that the message
-// was never stored. So in three cases a publish may now fail although it was accepted the first time:
+// repeatResults reproduces the results of a submission that was already applied, because the gateway never received
+// them. Only failures are reported again: those of publishes, of writes to streams, of relocation steps that name an
+// epoch, and of the op SettleIfStored. In three cases a publish may now fail although it was accepted the first time.
+// That is allowed, because a failure does not promise that the message was never stored:
 //
 //   - TooOld: the publish's sequence number has fallen below the producer's window.
 //   - Full: the publish's result has been forgotten. Its queues may have been full, whatever limits they have now.
@@ -104,8 +105,8 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
-		// For a numbered publish, the producer's record decides. p is nil if the number is new. Otherwise the
-		// number was enqueued, or is too old to check.
+		// For a numbered publish, look at the producer's record first. If p is not nil, the number was enqueued, or
+		// is too old to check. If p is nil, the record lacks the number, and the checks for any other publish apply.
 		if m.op.Sequence > 0 {
 			if p := m.producers.findEnqueued(&m.op, m.queues.epochOf(&m.op)); p != nil {
 				if p.below(m.op.Sequence) {
@@ -233,8 +234,9 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 
 // settle removes messages for an op Settle, or for one of its variants.
 func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
-	// These two calls change no replicated state. The first keeps this submission's dead letters out of a running
-	// backup, which has their originals. The second lists the discarded messages for traces.
+	// These two calls change no replicated state. If this submission has enqueued the dead letters of the settled
+	// messages, the first call keeps them out of a running backup, which already has the original messages. The
+	// second call lists the discarded messages for traces.
 	fx.forgetOwnDeadLetters()
 	fx.Losses.settling(q, ranges)
 	before := totals{uint64(q.messages.live), q.bodyBytes} // without delayed messages, which never count as unacked
@@ -242,6 +244,7 @@ func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
 	for _, r := range ranges {
 		m.remove(q, uint64(r.First), uint64(r.Last), fx)
 	}
+	// A message is unacked until its Settle op is applied, so the removed messages leave the unacked totals.
 	q.subtractUnacked(before.messages-uint64(q.messages.live), before.bytes-q.bodyBytes)
 	fx.Settled = append(fx.Settled, Change{q.id, fx.keep(ranges)})
 	fx.settledCounts = append(fx.settledCounts, lengthBefore-q.length())

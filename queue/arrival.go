@@ -23,10 +23,10 @@ import (
 //  4. The op Arrived says that all those messages have arrived. A message that is later requeued in
 //     the former group also moves to this group, and keeps its position in the queue.
 //
-// A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed
-// until the consumers have reattached in this group, so that the same consumer stays active.
-// A queue that is ordered by key also delivers nothing before that op. For that kind of queue, the op Arrived is
-// delayed until the former group has no unacked messages, because this group does not know who holds their keys.
+// A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed until the
+// consumers have reattached in this group, so that the same consumer stays active. A queue that is ordered by key
+// also delivers nothing before that op. For that kind of queue, the op Arrived is delayed until the former group has
+// no unacked messages, because this group does not know which consumers hold their keys.
 
 // arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
@@ -44,8 +44,9 @@ type arrival struct {
 	producers  []formerProducer
 }
 
-// formerProducer is a producer's deduplication window from a former group. The window covers all
-// queues of that group. A queue may hold the same producer key once for each of its former groups.
+// formerProducer is a producer's deduplication window from a former group. The window records which of the producer's
+// sequence numbers that group has enqueued, in any of its queues. A queue may hold the same producer key once for
+// each of its former groups.
 type formerProducer struct {
 	key    string
 	window dedupWindow
@@ -222,8 +223,9 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 	}
 }
 
-// depart applies a Depart. The paused messages become ready for the consumer that relocates them.
-// They keep their count of returns and the rest of their pause, which that consumer reads with Machine.RetryState.
+// depart applies a Depart. The messages that pause before a retry become ready, so that the consumer that copies the
+// queue to its next group gets them too. They keep their count of returns and the rest of their pause, which that
+// consumer reads with Machine.RetryState.
 func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
 	q.departed = q.departed || q.number() == op.Number
 	if q.departed && q.retries != nil {
@@ -297,15 +299,17 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		}
 		l, deliveries := q.levelOf(uint64(id)), op.Restored.deliveries
 		rank := q.rankOf(uint64(id))
-		// The message keeps its former id only if its level had given out that id before the op Adopt. No message
-		// has the id baseOf(rank).
+		// The message keeps its former id only if its level had given out that id before the op Adopt. This group
+		// gives the higher ids to new messages. A level's ids begin after baseOf(rank), so that value is no valid id.
 		keepsID := id <= a.limits[rank] && uint64(id) != baseOf(rank)
 		if !keepsID {
 			l = q.levelForOp(op)
 			l.Last++
 			id = l.Last // The message was published to the former group after AppendAdopt.
+			// A delivery count above 0 marks only this message as redelivered. Raising RedeliverTo to the new id
+			// would also mark all messages before it.
 			if op.Restored.redelivered {
-				deliveries = max(deliveries, 1) // Mark only this message: RedeliverTo would mark all waiting messages.
+				deliveries = max(deliveries, 1)
 			}
 		} else if op.Restored.redelivered {
 			l.RedeliverTo = max(l.RedeliverTo, id)
@@ -384,7 +388,8 @@ func (d *Dispatcher) arrived(fx *Effects) {
 			continue
 		}
 		l := dq.levelOf(id)
-		// Dispatching has passed this id, and finds earlier messages only in the set dq.requeued.
+		// The search for ready messages goes on from l.cursor. Below the cursor, it finds only the messages in the
+		// set dq.requeued. So add the message to that set, although it was not requeued.
 		if id < l.cursor {
 			dq.requeued.put(id, 1)
 		}

@@ -42,9 +42,10 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time()}
 	in.next().Flags(&a.complete, &a.awaitsDelayed, &a.hasEpoch)
-	// Accept a last id only in the lower half of its level's range. That range is smaller in a queue with several
-	// priority levels (q.lower), because the top bits of an id then hold the level's rank.
-	maxLastID := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
+	// Accept a last id only in the lower half of its level's range, so that enough ids remain for new messages. That
+	// range is smaller in a queue with several priority levels (q.lower), because the top bits of an id then hold the
+	// level's rank.
+	maxLastID := uint64(maxMessage) / 2
 	if q.lower != nil {
 		maxLastID = 1 << (rankShift - 1)
 	}
@@ -69,7 +70,9 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	return a
 }
 
-// restoreArrivedIDs reads the ids that the arrived messages had in their former group, as ascending ranges.
+// restoreArrivedIDs reads the ids that the arrived messages had in their former group, as ascending ranges. The ids
+// belong to ready and to delayed messages. Delayed messages have the highest ids of a queue, so maxDelayedID is the
+// bound for both kinds.
 func (a *arrival) restoreArrivedIDs(in *blockReader) {
 	next := uint64(1)
 	for range in.uvarint() {

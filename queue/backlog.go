@@ -64,7 +64,8 @@ type backlogCursor struct {
 	delayed *delayedCursor // not nil if the cursor iterates over the queue's delayed messages instead
 }
 
-// KeepQueues removes the queues that the function rejects from a snapshot that is meant for Backlog.
+// KeepQueues removes from the snapshot each queue for which keep returns false. Use it only on a snapshot that is
+// meant for Backlog.
 func (s *Snapshot) KeepQueues(keep func(entry.QueueID) bool) {
 	s.queues = slices.DeleteFunc(s.queues, func(q queueImage) bool { return !keep(q.id) })
 }
@@ -124,8 +125,8 @@ func (b *Backlog) noteRevisited(chunks []*chunk[record]) {
 	}
 }
 
-// Revisited returns the lowest index that Next may return after a higher one, or math.MaxUint64 if
-// the messages come in log order. The entries from that index on are needed until the end.
+// Revisited returns the lowest index that Next may return after a higher one, or math.MaxUint64 if the messages come
+// in log order. The caller needs the log's entries from that index on until it has read the whole Backlog.
 func (b *Backlog) Revisited() uint64 { return b.revisited }
 
 // Messages returns the total number of messages, and Bytes the total size of their contents.

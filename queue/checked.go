@@ -12,9 +12,10 @@ import (
 
 // A producer numbers its publishes. Its window records the latest numbers, so that the group can drop duplicates.
 //
-// A link publishes as a producer, and derives each sequence number from the message's id in the source queue. The
-// danger is a source broker that resumes from a snapshot of its memory: it gives old ids to new messages, which
-// this group would drop as duplicates.
+// A link, such as a shovel, copies messages from a source queue. It publishes as a producer, and derives each
+// sequence number from the message's id in the source queue. The danger is a source broker that resumes from an old
+// snapshot of its memory, as a virtual machine can: it gives used ids to new messages, which this group would drop as
+// duplicates.
 //
 // The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. The
 // source's redelivered flag doesn't tell new messages from repeats either:
@@ -26,10 +27,10 @@ import (
 // with a known number and a different checksum is new. If a repeat has a different checksum by mistake, the message
 // is stored twice, but not lost.
 
-// maxLinkProducers bounds the producers of one link and source, because each takes up to 32 KiB. A link changes to
-// a new producer name after every 8192 ids (ProducerWindow), and numbers its publishes from 1 under each name, so
-// its last million messages are remembered in 4 MiB. Without this bound, one busy link would fill maxProducerBytes,
-// and push the clients' producers out.
+// maxLinkProducers bounds the producers that a group remembers for one link and source. A link changes to a new
+// producer name after every 8192 ids (ProducerWindow), and numbers its publishes from 1 under each name. Each such
+// producer takes up to 32 KiB for its checksums. So 128 producers take 4 MiB, and cover the link's last million
+// messages. Without this bound, one busy link would fill maxProducerBytes, and push the clients' producers out.
 const maxLinkProducers = 128
 
 // maxLinkScan bounds the producers that limitLink looks at. Any client can name its producers as a link does.
@@ -127,9 +128,10 @@ func (ps *producers) limitLink() {
 	}
 }
 
-// withNewestChecksums limits the checksums that a relocated queue takes along to maxMovedChecksums. It drops the
-// windows of the least recently active producers that have checksums, so their repeated publishes will be stored
-// twice. Dropping only a window's checksums would be worse: a new message with a reused number would be lost.
+// withNewestChecksums limits the checksums that a relocated queue takes along to maxMovedChecksums. Among the windows
+// that have checksums, it drops those of the least recently active producers. The new group will then store a
+// repeated publish of such a producer a second time. Dropping only a window's checksums would be worse: a new message
+// with a reused number would be lost.
 func withNewestChecksums(list []formerProducer) []formerProducer {
 	slices.SortStableFunc(list, func(a, b formerProducer) int { return cmp.Compare(a.idle, b.idle) })
 	kept := list[:0]

@@ -44,9 +44,9 @@ type sessionImage struct {
 }
 
 type queueImage struct {
-	queueState  // a copy without the tables, whose images are in the fields below
-	count       int
-	chunks      []*chunk[record]
+	queueState                   // a copy without the tables, whose images are in the fields below
+	count       int              // the number of messages in chunks
+	chunks      []*chunk[record] // the image of queueState.messages
 	expirations tableImage[int64]
 	sizes       tableImage[uint32]
 	dead        tableImage[loggedDeath]
@@ -304,7 +304,7 @@ type blockWriter struct {
 	err error
 }
 
-// flush writes b out if b has no room for another message. It returns the buffer to append to.
+// flush writes b out if fewer than maxMessageSize bytes of its capacity are free. It returns the buffer to append to.
 func (o *blockWriter) flush(b []byte) []byte {
 	if cap(b)-len(b) >= maxMessageSize {
 		return b

@@ -32,7 +32,7 @@ const (
 	// ProducerSequence precedes an enqueue: it carries the producer and the publish's sequence number.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
 	ProducerSequence Kind = 10
-	// Reserve raises a queue's delivery high-water mark.
+	// Reserve raises a queue's delivery high-water mark, the highest id that the queue may deliver.
 	Reserve Kind = 11
 	// AddRecipient allows deliveries to a gateway's session, which makes that session a recipient.
 	// RemoveRecipient records that the session holds no more messages.
@@ -41,7 +41,8 @@ const (
 	// MarkRedelivered marks all messages up to the high-water mark as redelivered, because a
 	// recipient is gone.
 	MarkRedelivered Kind = 14
-	// ReportUnacked updates the unacked count of a queue that refuses publishes when full.
+	// ReportUnacked updates a queue's unacked count. A queue that refuses publishes when it is full needs that count,
+	// because only ready messages count towards its limit.
 	ReportUnacked Kind = 15
 	// Prioritized precedes an enqueue: it carries the message's priority.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
@@ -193,11 +194,10 @@ func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.
 	return appendEnqueue(dst, queues, contentSize)
 }
 
-// AppendProducerSequence appends the producer and sequence number of the enqueue that the caller
-// appends next. The message is enqueued only once, no matter how often it is retried, or in which
-// submission. A sequence number that is at least ProducerWindow below the producer's highest is refused
-// with TooOld. If a full queue refuses the publish, no queue gets the message, and the producer may
-// retry.
+// AppendProducerSequence appends the producer and sequence number of the enqueue that the caller appends next. The
+// message is enqueued only once, no matter how often it is retried, or in which submission. A sequence number that is
+// at least ProducerWindow below the producer's highest is refused with TooOld. Unlike with a plain enqueue, if a full
+// queue refuses the publish, no queue gets the message, and the producer may retry.
 //
 // A producer is identified by vhost, user and name. Version 0.1.0 omits the user: see doc.go.
 //

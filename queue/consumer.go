@@ -27,11 +27,13 @@ type Consumer struct {
 	MaxUnwritten uint32 // limit on deliveries that are not yet written to the client, or 0 for none
 	Priority     int32  // consumers with a higher priority are served first
 	Precedence   uint64 // its rank among single active consumers under an earlier leader (see single.go), or 0
-	// NeedsDurable is set if the consumer must not get a message before its fsync. The dispatcher ignores
-	// the field, and brokers don't send it to each other, because a cluster delivers only durable messages.
+	// NeedsDurable is set if the consumer must not get a message before its fsync. That matters only on a standalone
+	// broker, where package queuegroup enforces it. A cluster delivers only durable messages, so brokers don't send
+	// the field to each other.
 	NeedsDurable bool
 	// Pulls is set if the consumer gets nothing until its client asks for messages. The consumer starts as if it had
-	// reached MaxUnwritten, and each request makes room. Only its own broker's gateway reads the field.
+	// reached MaxUnwritten, and each request allows further deliveries, as Dispatcher.Credit does. Only its own
+	// broker's gateway reads the field.
 	Pulls bool
 }
 
@@ -47,7 +49,7 @@ type consumer struct {
 	unwritten    uint32   // deliveries that are not yet written to the client: see Dispatcher.Credit
 	forGet       bool     // this is the placeholder consumer for Dispatcher.Get
 	detached     bool     // the consumer is gone, but its channel still holds some of its deliveries
-	woken        bool     // the consumer left channel.waiting and has received nothing since
+	woken        bool     // the consumer left channel.waiting, and has not used the free prefetch yet
 	pauses       uint32   // calls of Dispatcher.Pause that no Unpause has matched yet
 	lostAnswers  []uint64 // if forGet is set: the responses to basic.get that were lost in transit
 	lines        lineHeap // the keys that the consumer holds and that have a ready message: see order.go
@@ -172,7 +174,7 @@ type dispatchQueue struct {
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
 	exclusive    bool        // the queue has an exclusive consumer
-	bridges      int         // the number of a migration's consumers, which don't keep an exclusive consumer out
+	bridges      int         // attached consumers with BridgePriority; they don't keep an exclusive consumer out
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 

@@ -15,10 +15,10 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 	return binary.AppendUvarint(of.append(append(dst, byte(DeadLetter))), settled)
 }
 
-// enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
-// queue refuses the dead letter permanently, but the other queues still accept it. The op has a result
-// only if no queue has the dead letter. That result is only used for statistics, so the session doesn't remember it
-// for a repeated submission.
+// enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full queue refuses the
+// dead letter, but the other queues still accept it. The refusal is permanent: the full queue records the death as
+// received, and so ignores a repeat. The op has a result only if no queue has the dead letter. That result is only
+// used for statistics, so the session doesn't remember it for a repeated submission.
 func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {
@@ -61,8 +61,8 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 		switch {
 		case q == nil:
 			failure = NoQueue
-		// This queue already has the dead letter. The source repeats the op until all targets have it, so keep this
-		// queue's record of the death from expiring.
+		// This queue already has the dead letter. The source repeats the op until all targets have it. Keep this
+		// queue's record of the death from expiring meanwhile, or the queue would store the dead letter again.
 		case q.received[deadLetters].has(op.Death):
 			q.received[deadLetters].prolong(op.Death.Stream, m.current.now) // Another target may stay full for days.
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):

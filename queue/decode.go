@@ -23,9 +23,10 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 // next op is read.
 //
 // The field Number has several meanings. In Adopt, Depart, Abandon, Carried and Remember, it tells the queue from
-// earlier queues with the same id: see queueState.number. In the ops of handover.go, it is the relocation's epoch.
-// In StoreOffset, StoreInTurn, RestoreStream and CutStream, it is an offset in a stream. In ClaimProducer and
-// AppendClaimed, it identifies the client that claims a producer's name. In DeleteOwn, it is a count of messages.
+// earlier queues with the same id: see queueState.number. In the ops of handover.go, it is the relocation's epoch. In
+// StoreOffset, StoreInTurn, RestoreStream and CutStream, it is an offset in a stream. In ClaimProducer and
+// AppendClaimed, it identifies the client that claims a producer's name. In DeleteOwn, it is a count of messages. In
+// Annotate, it is the message's id.
 type Op struct {
 	Kind     Kind
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
@@ -50,7 +51,7 @@ type Op struct {
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	epoch    uint64          // enqueues with a Sequence, set by producers.isNew: the latest relocation that brought a target queue
+	epoch    uint64          // enqueues with a Sequence, set by producers.isNew: the highest arrivalEpoch of the target queues
 	settled  uint64          // dead letters, tracked publishes: the sender is finished with all numbers up to this one
 	kept     bool            // enqueues: an op KeptLetter precedes, so the source repeats a refused dead letter
 	settings []byte          // Create, Adopt, TakeOver, Configure

@@ -118,15 +118,15 @@ func (o *Op) readDeduplicated(r *varint.Reader) {
 // message, so the hash is a cryptographic one: the first half of SHA-256.
 type KeyHash [16]byte
 
-// keyOf returns the key in a header of an enqueue. Missing and empty values are no keys.
+// keyOf returns the hash of the key in a header of an enqueue. ok is false if the header is missing or empty.
 func (o *Op) keyOf(headers amqp.RawTable, header string) (key KeyHash, ok bool) {
 	f, _ := headers.Lookup(header)
 	if len(f.Bytes) == 0 {
 		return key, false
 	}
 	c := &o.deduplication
-	// The same address means the same header of the same message, which was just hashed, for example for another
-	// queue.
+	// Reuse the last hash if the value has the same address in the payload. It is then the same header of the same
+	// message, which was just hashed, for example for another target queue.
 	if len(c.value) == 0 || &c.value[0] != &f.Bytes[0] {
 		c.value, c.hash = f.Bytes, hashKey(f)
 	}
@@ -222,9 +222,10 @@ func (dd *deduplicator) isDuplicate(q *queueState, op *Op) (known bool) {
 	return known
 }
 
-// isHeld reports whether a queued message holds a key. If that message has expired, isHeld frees the key: the
-// message may wait behind others for long, and will never be delivered. Several messages may hold one key (see
-// hold). Their ids are then not known, so the key counts as held without a check for expiry.
+// isHeld reports whether a queued message holds a key. If that message has expired, isHeld frees the key. An expired
+// message is never delivered, but is removed only at the head of the queue, so its key could otherwise keep new
+// messages out for a long time. Several messages may hold one key (see hold). Their ids are then not known, so the
+// key counts as held without a check for expiry.
 func (dd *deduplicator) isHeld(q *queueState, key KeyHash) bool {
 	h := q.keys.holders[key]
 	if h.count != 1 {
@@ -255,8 +256,9 @@ func (dd *deduplicator) remember(q *queueState, op *Op, fx *Effects) {
 		}
 		if ttl, remembered := keyTTL(dd.current.headersOf(op), d.TTL); remembered {
 			dd.keysOf(q).remember(exchange, d.Size, key, ttl, dd.current.now)
-			// The leader plans the sweep of expired keys only for queues in fx.Touched.
-			dd.current.touch(q, fx) // Enqueuing a delayed message does not list the queue there.
+			// The leader plans the sweep of expired keys only for queues in fx.Touched. Enqueuing a ready message has
+			// listed the queue there already, but enqueuing a delayed message has not.
+			dd.current.touch(q, fx)
 		}
 	})
 }

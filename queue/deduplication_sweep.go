@@ -107,7 +107,8 @@ func (dp *duePlanner) keysApplied(fx *Effects) {
 // appendSweeps appends the ops for the sweeps that are due. The queues share maxSweepKeys equally.
 func (dp *duePlanner) appendSweeps(dst []byte, now int64) []byte {
 	var due []entry.QueueID
-	// The bound never-1 keeps the result "never" from counting as due.
+	// nextSweep returns "never" if there is no sweep. The bound never-1 keeps that result from counting as due, even
+	// if "now" has the highest possible value.
 	for len(due) < maxDueQueues && dp.nextSweep() <= min(now, never-1) {
 		due = append(due, heap.Pop(&dp.sweeps).(dueTimer).queue) // Applying the op sets the timer again.
 	}

@@ -146,8 +146,9 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 		return max(due, stampDue)
 	}
 	// The queue is being relocated to this group, and new publishes can arrive before the older messages of the
-	// former group. So the first message with a stamp fixes that stamp's due time. Relocated messages
-	// are due one millisecond before that time, so that they stay ahead of the new publishes.
+	// former group. The rule above would then put the older messages last. So here the first message with a stamp,
+	// old or new, fixes that stamp's due time. New publishes are due at that time, and relocated messages one
+	// millisecond earlier (lead), so that they become ready first.
 	var lead int64
 	if op.Former > 0 { // The message is a relocated one.
 		lead = 1
@@ -159,9 +160,11 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 	return max(stampDue-lead, 1)
 }
 
-// applyDue applies the op Due. A queue that is leaving this group (see AppendDepart) keeps its messages delayed,
-// because its next group may have a copy of them already. So does a queue that still expects delayed messages from
-// its former group. Pauses of retries end first, and count towards the limit.
+// applyDue applies the op Due. Pauses of retries end first, and count towards the limit.
+//
+// Nothing becomes due in a queue that is leaving this group (see AppendDepart), because its next group may have a
+// copy of the messages already. Nor does anything become due in a queue that still expects delayed messages from its
+// former group, because newer messages could overtake those.
 func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	fx.DueChanged = append(fx.DueChanged, q.id)
 	if !q.mayBecomeDue() {
@@ -178,9 +181,9 @@ func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	d.forgetStamps(dl.current.now)
 }
 
-// makeDue appends a delayed message to its priority level. The message keeps its reference to its
-// log entry, but gets the level's next id. With an id from the time of its publish, the message
-// would pass all waiting messages, and would lie below the high-water mark as if it was delivered.
+// makeDue appends a delayed message to its priority level. The message keeps its reference to its log entry, but gets
+// the level's next id. An id that was assigned at the publish would be too low by now: the message would overtake the
+// waiting messages, and would lie below the high-water mark, as if it might have been delivered.
 func (dl *delayer) makeDue(q *queueState, former uint64, fx *Effects) {
 	r, details := q.delayed.take(former)
 	l := q.levelOf(baseOf(r.rank()))
@@ -201,7 +204,9 @@ func (dl *delayer) makeDue(q *queueState, former uint64, fx *Effects) {
 	if q.settings.Expires && (!expires || q.settings.MessageTTL < lifetime) {
 		lifetime, expires = q.settings.MessageTTL, true
 	}
-	if expires { // The entry's time is the time of the publish, so the message needs an expiry time of its own.
+	// A queue's TTL usually counts from the time of the message's log entry, that is, from the publish. Here it must
+	// count from now, so the message gets an expiry time of its own even for the queue's TTL.
+	if expires {
 		q.setOwnExpiry(id, deadline(dl.current.now, lifetime))
 		dl.current.noteExpiring(q, fx)
 	}
@@ -252,8 +257,9 @@ func (dl *delayer) noteCrowded(index uint64, offset uint32) {
 	}
 }
 
-// TakeCrowdedEntries returns the indexes of the crowded entries since the last call. The first read of a message
-// from such an entry must read the whole entry, so the caller does that before the messages are due.
+// TakeCrowdedEntries returns the indexes of the crowded entries since the last call. The first read of any message in
+// an entry must read the whole entry, while later reads get only their own message. A crowded entry is large, so the
+// caller reads it once in advance, before its messages are due.
 func (m *Machine) TakeCrowdedEntries() (indexes []uint64) {
 	indexes, m.delays.crowded = m.delays.crowded, nil
 	return indexes

@@ -57,8 +57,9 @@ func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Ra
 // endDelays applies the op EndDelays.
 func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 	// Refuse while the queue is leaving this group or still expects delayed messages, because its other group may
-	// have a copy of a message. If the queue expects only ready messages, the op changes the paused messages that
-	// have arrived, and ignores the others like any unknown id.
+	// have a copy of a message. A queue that expects only ready messages doesn't refuse, although paused messages
+	// travel with the ready ones. The op then changes the paused messages that have arrived, and ignores the others
+	// like any unknown id.
 	if !q.mayBecomeDue() {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
 		return

@@ -45,10 +45,10 @@ func (d *Delay) decodeDueTime() {
 	}
 }
 
-// AppendCarried appends the removal of the delayed messages up to an id, which the queue's next group has stored.
-// The number identifies the relocation that once brought the queue to this group, and is 0 if the queue was created
-// here (Info.Number). A queue that leaves and comes back has a new number, so it ignores a late op Carried. A late
-// Settle op has no such check, and would remove other messages that have the same ids.
+// AppendCarried appends the removal of the delayed messages up to an id, which the queue's next group has stored. The
+// number identifies the relocation that once brought the queue to this group, and is 0 if the queue was created here
+// (Info.Number). A queue that leaves and comes back has a new number, so it ignores a late op Carried. That is why a
+// Settle op isn't used here: it has no such check, so a late one would remove other messages that have the same ids.
 func AppendCarried(dst []byte, q entry.QueueID, number uint64, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(binary.LittleEndian.AppendUint64(appendOp(dst, Carried, q), number), uint64(upto))
 }

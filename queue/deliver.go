@@ -62,7 +62,8 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			// A key's messages go only to the consumer that holds the key, so both the message and c may change.
 			c, id, r, ok = d.nextByKey(dq, c)
 		}
-		// Stop if no message is left, or if messages that pause for a retry could take too much memory.
+		// Stop if no message is left. In a queue with delayed retry, also stop at the memory limit for paused
+		// messages, because each delivered message may come back and pause: see pending_limit.go.
 		if !ok || d.pendingUse.awaitsRoom(dq) {
 			break
 		}
@@ -77,9 +78,10 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// When a full channel gets room again, it wakes one waiting consumer. If that consumer still has the flag
-		// "woken" after this loop, it has left the room unused, and wakeNext wakes the channel's next consumer. A
-		// delivery uses the room and clears the flag, unless it is a no-ack delivery.
+		// When some of a full channel's prefetch becomes free, the channel wakes one waiting consumer. If that
+		// consumer still has the flag "woken" after this loop, it has left the free prefetch unused, and wakeNext
+		// wakes the channel's next consumer. So a delivery clears the flag, except for a no-ack delivery, which uses
+		// no prefetch.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++
@@ -100,7 +102,9 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record, noAck bool) Delivery {
 	if noAck {
 		d.owners.assign(dq, l, id, settlingAs(figures.TakenWithoutAck))
-		if dq.order != nil { // The consumer still holds the key, because an unwritten delivery may be requeued.
+		// In a queue that is ordered by key, the consumer holds the message's key even without an ack. The message
+		// is requeued if it can't be written to the client, so no other consumer may get the key's next message yet.
+		if dq.order != nil {
 			d.owners.track(dq, id, c.slot)
 		}
 	} else {
@@ -156,7 +160,8 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 	if dq.state.departed {
 		return Delivery{}, 0, false
 	}
-	// This call changes the queue's next message, so consumers that wait for a higher mark must try again.
+	// Get may take the queue's first ready message. If the consumers wait for a higher high-water mark, dispatch
+	// again, because the message that comes next may not have to wait.
 	d.scheduler.retryAwaiting(dq)
 	id, r, ok := dq.peek()
 	if ok && d.pendingUse.awaitsRoom(dq) {

@@ -109,8 +109,8 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 		l := dq.levelAt(rank)
 		d.marks.checkReserve(dq, l, dq.assignedUpTo(l))
 	}
-	// Give the consumer its place among the candidates for single active consumer, and among those that await a
-	// message.
+	// Rank the consumer among the candidates for single active consumer. Then add it to the consumers that the queue
+	// serves in turn.
 	d.single.setPrecedence(c)
 	d.scheduler.joinServiceQueue(c)
 	return nil
@@ -125,8 +125,10 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If c was offered its channel's free prefetch, scheduler.wakeNext passes the offer on.
-	// The queue's consumers now have less room. A queue that refuses publishes reports that room to the log.
+	// If c was just woken to use its channel's free prefetch, scheduler.wakeNext will wake another consumer instead.
+	c.leaveList()
+	// When a full queue decides whether to refuse a publish, it doesn't count as many ready messages as its consumers
+	// could take at once. That capacity shrinks without c, so the leader must report it to the log again.
 	d.reports.noteChange(c.queue)
 	c.queue.attached--
 	if c.Exclusive {
@@ -155,7 +157,7 @@ func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 	}
 }
 
-// Credit reports that n deliveries of a consumer were written to its socket. That makes room for n more under
+// Credit reports that n deliveries of a consumer were written to its socket. They no longer count towards
 // Consumer.MaxUnwritten.
 func (d *Dispatcher) Credit(id ConsumerID, n uint32) {
 	if c := d.consumers[id]; c != nil {
@@ -176,8 +178,8 @@ func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	return 0
 }
 
-// Unacked returns the number of messages that are delivered, settling or requeuing. Ready plus
-// Unacked is Info.Messages.
+// Unacked returns the number of messages that are delivered, settling or requeuing. Ready plus Unacked is
+// Info.Messages. None of the three counts the messages that pause before a retry.
 func (d *Dispatcher) Unacked(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
 		// dq.owners has an owner for each message that is not ready: a consumer, or a state such as "pausing".
@@ -210,7 +212,8 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 			return true
 		})
 	}
-	// The purge must spare the unused ids after each priority level, because later messages will get them. The ids
+	// Each priority level has its own range of ids, and the purge covers all levels. It must spare the unused ids at
+	// the end of each range, because a message that is enqueued before the purge is applied gets such an id. The ids
 	// of delayed messages lie above those of all levels.
 	upto, spared := s.purgeable()
 	if s.delayedTotals().messages > 0 {

@@ -63,7 +63,8 @@
 //
 // # Which consumer gets the next message
 //
-//  1. The ready message with the lowest id is next. A message's priority is part of its id.
+//  1. The ready message with the lowest id is next. A message's priority is part of its id: see "Priorities",
+//     which also names the exception for queues of type quorum.
 //  2. The message goes to the consumer with the highest priority. Consumers of equal priority
 //     take turns.
 //  3. A consumer is skipped while its own or its channel's prefetch is used up, while too many
@@ -294,8 +295,9 @@
 // target queue also record the publish, in the form that it uses for dead letters (see below). The queue
 // takes that whole record to its next group, and ignores a publish that it has received, even if it is full.
 //
-// The group's record still applies. It needs one entry for each producer, where the queues need one for
-// each pair of producer and queue, so it lasts longer if many producers publish to many queues.
+// The group checks its own record of the producer too. Both kinds of record are limited in size. The group needs one
+// record for each producer, while the queues need one for each pair of producer and queue. So if many producers
+// publish to many queues, the group remembers a publish for longer than the queues do.
 //
 // # Dead letters
 //
@@ -381,8 +383,8 @@
 // determines which component enforces the limits:
 //
 //   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
-//     fits. A later leader might have room for those messages and deliver them. So messages that
-//     will be dead-lettered are first marked as dropped in the log.
+//     fits. Under a later leader, the queue might be short enough to keep and deliver those messages.
+//     So messages that will be dead-lettered are first marked as dropped in the log.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has the
 //     same outcome each time it is submitted. To count the ready messages, the machine subtracts
 //     the unacked messages from all the queue's messages. The leader reports the unacked messages

@@ -16,8 +16,9 @@ import (
 // are slow.
 //
 // A steady flow of delayed messages can be late too, after a stall, and must be able to catch up. Its due times are
-// further apart than those of a burst. So a late queue earns credit as the due time of its first message advances,
-// and spends that credit on larger portions.
+// further apart than those of a burst, so each portion advances the due time of the queue's first message much
+// further. A late queue therefore earns credit in proportion to that advance, and spends the credit on larger
+// portions.
 const (
 	// burstLateness is how long a queue's first message must be overdue before the queue gets smaller portions.
 	burstLateness = 250 * time.Millisecond

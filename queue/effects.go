@@ -48,7 +48,7 @@ type Effects struct {
 	// whose pauses may have ended.
 	Paused   []PausedMessages
 	Unpaused []Change
-	// Unannotated lists a queue each time that it lacked room for annotations.
+	// Unannotated lists a queue each time that a size limit kept it from storing all annotations of an op.
 	Unannotated []entry.QueueID
 	// Purged lists the purges that the entry applied.
 	Purged []Purged
@@ -71,7 +71,7 @@ type Effects struct {
 	Streams []chunks.Change
 	// StaleOffsets lists the readers' offsets that streams did not store, because they come from an earlier turn.
 	StaleOffsets []StaleOffset
-	// ForgottenOffsets lists the offsets that streams have dropped to make room.
+	// ForgottenOffsets lists the offsets that streams have dropped because they had reached their limit of names.
 	ForgottenOffsets []ForgottenOffsets
 
 	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
@@ -84,7 +84,7 @@ type Effects struct {
 type Result struct {
 	Session   entry.SessionID
 	Seq       uint64
-	Duplicate bool       // the submission was applied before, so nothing was done; Ops then lists only the refused publishes
+	Duplicate bool       // the submission was applied before, so nothing was done; Ops then lists only failures
 	Ops       []OpResult // omits ops that have no result
 }
 
@@ -98,15 +98,16 @@ type OpResult struct {
 	N uint64
 }
 
-// Code is the outcome of an op. The comment on each value names the ops that can have it.
+// Code is the outcome of an op. The comment on each value names its usual cases. The ops of streams also use NoQueue
+// and Full: see streamWriter.apply.
 type Code uint8
 
 // The outcomes. A successful Create or enqueue has no OpResult.
 const (
 	OK         Code = iota
 	Exists          // Create: the queue exists, and stays as it is
-	NoQueue         // Delete, DeleteEmpty, Purge, EndDelays: there is no such queue; enqueue: none of its queues exists
-	NotEmpty        // Delete with IfEmpty, DeleteEmpty: the queue has messages
+	NoQueue         // a deletion, Purge, EndDelays: there is no such queue; enqueue: none of its queues exists
+	NotEmpty        // Delete with IfEmpty, DeleteEmpty: the queue has messages; DeleteOwn: others have published to it
 	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed

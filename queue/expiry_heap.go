@@ -67,7 +67,8 @@ func (rm *remover) expiry(dq *dispatchQueue, id uint64, r record) int64 {
 	return rm.entries.expiry(dq.state, id, r)
 }
 
-// noteExpiring lists a queue that has got expiring messages.
+// noteExpiring lists a queue that has got expiring messages, so that removeExpired ends the chance of those with a
+// TTL of 0.
 func (rm *remover) noteExpiring(dq *dispatchQueue) {
 	if !dq.newExpiring {
 		dq.newExpiring = true

@@ -55,8 +55,9 @@ func (f *fence) restore(in *blockReader) {
 // publish, and would store its retry a second time. Other late publishes are accepted, and are copied to the new
 // group.
 //
-// Client consumers get nothing from a sealed queue. A late publish gets another id in the new group, so it must not
-// be delivered here first: a link recognizes a repeated delivery by the message's id.
+// Client consumers get nothing from a sealed queue. The reason is that a late publish gets another id in the new
+// group. If it were delivered here and later again there, it would have two ids, and a link (such as a shovel)
+// recognizes a repeated delivery only by the message's id.
 func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Seal, q, epoch)
 }
@@ -156,10 +157,10 @@ func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 	return has
 }
 
-// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't record
-// the reason. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused message, so
-// the caller may assume that this has happened. So the code is Relocating if a target queue may have been sealed,
-// that is, if it has seen a hold since it came to this group.
+// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't record the
+// reason. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused message, so the
+// caller may assume that the message was dead-lettered. So the code is Relocating if a target queue may have been
+// sealed, that is, if it has seen a hold since it came to this group.
 func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
 		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {

@@ -9,10 +9,10 @@ import (
 // The high-water mark is the highest id that a queue may deliver. Each priority of a queue, called a
 // level, has its own ids and its own mark. The op Reserve raises a mark, which takes a commit to the log.
 //
-// So that deliveries don't wait for that commit, the mark runs ahead of them by a margin.
-// The ideal margin is the number of messages delivered during one commit. A smaller margin stalls
-// deliveries. With a larger margin, more messages are needlessly flagged as redelivered after a
-// broker is lost. So the margin starts small and doubles whenever a delivery has to wait.
+// So that deliveries don't wait for that commit, the mark is kept a margin above the last delivered id. The ideal
+// margin is the number of messages delivered during one commit. A smaller margin stalls deliveries. A larger margin
+// has a cost when a consumer's broker is lost: all messages up to the mark are then flagged as redelivered, including
+// those that were never delivered. So the margin starts small and doubles whenever a delivery has to wait.
 //
 // The mark is raised as soon as a consumer attaches, so messages that are published later rarely
 // wait. If the queue already has a backlog, the first delivery waits.
@@ -113,8 +113,8 @@ func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id u
 // assignedUpTo returns how far the dispatcher has come in a priority level: the id up to which it has delivered,
 // removed or passed over the messages. The margin counts from that id.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
-	// The dispatcher has not reached the messages from l.cursor on. With order by key, deliveries may be ahead of
-	// that cursor, so l.delivered counts too.
+	// The dispatcher has not reached the messages from l.cursor on. But a queue that is ordered by key may deliver
+	// ids above that cursor, so l.delivered counts too.
 	reached := uint64(l.ids.Last)
 	if id, _, ok := dq.state.messages.next(l.cursor); ok {
 		reached = min(reached, id-1)

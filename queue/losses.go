@@ -78,8 +78,8 @@ func (l *Losses) settling(q *queueState, ranges []entry.Range) {
 	}
 }
 
-// addUnlessDead lists a message, unless the op Die has marked it for dead-lettering. Only the code that publishes
-// the dead letter knows whether that message is lost.
+// addUnlessDead lists a message, unless the op Die has marked it for dead-lettering. Such a message is lost only if
+// no queue takes its dead letter, and only the code that publishes the dead letter knows that.
 func (l *Losses) addUnlessDead(q *queueState, id uint64, why figures.Removal) {
 	if r, ok := q.messages.get(id); ok && (q.deaths == nil || q.deaths.lacks(id)) {
 		l.add(Loss{Queue: q.id, Message: entry.MessageID(id), Ref: r.message(id).Ref, Why: why})
