@@ -15,10 +15,10 @@ package queue
 // So message 1 is marked as redelivered, like every out-of-order delivery. To keep the order instead,
 // a leader would have to send B nothing until A has received all earlier messages.
 //
-// When this method looks for such ready messages, requeued messages count as delivered. It checks each
-// priority separately, since a message of a higher priority may simply have been published later.
-// It skips queues that are ordered by key: their keys pass each other anyway, and the unacked messages
-// of one key all go to one consumer.
+// Recovered marks each ready message that has a lower id than a delivered one. Requeued messages count as delivered. It
+// checks each priority separately, since a message of a higher priority may simply have been published later. It skips
+// queues that are ordered by key. There, messages with different keys may overtake each other anyway, and the unacked
+// messages of one key all go to one consumer.
 //
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.
@@ -44,6 +44,7 @@ func (d *Dispatcher) Recovered() {
 				})
 			}
 			s.messages.each(highest+1, func(id uint64, r record) bool {
+				// droppedCount only marks a message as dropped, and doesn't show that it was requeued.
 				if id <= upto && (r.deliveries() > 0 || s.acquired(id) > 0) && r.deliveries() != droppedCount {
 					highest = id
 				}

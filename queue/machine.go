@@ -34,7 +34,7 @@ type Machine struct {
 	streams   streamWriter
 
 	op   Op     // the op that is being applied; reused, so that decoding allocates nothing
-	puts uint64 // counts the calls of put; not part of the replicated state
+	puts uint64 // counts the calls of put, so enqueue can tell whether a queue stored its message; not replicated
 }
 
 // queueState is one queue.
@@ -45,8 +45,8 @@ type queueState struct {
 
 	id           entry.QueueID
 	settings     Settings
-	Level                      // the ids of the highest priority, or of the only one
-	lower        []Level       // the lower priorities, if any, highest first
+	Level                      // the level of rank 0, which is the only one in a queue without priorities
+	lower        []Level       // the levels of the ranks from 1 on, if any: see priority.go
 	bytes        uint64        // total size of the messages' contents
 	messages     table[record] // key: the message's id
 	touched      uint64        // index of the last entry that touched the queue
@@ -82,8 +82,8 @@ type queueState struct {
 // record is a message in a queue. Its id is its key in the table.
 type record struct {
 	place  uint64 // the entry's index << 16 | deliveries
-	offset uint32
-	size   uint32
+	offset uint32 // where the message's content begins in that entry's payload
+	size   uint32 // of the content
 }
 
 // maxIndex is the highest index that a record can hold. At 100,000 entries a second, a log reaches
@@ -135,11 +135,11 @@ type Info struct {
 	Bytes           uint64  // total size of the messages' contents
 	Number          uint64  // identifies the relocation that brought the queue to this group; 0 if it was created here
 	Epoch           uint64  // the epoch of the latest relocation that the group knows of: see handover.go
-	Sealed          bool    // a relocation has stopped deliveries, and publishes with a sequence number or a deduplication key
+	Sealed          bool    // being relocated: delivers nothing, and refuses numbered or deduplicated publishes
 	GetsDeadLetters bool    // the queue has received a dead letter
 	Arriving        bool    // more messages will arrive from its former group
-	Level                   // the state of the highest priority
-	Lower           []Level // the state of the other priorities, highest first
+	Level                   // the level of rank 0: the highest priority, or the default one of a quorum queue
+	Lower           []Level // the levels of the other priorities, highest first
 	// Delayed counts two kinds of message, which Messages omits: those that were published with a delay and are not
 	// due, and those that pause for a retry. The contents of the first kind count in DelayedBytes, and those of the
 	// second kind in Bytes.

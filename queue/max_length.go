@@ -7,9 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// This file is the leader's part of queue length limits. The leader removes messages from the head.
-// It also reports unacked counts, because the state machine needs them when it decides whether to
-// refuse a publish.
+// This file is the leader's part of queue length limits. If a drop-head queue is too long, the leader removes messages
+// from its head.
+//
+// In the other overflow modes, the state machine decides whether to refuse a publish. It doesn't count the unacked
+// messages towards the limit. It also ignores as many ready messages as the consumers could receive at once (their
+// capacity). Only the leader knows these two numbers, so it reports them in the log.
 
 // openLimited returns the dispatcher's state for a queue, and creates that state if needed. It returns nil unless
 // the queue has a length limit. Such a queue needs its dispatcher state early, because it can exceed the limit
@@ -114,7 +117,8 @@ func (d *Dispatcher) removeOverflowed(fx *Effects) {
 	}
 }
 
-// noteChange adds a queue to the list for AppendUnackedReports.
+// noteChange is called when a queue's unacked messages or its consumers' capacity may have changed. If the queue
+// refuses publishes when it is full, noteChange adds it to the list for AppendUnackedReports.
 func (ur *unackedReports) noteChange(dq *dispatchQueue) {
 	if !dq.unackedChanged && dq.state.settings.Refuses() {
 		dq.unackedChanged = true
@@ -165,9 +169,10 @@ func (d *Dispatcher) reportsApplied(fx *Effects) {
 
 // capacity returns how many messages the consumers could receive now.
 func (dq *dispatchQueue) capacity() (capacity uint64) {
-	// Order by key, or the memory limit of pending_limit.go, can keep ready messages from consumers that have room.
+	// Order by key, or the memory limit of pending_limit.go, can keep ready messages from consumers that could receive
+	// more. New messages may then have to wait too, and must count towards the length limit. So the capacity is 0.
 	if (dq.order != nil || dq.atLimit) && dq.ready() > 0 {
-		return 0 // New messages may have to wait too, so that room doesn't count.
+		return 0
 	}
 	for _, c := range dq.consumers {
 		if c.canReceive() {

@@ -78,7 +78,9 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 		}
 		dq.order.turn++
 	}
-	d.reports.noteChange(dq) // The consumers can't use their room, so a length limit must no longer count on it.
+	// A length limit that refuses publishes ignores as many ready messages as the consumers could receive (their
+	// capacity). Here no consumer may take the ready messages, so the leader must report a capacity of 0.
+	d.reports.noteChange(dq)
 	return nil, 0, record{}, false
 }
 
@@ -87,10 +89,10 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 	for {
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
-		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of
-		// delivery.
+		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of delivery.
+		// placeOf returns a message's position in that order.
 		needsScan := more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id))
-		// Lines take memory, so the scan pauses while the group has no room for more.
+		// Lines take memory, so the scan pauses while the group is at the memory limit of pending_limit.go.
 		if needsScan && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
@@ -111,9 +113,11 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 // firstUnscanned returns the first message that the scan has not reached. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	for rank := range dq.ranks() {
-		// idAt makes the loop visit the priority levels in their order of delivery. In a quorum queue, that order
-		// differs from the order of the ranks. l.scanned is the level's first id that the scan has not reached.
+		// The loop must visit the priority levels in their order of delivery, so "rank" is really a position in that
+		// order. idAt converts the position to an id of the level that is served there. Position and rank differ only
+		// in a quorum queue: see keyOrder.placeOf.
 		l := dq.levelOf(dq.order.idAt(baseOf(rank)))
+		// l.scanned is the level's first id that the scan has not reached.
 		if end := uint64(l.ids.Last); l.scanned <= end {
 			if id, _, ok = dq.state.messages.next(max(l.scanned, l.base)); ok && id <= end {
 				return id, true
@@ -129,7 +133,10 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 // stall the group.
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
-	l.delivered = max(l.delivered, id-1) // The high-water mark runs ahead of l.delivered, and must follow the scan too.
+	// The scan can't pass the high-water mark, and the leader computes the next mark from l.delivered. So l.delivered
+	// also covers the messages that were only scanned. Otherwise the scan would be stuck at the mark while all messages
+	// below it wait for their keys.
+	l.delivered = max(l.delivered, id-1)
 	if !d.marks.mayDeliver(dq, l, id) {
 		return false
 	}

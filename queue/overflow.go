@@ -109,7 +109,7 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	delayed := q.delayedTotals()
-	// The consumers have room for all ready messages and for the new one, so nothing will wait.
+	// The consumers can take all ready messages and the new one, so nothing will wait.
 	if ready.messages < q.capacity && delayed.messages == 0 {
 		return false
 	}

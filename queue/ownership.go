@@ -59,7 +59,7 @@ func (ow *ownership) getter(ch *channel, dq *dispatchQueue) *consumer {
 func (ow *ownership) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
 	if id < l.cursor {
 		dq.requeued.delete(id)
-	} else if dq.order == nil { // With order by key, earlier messages may still be ready.
+	} else if dq.order == nil { // With order by key, earlier messages may still be ready, so the cursor stays.
 		l.cursor = id + 1
 	}
 	ow.set(dq, id, owner)
@@ -140,11 +140,11 @@ func (ow *ownership) takeFrom(ch ChannelID, dq *dispatchQueue, ranges []entry.Ra
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(id uint64, owner *uint32) bool {
 			if *owner < firstSlot {
-				// No consumer holds the message, so there is nothing to take. But its reason may need a correction:
-				// when a gateway resends a Settle op, Dispatcher.Resubmitted marks the messages as acked, even
-				// rejected ones.
+				// No consumer holds the message, so there is nothing to take. But the reason for its removal may need a
+				// correction. When a gateway resends a Settle op, Dispatcher.Resubmitted can't tell acks from
+				// rejections, and marks all its messages as acked. This call has the real reason.
 				if *owner == settlingAs(figures.Acked) && isSettling(to) {
-					*owner = to // Resubmitted did not know the reason.
+					*owner = to
 				}
 				return true
 			}

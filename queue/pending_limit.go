@@ -45,8 +45,8 @@ func (dq *dispatchQueue) linesBytes() int64 {
 	return int64(len(dq.order.lines)) * lineBytes
 }
 
-// count updates a queue's part of the group's total. It wakes the waiting queues if there is room. dq.owners.live
-// is the number of the queue's paused and unacked messages.
+// count updates a queue's part of the group's total. If the total is then below the limit, count schedules the waiting
+// queues for a dispatch. dq.owners.live is the number of the queue's paused and unacked messages.
 func (use *pendingUse) count(dq *dispatchQueue) {
 	bytes := dq.linesBytes()
 	if dq.state.settings.Retry.Enabled() {
@@ -64,9 +64,9 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 	use.waiting = nil
 }
 
-// hasRoom reports whether a queue may deliver one more message, or add one to its lines. A queue that is leaving
-// the group (departed) always may, because its deliveries only copy the messages to its next group. A queue without
-// room is dispatched again when it changes, or when the group has room.
+// hasRoom reports whether the memory limit lets a queue deliver one more message, or add one to its lines. A queue that
+// is leaving the group (departed) always may, because its deliveries only copy the messages to its next group. If the
+// result is false, the queue is dispatched again when it changes, or when the group's total falls below the limit.
 func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	use.count(dq)
 	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes || dq.state.departed {
@@ -78,8 +78,8 @@ func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	if !dq.wasAtLimit {
 		dq.wasAtLimit, use.unreported = true, append(use.unreported, dq.state.id)
 	}
-	// A queue's length limit doesn't count the messages for which its consumers have room. They can't use that room
-	// now, so the leader must report a new capacity to the log.
+	// A length limit that refuses publishes ignores as many ready messages as the consumers could receive (their
+	// capacity). The memory limit keeps those messages from the consumers, so the leader must report a capacity of 0.
 	use.reports.noteChange(dq)
 	return false
 }

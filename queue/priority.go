@@ -18,7 +18,7 @@ type Level struct {
 	RedeliverTo entry.MessageID // messages up to this id are marked as redelivered, whatever their delivery counts
 }
 
-// addLowerLevels creates a level for each priority below the highest.
+// addLowerLevels creates the levels of the ranks from 1 on.
 func (q *queueState) addLowerLevels() {
 	if q.settings.MaxPriority == 0 {
 		return
@@ -64,7 +64,7 @@ func (q *queueState) levelForOp(op *Op) *Level {
 	return q.lowerOf(baseOf(quorumRank(op.Priority)))
 }
 
-// levelOf returns the level of an id, or the highest level if the queue has no level for the id's rank.
+// levelOf returns the level of an id, or the level of rank 0 if the queue has no level for the id's rank.
 func (q *queueState) levelOf(id uint64) *Level {
 	if q.lower == nil {
 		return &q.Level
@@ -175,7 +175,7 @@ type dispatchLevel struct {
 	ids           *Level
 	base          uint64 // the id just before the level's first id
 	cursor        uint64 // the search for ready messages resumes at this id: see firstReady
-	delivered     uint64 // the highest id that was delivered, or passed over because of its key
+	delivered     uint64 // the highest id that was delivered or, with order by key, scanned: see Dispatcher.scan
 	scanned       uint64 // with order by key, the scan has not reached this id or higher ones: see order.go
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
 
@@ -185,14 +185,14 @@ type dispatchLevel struct {
 	raisedAt int64  // the dispatcher's time at the last Reserve op
 	low      bool   // the level is listed in highWaterMarks.lowLevels
 
-	checked uint64 // for expiry: messages up to this id existed at the last call of Removable
+	checked uint64 // messages up to this id have had the one chance of delivery that a TTL of 0 gives
 }
 
 func newDispatchLevel(level *Level, base uint64) dispatchLevel {
 	return dispatchLevel{ids: level, base: base, cursor: base, reserved: uint64(level.HighWater), margin: minMargin, checked: uint64(level.Last)}
 }
 
-// addLowerLevels creates a level for each priority below the highest.
+// addLowerLevels creates the dispatcher's levels of the ranks from 1 on.
 func (dq *dispatchQueue) addLowerLevels() {
 	for i := range dq.state.lower {
 		dq.lower = append(dq.lower, newDispatchLevel(&dq.state.lower[i], baseOf(i+1)))

@@ -184,6 +184,7 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	if p := ps.find(op.producer); p != nil {
 		ps.touch(p, ps.current.now)
 	}
+	// The epoch is explained at findEnqueued. The later steps of the enqueue read it from the op.
 	op.epoch = ps.queues.epochOf(op)
 	p := ps.findEnqueued(op, op.epoch)
 	switch {

@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A group remembers a producer's sequence numbers once for all its queues. That is not enough for a queue that was
-// relocated to the group: the group may have recorded a publish while the queue was elsewhere and missed it. The
-// retry must then still reach that queue.
+// A producer retries a publish that was not confirmed. A group remembers the producer's sequence numbers once for all
+// its queues, and normally drops a retry whose number it knows. That is wrong for a queue that was relocated to the
+// group. The first attempt may have reached this group's other queues, but not the group that had the queue at that
+// time. The retry must then still reach the queue.
 //
 // So each queue has an arrival epoch: the epoch of the op TakeOver that brought it, or 0. Later relocations have
 // higher epochs. The epoch of a publish is the highest arrival epoch among its target queues, and a producer has
@@ -188,6 +189,7 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 		if !mayBeTarget || string(vhost) != q.settings.Vhost {
 			continue
 		}
+		// p.window has the epoch 0, so it says nothing about a queue that has arrived with a higher epoch.
 		if q.arrivalEpoch() == 0 {
 			add(p.key, p.window, ps.current.now-p.seen)
 		}
@@ -248,8 +250,8 @@ func (ps *producers) limitFormer() {
 	}
 }
 
-// sweepFormer frees the producers that an op TakeOver brought over a day ago. It does so only at the first batch of
-// each hour (receiptSweep). The argument is the time of the previous batch.
+// sweepFormer frees the producers that came with an op TakeOver more than a day ago. It does so only at the first batch
+// of each hour (receiptSweep). The argument is the time of the previous batch.
 func (ps *producers) sweepFormer(before int64) {
 	if ps.current.now/int64(receiptSweep) == before/int64(receiptSweep) {
 		return

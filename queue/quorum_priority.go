@@ -82,7 +82,9 @@ func (d *Dispatcher) addQuorumLevels(fx *Effects) {
 		dq.addLowerLevels()
 		for i := range dq.lower {
 			// A message with a TTL of 0 gets its one chance of delivery only if its id is above "checked".
-			dq.lower[i].checked = dq.lower[i].base // Every message of the level is new.
+			// addLowerLevels has set that field to the level's newest id. But all messages of the level came with this
+			// entry, and have not had their chance.
+			dq.lower[i].checked = dq.lower[i].base
 		}
 	}
 }

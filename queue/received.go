@@ -89,8 +89,9 @@ type receipts struct {
 	runs [origins]int // the number of runs in the records of all queues
 }
 
-// receive records that a message came to a queue, and reports whether it came for the first time. The sender will
-// never again need to enqueue a number up to "settled", so those numbers count as received too.
+// receive records that a message came to a queue, and reports whether it came for the first time. The sender will never
+// again need to enqueue a number up to "settled", so those numbers count as received too. That closes the gaps left by
+// messages that went to other queues, and so keeps the runs few.
 func (rs *receipts) receive(q *queueState, from origin, id Death, settled uint64) bool {
 	s := q.received[from].streams[id.Stream]
 	if s.has(id.Sequence) {

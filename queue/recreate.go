@@ -18,8 +18,8 @@ const (
 	generations     = 1<<(rankShift-1-generationShift) - 1
 )
 
-// AppendRecreate is AppendRecreateIn with the time in seconds as the epoch. A clock may give two lives of a queue
-// the same ids, so prefer a counter.
+// AppendRecreate is AppendRecreateIn with the time in seconds as the epoch. Two different times may select the same
+// generation, and the queue then repeats its ids. So prefer AppendRecreateIn with a counter.
 func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
 	return AppendRecreateIn(dst, id, s, uint64(now.Unix()))
 }
@@ -31,8 +31,8 @@ func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []b
 // priority level goes on (arrival.limits). Here the arrival is marked as complete, so the queue waits for no
 // messages.
 //
-// The same queue may be recreated again, and then needs new ids again. So the epoch selects the generation. Two
-// epochs give the same ids only if they differ by a multiple of 1,023.
+// The same queue may be recreated again, and then needs new ids again. So the caller passes another epoch each time,
+// and the epoch selects the generation. Two epochs give the same ids only if they differ by a multiple of 1,023.
 func AppendRecreateIn(dst []byte, id entry.QueueID, s Settings, epoch uint64) []byte {
 	q := &queueState{settings: s}
 	q.addLowerLevels()

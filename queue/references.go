@@ -13,9 +13,11 @@ import (
 
 // An entry holds the messages of many queues, so one waiting message can keep many consumed ones on disk. This file
 // finds the messages of an entry that are still in a queue, so that the log can thin the entry, that is, rewrite it
-// without the others. A reference is one message in one queue. Tracking that at each ack would slow acks down. So
-// another goroutine reads a snapshot, and examines only the entries whose numbers of messages have changed since
-// its previous pass.
+// without the others. Each queue that holds a message counts as one reference to the message's entry.
+//
+// Updating a list of each entry's remaining messages at every ack would slow acks down. So the machine only counts the
+// references. Another goroutine reads a snapshot, and examines only the entries whose counts have changed since its
+// previous pass.
 
 // maxCollected bounds the references that are collected in one pass over the messages. Each takes 16 bytes.
 const maxCollected = 1 << 19
@@ -115,7 +117,8 @@ func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.R
 	}
 	for _, index := range indexes {
 		refs := wanted[index]
-		if count, _ := r.counts.find(index); int(count) != len(refs) { // The caller would drop a waiting message.
+		// If the list lacked a reference, the caller would remove from the entry a message that is still in a queue.
+		if count, _ := r.counts.find(index); int(count) != len(refs) {
 			panic(fmt.Sprintf("queue: entry %d has %d references, but %d were found", index, count, len(refs)))
 		}
 		slices.SortFunc(refs, func(a, b entry.Ref) int { return cmp.Compare(a.Offset, b.Offset) })

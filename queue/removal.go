@@ -132,8 +132,8 @@ func (d *Dispatcher) openInherited() {
 		if q.keys != nil {
 			d.timers.scheduleSweep(id)
 		}
-		// An empty queue has nothing to remove. With a length limit, it may still have to correct the earlier
-		// leader's report of its consumers' capacity.
+		// An empty queue has nothing to remove, so skip it, unless it has a length limit. The log may then still hold
+		// the capacity of the earlier leader's consumers, which this leader must correct: see max_length.go.
 		if q.length() == 0 && !q.settings.limited() {
 			continue
 		}

@@ -39,7 +39,9 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRelocated(op, fx)
 		return
 	}
-	if m.queues.lacksAll(op) { // No queue exists. Report that, or a migration would ack the message at its source.
+	// Report it if none of the target queues exists. Otherwise a migration would take the message for stored, and ack
+	// it at the source broker.
+	if m.queues.lacksAll(op) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
 	for i := range op.Queues() {
@@ -48,6 +50,7 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 			continue
 		}
 		deliveries := op.Restored.deliveries
+		// Only a queue with RejectPublishDLX keeps the mark "dropped". In any other queue, the message becomes ready.
 		if deliveries == droppedCount && (!q.settings.limited() || q.settings.Overflow != RejectPublishDLX) {
 			deliveries = 0
 		}

@@ -17,7 +17,7 @@ import (
 // Retry holds the settings of delayed retry. The zero value turns delayed retry off.
 type Retry struct {
 	// AfterFailure makes a message pause after a basic.reject or the closing of its channel (the Reason Failed).
-	// AfterReturn makes a message pause after a nack or a consumer timeout.
+	// AfterReturn covers only two other kinds of return: a nack and a consumer timeout (Nacked and TimedOut).
 	AfterFailure, AfterReturn bool
 	// Min and Max bound the pause. They are whole numbers of milliseconds, at most maxTTL.
 	Min, Max time.Duration

@@ -19,7 +19,8 @@ func (sc *scheduler) schedule(dq *dispatchQueue) {
 // joinServiceQueue puts a consumer at the end of the list of consumers that its queue serves in turn, if the
 // consumer can receive and is not there yet.
 func (sc *scheduler) joinServiceQueue(c *consumer) {
-	// The consumer's room for messages may have changed, which a queue that refuses publishes reports to the log.
+	// The number of messages that the consumer could receive (its capacity) may have changed. A length limit that
+	// refuses publishes ignores that many ready messages, so the leader must report the new number in the log.
 	sc.reports.noteChange(c.queue)
 	if c.list == nil && c.canReceive() {
 		c.queue.consumersAt(c.Priority).push(c)
@@ -27,9 +28,11 @@ func (sc *scheduler) joinServiceQueue(c *consumer) {
 	}
 }
 
-// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete for messages
-// again. It does nothing if the limit still allows no delivery. The consumer has the flag "woken" until it uses the
-// free prefetch, or until its queue's dispatch ends: see wakeNext.
+// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete for messages again.
+// It does nothing if the limit still allows no delivery.
+//
+// The consumer's queue may have no message for it, while the channel's other waiting consumers could use the free
+// prefetch. So the consumer has the flag "woken" until it uses that prefetch, and wakeNext checks the flag.
 func (sc *scheduler) wake(ch *channel) {
 	c := ch.waiting.first
 	if c == nil || ch.full() {

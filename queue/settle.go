@@ -35,8 +35,9 @@ func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range
 	return n
 }
 
-// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller must
-// propose a Requeue op for them. REQUIRES: the messages have not been delivered to a consumer again.
+// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. Such messages have been in the state
+// "settling" since their delivery. The caller must propose a Requeue op for them. REQUIRES: the messages have not been
+// delivered to a consumer again.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.requeueSettling(ranges)
@@ -64,9 +65,10 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return held
 }
 
-// Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops will
-// be applied later. So if they settle a message whose state is "ready" or "requeuing", Resubmitted
-// changes that state to "settling". Delivered messages keep their owner until the ops are applied.
+// Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops will be applied later,
+// and until then this leader must not deliver the messages that they settle. So if such a message is "ready" or
+// "requeuing", Resubmitted changes its state to "settling". Delivered messages keep their owner until the ops are
+// applied.
 //
 // REQUIRES: the ops were not applied before. If they were, a message that has been requeued since
 // then would stay in the state "settling" forever. The cost is O(ops + messages settled).
@@ -194,7 +196,9 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	// deleteRange removes every owner in a range. The owners other than "requeuing" are collected here, and put
 	// back.
 	var kept []ownedMessage
-	d.reports.noteChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
+	// The machine has subtracted these messages from its unacked totals, even those that have a new owner. So the
+	// leader may have to report the totals again: see max_length.go.
+	d.reports.noteChange(dq)
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 			if owner != requeuing {
@@ -202,7 +206,7 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 				return
 			}
 			d.reports.subtractBytes(dq, id)
-			// Dispatching has passed this id, and finds earlier messages only in the set dq.requeued.
+			// The search for ready messages resumes at the cursor, and finds lower ids only in the set dq.requeued.
 			if id < dq.levelOf(id).cursor {
 				dq.requeued.put(id, 1)
 			}

@@ -76,9 +76,11 @@ func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 	sw.storeOffset(q, op, fx)
 }
 
-// appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may
-// be nil. The function also gives the result for a repeated submission. That result may be a refusal although the
-// first submission stored the messages; the producer then sends them again.
+// appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may be nil.
+//
+// The function also gives the result for a repeated submission, and judges that by the stream's present state. If
+// another client has claimed the name meanwhile, the result is a refusal although the first submission stored the
+// messages. The producer then sends them again.
 func appendRefusal(q *queueState, op *Op) Code {
 	if q == nil || q.stream == nil {
 		return NoQueue

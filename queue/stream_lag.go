@@ -30,8 +30,9 @@ func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) [
 		case offset < s.Next:
 			i := sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > offset })
 			g, last := s.Segments[i], s.Segments[len(s.Segments)-1]
-			// unread estimates the bytes from the offset to the stream's end. The message is removed when they have
-			// grown to unread+room. The result is the used share of that size or of MaxAge, whichever is higher.
+			// unread estimates the bytes from the offset to the stream's end. room is how many more bytes the stream
+			// can take before MaxBytes removes the message. The result is the higher of two fractions: unread as a
+			// share of unread+room, and the segment's age as a share of MaxAge.
 			unread := float64(after[i]) + float64(g.Bytes)*float64(g.Next-offset)/float64(g.Next-g.First)
 			room := limits.room(g.Bytes+after[i]-last.Bytes, last.Bytes)
 			used[n] = max(unread/(unread+room), limits.ageUsed(limits.expiryOf(g), now))

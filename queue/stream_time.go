@@ -70,6 +70,7 @@ func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint6
 	// present. "undone" is how far the wall clock has stepped back in total since g was written.
 	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)
 	for _, g := range slices.Backward(s.Segments) {
+		// The skew falls when the wall clock steps back, so "back" is the size of such a step after g.
 		back := g.Skew - later.Skew
 		if isStep(back) {
 			isForward := back < 0 // A step forward cancels out steps back.

@@ -17,8 +17,9 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 		}
 		ch.suspended = true
 		for _, c := range ch.consumers {
-			// The consumer stops waiting for messages. That lowers the room of the queue's consumers, which a queue
-			// that refuses publishes reports to the log.
+			// The consumer stops waiting for messages, so the queue's consumers can receive fewer. A length limit that
+			// refuses publishes ignores as many ready messages as they can receive (their capacity). So the leader must
+			// report the new capacity in the log.
 			c.leaveList()
 			d.reports.noteChange(c.queue)
 		}
@@ -32,7 +33,9 @@ func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
 		d.reports.noteChange(c.queue)
-		c.leaveList() // If c was offered its channel's free prefetch, scheduler.wakeNext passes the offer on.
+		// The channel may just have woken c to use prefetch that became free. That prefetch is not lost: after the next
+		// dispatch of c's queue, scheduler.wakeNext wakes the channel's next waiting consumer.
+		c.leaveList()
 	}
 }
 
@@ -44,9 +47,9 @@ func (d *Dispatcher) Unpause(id ConsumerID) {
 	}
 }
 
-// Reattach sets a consumer's count of deliveries that are not yet written to its client, for example after its
-// gateway has reconnected. The consumer gets nothing while that count is at Consumer.MaxUnwritten. It reports
-// whether the consumer is known.
+// Reattach sets a consumer's count of deliveries that are not yet written to its client, for example after its gateway
+// has reconnected. The consumer gets nothing while that count is at Consumer.MaxUnwritten. Reattach returns false if
+// the consumer is unknown.
 func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	c := d.consumers[id]
 	if c == nil {

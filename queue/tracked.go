@@ -6,9 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A group remembers its producers' sequence numbers, but a relocated queue may not take all of them along. So each
-// target queue of a tracked publish also records the number itself, and recognizes a retry in any group: see
-// "Tracked publishes" in doc.go.
+// A group remembers its producers' sequence numbers, so that it can drop the retry of a publish that it has stored. But
+// a relocated queue may not take all those numbers along, and its new group would then store a retry again. So each
+// target queue of a tracked publish also records the number itself, and takes that record to any group: see "Tracked
+// publishes" in doc.go.
 //
 // The queue uses the same kind of record as for dead letters (see received.go). That is why a publish is described
 // by a Death here, and why the number that identifies its producer is called a stream.
