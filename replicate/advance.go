@@ -115,7 +115,9 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 			n.lazyMirrors = n.lazyMirrors[:0]
 			n.released = n.released[:0]
 			n.storage.feeds, n.readStates = nil, nil
-			if role == Leader { // An earlier leader may have proposed a membership change.
+			if role == Leader {
+				// The log may hold a membership change that an earlier leader has proposed. So assume that its last
+				// entry is one.
 				n.membersChangedAt = max(n.membersChangedAt, n.storage.terms.last)
 			}
 		}
@@ -180,7 +182,7 @@ func (n *Node) write(m *raftpb.Message) error {
 		n.ring.put(e)
 		n.sizes.append(e.GetIndex(), len(e.GetData()))
 		n.storage.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
-		n.noteStored(e)
+		n.noteStored(e) // The entry may be a landmark: see landmark.go.
 	}
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
 		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)

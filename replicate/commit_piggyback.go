@@ -60,7 +60,8 @@ func (n *Node) SendCommits(to func(id uint64) bool) {
 	}
 	// First merge the outbox's appends with the delayed ones, so that the release below covers them too.
 	n.delayAppends()
-	// Each matching member stops being lazy, for one second from commitSentAt. WithProgress only lists the members.
+	// Record the current tick for each matching member, so that chooseLazyMirrors skips it for one second. WithProgress
+	// serves only to list the members.
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
 		if id != n.config.ID && to(id) {
 			n.commitSentAt[id] = n.ticks

@@ -10,8 +10,10 @@ import (
 // No commit waits for such a member, so its leader saves work and bytes:
 //
 //   - Its messages go out once a tick, with the entries in large pieces.
-//   - Entries wait while the line is full. A message that the line drops would make raft send all unacknowledged entries again.
-//   - A probe, which searches for the end of the member's log, has no entries: raft repeats it often in one round trip.
+//   - Entries wait while the line is full. A full line would drop the message, and raft would then send all
+//     unacknowledged entries again.
+//   - A probe, the append with which raft searches for the end of the member's log, is sent without its entries. raft
+//     repeats a probe many times before the first answer arrives, so the entries would cross the line each time.
 //   - The leader retains only as much log for a distant member as for an unreachable one.
 
 // distantPiece bounds the size of one message to a distant member. A larger entry is sent alone.

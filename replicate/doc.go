@@ -81,7 +81,7 @@
 //
 // The payload of a normal entry is stored unchanged. A configuration change is marked by Entry.Kind,
 // which the log stores as one opaque byte. The payload of such a change is raft's protobuf encoding.
-// The package has no format of its own.
+// So this package defines no format for log records.
 //
 // # Failures
 //

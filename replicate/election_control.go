@@ -183,9 +183,9 @@ func (n *Node) isBelowFence(m *raftpb.Message) bool {
 
 // DisableElectionTimeout turns off, or on again, the elections that raft starts after a timeout.
 // They must be off if a group of N members has an ack quorum n that is more than 1 but less than a
-// majority. In such a group the winner of an election has to know the log positions of N−n+1 members,
-// and raft does not ask for them. Instead, the owner starts elections itself: it calls ForgetLeader on
-// every member that should vote, and then Campaign.
+// majority. In such a group, a confirmed entry may be on only n members, and a majority need not include any of them.
+// So the winner of an election has to know the log positions of N−n+1 members, and raft does not ask for them. Instead,
+// the owner starts elections itself: it calls ForgetLeader on every member that should vote, and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms. It also releases the messages that were delayed until the next
@@ -201,7 +201,8 @@ func (n *Node) Tick() {
 	n.releaseDue = true
 	n.chooseLazyMirrors()
 	n.sendToDistant()
-	// Without ticks, a follower's raft never reaches its election timeout.
+	// In these two cases the member must not start an election by itself. So its raft gets no ticks, and never reaches
+	// the election timeout. A leader still needs ticks for its heartbeats.
 	if (n.noElectionTimeout || n.LacksPromised()) && n.role != Leader {
 		return
 	}

@@ -5,8 +5,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// An idle group needs no ticks. The Node's owner stops ticking once Idle returns true. Before the
-// owner ticks again, it calls InvalidateLease, because the other members may have elected a new leader.
+// An idle group needs no ticks. The Node's owner stops ticking once Idle returns true. The leader lease is measured in
+// ticks, so it doesn't expire during that time, although the other members may elect a new leader. So the owner calls
+// InvalidateLease before it ticks again.
 
 // Idle reports whether this member has nothing to write, send or apply. A leader is idle only if, in
 // addition, all other members respond and have all entries and the commit index.

@@ -66,8 +66,9 @@ func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
 // still needs a snapshot, NeedSnapshot returns it again.
 func (n *Node) SnapshotEnded(to uint64) { delete(n.snapshots, to) }
 
-// Offer reports whether this member needs a snapshot at a committed position. If not, the leader's
-// view was stale, and raft sends this member's position to the leader.
+// Offer is called on a mirror when the leader proposes to send it a snapshot at a committed position. It reports
+// whether this member needs that snapshot. If not, the leader's view was stale, and raft sends this member's position
+// to the leader.
 func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	if n.err != nil {
 		return false, n.err

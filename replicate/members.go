@@ -151,7 +151,9 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 		return n.refusal(err)
 	}
 	n.proposed++
-	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Other members may apply the change before this member does.
+	// Record the change when it is proposed, and not only when it is applied here. Other members may apply it first, so
+	// this leader can't rely on its own list of members from this point on.
+	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed)
 	return nil
 }
 
@@ -179,7 +181,9 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	}
 	n.storage.members = membersOf(n.raft.ApplyConfChange(change))
 	n.memberChanges++
-	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Entries up to this index may have been proposed before the change.
+	// The entries up to the log's end may have been proposed before the change was committed. Only a later entry is
+	// sure to bring that commit to the members' disks: see MembersDurable.
+	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed)
 	n.dirty = true
 	// If this leader has become the only voter, raft would never confirm a pending ReadIndex request.
 	n.repeatReadIndex()

@@ -37,7 +37,7 @@ type Node struct {
 	storage *storage
 	ring    *Ring
 
-	// started is set by the first Advance, in which a sole voter campaigns.
+	// started is set by the first Advance, in which a group's only member campaigns.
 	started bool
 	// dirty is true if raft may have a Ready to handle.
 	dirty bool
@@ -119,7 +119,7 @@ type Node struct {
 }
 
 // New creates a member from its log. The first Advance applies the entries that follow Config.Applied
-// and are known to be committed. If this member is the only voter, it also campaigns in that Advance,
+// and are known to be committed. If the group has no other member, this one campaigns in that Advance,
 // since no other member could lead.
 //
 // Errors: ErrConfig, ErrState, or an error from the log.

@@ -44,10 +44,11 @@ const (
 //
 // With such a quorum n in a group of N members, an entry survives the loss of n−1 members only if the
 // next leader has compared the log positions of N−n+1 members. Each of these members must be fenced:
-// it must refuse entries from older leaders (see Fence and DisableElectionTimeout). Like a commit, a
-// confirmation needs an entry of the current term. Suppose that n members hold the confirmed entry,
-// from term 2, and nothing newer. A member whose log ends in term 3 would win an election against them,
-// even if that member lacks the confirmed entry.
+// it must refuse entries from older leaders (see Fence and DisableElectionTimeout).
+//
+// Like a commit, a confirmation needs an entry of the current term on the same members. Without that rule, a leader of
+// term 4 could confirm an entry from term 2 that n members hold as their last one. A member whose log ends in term 3
+// would then win an election against them, even if that member lacks the confirmed entry.
 //
 // In the following cases, such a quorum waits for the commit, as QuorumMajority does:
 //   - After TransferLeader, for as long as this member leads. The target of the transfer campaigns

@@ -22,10 +22,10 @@ type Ring struct {
 	bytes  atomic.Int64
 
 	// A quiet group's ring may keep only Budget.idleBytes. Periodic calls of Ring.forget shrink it to that size.
-	grown         func() // asks the owner for those calls, when the ring outgrows that size
-	aboveIdle     bool   // set while the ring stays that large
-	oldBelow      uint64 // the next call may evict the entries below this index
-	appendedBytes int64  // since the last call
+	grown         func() // Config.OnRecent: asks the owner to begin those calls when the ring exceeds idleBytes
+	aboveIdle     bool   // the ring has exceeded idleBytes, and forget has not yet found it back within that size
+	oldBelow      uint64 // the next call of forget may evict the entries below this index
+	appendedBytes int64  // the bytes that were appended since the last call of forget
 
 	// slots is replaced when the ring grows. A reader that still has the old slots sees the same entries,
 	// because an entry never changes. The old slots may still hold a truncated entry, but such an entry
