@@ -87,6 +87,7 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		{"--against " + old + " --no-worse --rounds 5", roundLimits{5, 30}},
 		{"--against " + old + " --no-worse --rounds 40", roundLimits{40, 40}},
 		{"--against " + old + " --no-worse --max-rounds 8", roundLimits{6, 8}},
+		{"--against " + old + " --no-worse --max-rounds 15", roundLimits{6, 14}},
 		{"--against " + old + " --no-worse --rounds 9 --max-rounds 8", roundLimits{}},
 		{"--against " + old + " --no-worse --rounds 5 --max-rounds 5", roundLimits{}},
 		{"--against " + old + " --no-worse --rounds 4", roundLimits{}},
@@ -119,7 +120,7 @@ func TestNoWorseJudgesAgainstEachBuild(t *testing.T) {
 			r := report.Report{Broker: name, Measured: time.Second, Confirmed: rates[i], Consumed: rates[i], BrokerCPU: time.Second}
 			c.Reports = append(c.Reports, slices.Repeat([]report.Report{r}, report.RoundsToFail))
 		}
-		err := judge(io.Discard, peers, report.Document{Comparisons: []report.Comparison{c}})
+		err := judge(io.Discard, peers, []report.Comparison{c}, 1)
 		for i, name := range names {
 			if blamed := err != nil && strings.Contains(err.Error(), "("+name+")"); blamed != (rates[i] > rates[0]) {
 				t.Errorf("rates %v: got error %v, want it to name exactly the faster builds", rates, err)
@@ -159,10 +160,27 @@ func TestRoundsAreAddedOnlyWhileAFigureIsUndecided(t *testing.T) {
 			comparison.Reports[0] = append(comparison.Reports[0], round("new", c.messages, c.cpu[done%len(c.cpu)]))
 			comparison.Reports[1] = append(comparison.Reports[1], round("old", 100, 1000))
 		}
-		err := judge(&out, peers, report.Document{Comparisons: []report.Comparison{comparison}})
+		err := judge(&out, peers, []report.Comparison{comparison}, 1)
 		if done != c.rounds || (err != nil) != c.worse || !strings.HasSuffix(out.String(), c.lastOutput+"\n") {
 			t.Errorf("%s: got %d rounds and error %v, want %d rounds, worse=%v and %q at the end of\n%s", name, done, err, c.rounds, c.worse, c.lastOutput, &out)
 		}
+	}
+}
+
+func TestARunThatEndsEarlyJudgesItsFinishedScenarios(t *testing.T) {
+	peers := []Peer{mirrorMQ(launch.MirrorMQ{Label: "new"}), mirrorMQ(launch.MirrorMQ{Label: "old"})}
+	rounds := slices.Repeat([]report.Report{{Broker: "old", Measured: time.Second, Confirmed: 100, BrokerCPU: time.Second}}, report.RoundsToPass)
+	var out strings.Builder
+	testsupport.Must(t, judge(&out, peers, []report.Comparison{{Scenario: "cluster", Reports: [][]report.Report{rounds, rounds}}}, 2))
+	testsupport.ExpectText(t, "the output", out.String(), "cluster, no worse than old?")
+	testsupport.ExpectText(t, "the output", out.String(), "verdict: INCOMPLETE")
+}
+
+func TestAJudgedRunLastsUntilItsKill(t *testing.T) {
+	got, err := scenarios(t, "--no-worse", "--scenario", "cluster", "--kill-after", "5s")
+	testsupport.Must(t, err)
+	if s := got[0]; s.Duration <= s.KillAfter {
+		t.Errorf("the run lasts %v, want longer than the %v until the kill", s.Duration, s.KillAfter)
 	}
 }
 

@@ -102,6 +102,7 @@ func compareAction(c *cli.Context) error {
 			document.Versions[peer.Name()] = version
 		}
 	}
+	finished := 0
 	for _, s := range scenarios {
 		var comparison report.Comparison
 		comparison, err = compareWhile(c.Context, peers, c.String("dir"), s, rounds.needs(peers, c.App.Writer), c.App.Writer)
@@ -109,12 +110,14 @@ func compareAction(c *cli.Context) error {
 		if err != nil {
 			break
 		}
+		finished++
 	}
-	// Results from before a failure are still valid, so print and save them.
-	if err = errors.Join(err, publish(c, document)); err != nil || !c.Bool("no-worse") {
+	// Results from before a failure are still valid, so print, save and judge them.
+	err = errors.Join(err, publish(c, document))
+	if !c.Bool("no-worse") {
 		return err
 	}
-	return judge(c.App.Writer, peers, document)
+	return errors.Join(err, judge(c.App.Writer, peers, document.Comparisons[:finished], len(scenarios)))
 }
 
 func connectionsFlag() cli.Flag {
@@ -130,7 +133,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 	for i := range scenarios {
 		s := &scenarios[i]
 		if c.Bool("no-worse") {
-			s.prepareForJudging()
+			s.prepareForJudging(c.Duration("kill-after") > 0)
 		}
 		if err := apply(c, &s.Scenario); err != nil {
 			return nil, err

@@ -25,12 +25,14 @@ func noWorseHelp() string {
 //
 // Idle brokers get a longer warm-up: after about 6 s of rest, a broker releases memory once. A measurement that only
 // sometimes included this moment varied by 20 %. The scenario "light" ends before it.
-func (s *Named) prepareForJudging() {
+//
+// A run in which a broker is killed keeps its length, because it must last until the kill.
+func (s *Named) prepareForJudging(killsByFlag bool) {
 	s.countsOutside = report.IsLight(s.Name)
 	switch {
 	case s.Connections > 0:
 		s.WarmUp, s.Duration = 8*time.Second, 4*time.Second
-	case s.Duration > 0 && s.KillAfter == 0:
+	case s.Duration > 0 && s.KillAfter == 0 && !killsByFlag:
 		s.WarmUp, s.Duration = time.Second, 3*time.Second
 	}
 }
@@ -60,7 +62,7 @@ func roundsOf(c *cli.Context, peers []Peer) (roundLimits, error) {
 	if needed := max(least, report.RoundsToPass); c.IsSet("max-rounds") && most < needed {
 		return roundLimits{}, fmt.Errorf("bench: --max-rounds is %d, must be at least %d", most, needed)
 	}
-	return roundLimits{least, max(least, most)}, nil
+	return roundLimits{least, max(least, most-most%2)}, nil // The verdicts use only an even number of rounds.
 }
 
 // needs returns the rule for another round. The rule tells w which figures an added round is for.
@@ -94,11 +96,12 @@ func otherBuilds(peers []Peer) (indexes []int) {
 }
 
 // judge checks in every scenario that our build is no worse than each other build. Its last lines name the figures
-// that have neither passed nor failed, and count all of them.
-func judge(w io.Writer, peers []Peer, d report.Document) (worse error) {
+// that have neither passed nor failed, and count all of them. The argument total is the number of scenarios that
+// were asked for, which is higher than that of the comparisons if an error has ended the run.
+func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (worse error) {
 	var summary strings.Builder
 	counts := map[report.Outcome]int{}
-	for _, c := range d.Comparisons {
+	for _, c := range finished {
 		for _, i := range otherBuilds(peers) {
 			worse = errors.Join(worse, c.NoWorse(w, i))
 			for _, v := range c.Verdicts(i) {
@@ -116,6 +119,8 @@ func judge(w io.Writer, peers []Peer, d report.Document) (worse error) {
 	switch {
 	case counts[report.Failed]+counts[report.NotMeasured] > 0:
 		overall = "WORSE"
+	case len(finished) < total:
+		overall = "INCOMPLETE"
 	case counts[report.Undecided] > 0:
 		overall = "UNDECIDED"
 	}

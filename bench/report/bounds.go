@@ -13,7 +13,7 @@ type bound struct {
 	// least and most are the smallest and the largest ratio allowed. plus is the largest difference allowed, for a
 	// figure that may be 0. Only one of the three is set.
 	least, most, plus float64
-	// optional is set for a figure that some builds or machines don't report.
+	// optional is set for a figure that earlier builds or some machines don't report.
 	optional bool
 	// total is the key of the figure that includes this one, or "". NoWorse shows it, but does not judge it.
 	total string
@@ -160,6 +160,10 @@ func (b bound) missedBy(value float64) float64 {
 	return value - max(b.most, b.plus)
 }
 
+// stalledRatio stands for the ratio 0, which has no logarithm. A round in which our build has passed no message must
+// count against it.
+const stalledRatio = 0.001
+
 // samples compares the figure within each round that has it for both builds. A ratio becomes its logarithm, whose
 // noise is symmetric.
 func (b bound) samples(f Figure, ours, theirs []Report) (samples []float64) {
@@ -170,6 +174,8 @@ func (b bound) samples(f Figure, ours, theirs []Report) (samples []float64) {
 			samples = append(samples, now-before)
 		case now > 0 && before > 0:
 			samples = append(samples, math.Log(now/before))
+		case b.least > 0 && now == 0 && before > 0:
+			samples = append(samples, math.Log(stalledRatio))
 		}
 	}
 	return samples

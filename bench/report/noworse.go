@@ -38,7 +38,7 @@ const (
 	Passed
 	// Failed means that the whole interval misses the bound.
 	Failed
-	// NotKnown is for an optional figure that a build or the machine doesn't report.
+	// NotKnown is for an optional figure that the earlier build or the machine doesn't report.
 	NotKnown
 	// NotMeasured is for any other figure that is missing. It fails the build.
 	NotMeasured
@@ -66,6 +66,8 @@ func (c Comparison) Verdicts(before int) (verdicts []Verdict) {
 	figures := c.figures()
 	for _, b := range c.bounds() {
 		figure := figureOf(figures, b.key)
+		// If the earlier build reports a figure in every round, the machine knows it, and our build must report it too.
+		b.optional = b.optional && slices.ContainsFunc(c.Reports[before], func(r Report) bool { return figure.Of(r) <= 0 })
 		verdict := b.judge(b.samples(figure, c.Reports[0], c.Reports[before]))
 		verdict.Name = figure.Name
 		verdicts = append(verdicts, verdict)

@@ -48,7 +48,8 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 		"slower":                    {build("new", 1000, 100, 960, 960, 960, 960, 960), []string{"msgs/s is 0.960", "missed by 0.010"}},
 		"more CPU time":             {build("new", 1050, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.050", "missed by 0.020"}},
 		"allocates more":            {build("new", 1000, 103, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg is 1.030", "missed by 0.010"}},
-		"allocations unknown":       {build("new", 1000, -1, 1000, 1000, 1000, 1000, 1000), nil},
+		"allocations unknown":       {build("new", 1000, -1, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg was not measured"}},
+		"stalls in most rounds":     {build("new", 1000, 100, 0, 0, 0, 0, 1000), []string{"msgs/s is 0.001"}},
 		"all figures worse":         {build("new", 2000, 200, 500, 500, 500, 500, 500), []string{"msgs/s is 0.500", "µs/msg is 2.000", "allocations/msg is 2.000"}},
 		"CPU time was not measured": {build("new", 0, 100, 1000, 1000, 1000, 1000, 1000), []string{"µs/msg was not measured"}},
 	} {
@@ -137,7 +138,7 @@ func TestCountsAreJudgedOnlyUnderLightLoad(t *testing.T) {
 	}
 	var out strings.Builder
 	unknown := counted(func(r *Report) { r.Packets = 0 })
-	testsupport.Must(t, repeated(LightTypical, unknown, before).NoWorse(&out, 1))
+	testsupport.Must(t, repeated(LightTypical, before, unknown).NoWorse(&out, 1))
 	testsupport.ExpectText(t, "the verdict", words(out.String()), "packets between brokers/msg - at most 1.05 not known")
 }
 
