@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/leaders"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -27,23 +27,29 @@ type groupWaiter struct {
 	gate      *startGate
 	listeners *listeners.Set
 	layout    *placement.Layout
-	cluster   *cluster.Cluster
-	metadata  *metadata.Store
 	gateways  *base.Table[entry.GroupID, *gateway.Client]
 	groups    *base.Table[entry.GroupID, *queuegroup.Group]
+
+	isAlone      func() bool
+	elections    *leaders.Elections
+	founding     *cluster.Founding
+	replacements *cluster.Replacements
+	awaitState   func(context.Context, func(*topology.State) bool) error
 }
 
 func (b *Broker) newGroupWaiter() *groupWaiter {
 	return &groupWaiter{
 		name: b.config.Name, life: b.life, logger: b.logger, gate: b.gate, listeners: b.listeners,
-		layout: b.layout, cluster: b.cluster, metadata: b.metadata, gateways: &b.gateways, groups: &b.groups,
+		layout: b.layout, gateways: &b.gateways, groups: &b.groups,
+		isAlone: b.cluster.Alone, elections: b.cluster.Elections, founding: b.cluster.Founding,
+		replacements: b.cluster.Replacements, awaitState: b.metadata.Await,
 	}
 }
 
 // awaitTopology waits until the topology has a leader. If there is no majority after
 // leaderTimeout, the broker refuses clients for the rest of the wait.
 func (w *groupWaiter) awaitTopology(ctx context.Context) error {
-	if w.cluster.Replacements.AwaitsReplace() {
+	if w.replacements.AwaitsReplace() {
 		w.listeners.Refuse()
 		w.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + w.name)
 		if err := w.gate.awaitOthers(func() error { return w.awaitReplace(ctx) }); err != nil {
@@ -58,7 +64,7 @@ func (w *groupWaiter) awaitTopology(ctx context.Context) error {
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if w.life.Partitioned() != nil || w.cluster.Founding.AwaitsFirstEntry() {
+		if w.life.Partitioned() != nil || w.founding.AwaitsFirstEntry() {
 			w.gate.refuseClients()
 		}
 	}
@@ -67,7 +73,7 @@ func (w *groupWaiter) awaitTopology(ctx context.Context) error {
 // awaitReplace waits until the topology's leader has admitted this replacement. The leader itself is known
 // earlier, from its heartbeats.
 func (w *groupWaiter) awaitReplace(ctx context.Context) error {
-	return w.metadata.Await(ctx, func(s *topology.State) bool { return s.Applied() > 0 })
+	return w.awaitState(ctx, func(s *topology.State) bool { return s.Applied() > 0 })
 }
 
 // awaitLeaders waits until every group with a majority has a leader, and this broker's in-memory
@@ -80,7 +86,7 @@ func (w *groupWaiter) awaitLeaders(ctx context.Context) error {
 		if id >= entry.Volatile && id != w.layout.VolatileGroup(w.name) {
 			continue
 		}
-		if w.cluster.Alone() || id == entry.Topology || id >= entry.Volatile {
+		if w.isAlone() || id == entry.Topology || id >= entry.Volatile {
 			if err := client.AwaitLeader(ctx); err != nil {
 				return err
 			}
@@ -89,7 +95,7 @@ func (w *groupWaiter) awaitLeaders(ctx context.Context) error {
 		if client.AwaitLeader(brief) == nil {
 			continue
 		}
-		quorate, cancel := w.cluster.Elections.UntilMinority(ctx, id)
+		quorate, cancel := w.elections.UntilMinority(ctx, id)
 		err := client.AwaitLeader(quorate)
 		cancel()
 		if ctx.Err() != nil {
@@ -107,10 +113,10 @@ func (w *groupWaiter) awaitLeaders(ctx context.Context) error {
 // a majority. Without this wait, clients would wait for bodies that are still being replicated.
 func (w *groupWaiter) awaitMirrors(ctx context.Context) error {
 	for _, g := range w.groups.All() {
-		if g.Node() == nil || !w.cluster.Elections.IsVoter(g.ID()) {
+		if g.Node() == nil || !w.elections.IsVoter(g.ID()) {
 			continue // A new replica needs no wait, because it reads missing bodies from other brokers.
 		}
-		quorate, cancel := w.cluster.Elections.UntilMinority(ctx, g.ID())
+		quorate, cancel := w.elections.UntilMinority(ctx, g.ID())
 		var o raftgroup.Outcome
 		err := retryOnTimeout(func() (err error) {
 			o, err = w.gateways.Get(g.ID()).SubmitAndWait(quorate, raftgroup.TakeOps())

@@ -25,7 +25,7 @@ type provisioner struct {
 	config         *Config
 	life           *lifecycle.State
 	logger         *slog.Logger
-	metadata       *metadata.Store
+	topology       seed.Topology
 	logins         *login.Checker
 	eventExchange  *eventexchange.Exchange // nil while it is off
 	newDefinitions func() *definitions.Store
@@ -33,7 +33,7 @@ type provisioner struct {
 
 func (b *Broker) newProvisioner() *provisioner {
 	return &provisioner{
-		config: &b.config, life: b.life, logger: b.logger, metadata: b.metadata, logins: b.logins,
+		config: &b.config, life: b.life, logger: b.logger, topology: b.metadata, logins: b.logins,
 		eventExchange: b.eventExchange, newDefinitions: b.newDefinitions,
 	}
 }
@@ -83,7 +83,7 @@ func (p *provisioner) nameCluster(ctx context.Context) error {
 	}
 	var name string
 	var federates bool
-	p.metadata.View(func(t *topology.State) {
+	p.topology.View(func(t *topology.State) {
 		name = t.ClusterName()
 		federates = metadata.Federates(t)
 	})
@@ -95,7 +95,7 @@ func (p *provisioner) nameCluster(ctx context.Context) error {
 			"let them empty, then run mirrormq rabbitmqctl set_cluster_name", "name", name, "configured", wanted)
 		return nil
 	}
-	_, err := p.metadata.Change(ctx, metadata.AppendClusterName(raftgroup.TakeOps(), wanted))
+	_, err := p.topology.Change(ctx, metadata.AppendClusterName(raftgroup.TakeOps(), wanted))
 	return err
 }
 
@@ -131,12 +131,12 @@ func (p *provisioner) seed(ctx context.Context, keepGuest bool) (string, error) 
 // locked out.
 func (p *provisioner) warnOfLateSeed() {
 	c, late := p.config, false
-	p.metadata.View(func(t *topology.State) {
+	p.topology.View(func(t *topology.State) {
 		late = (c.AdminUser != "" && t.Users().Named(c.AdminUser) == nil) ||
 			(cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.Users().GuestHasDefaultPassword())
 	})
 	if late {
-		p.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use mirrormq rabbitmqctl add_user or change_password",
+		p.logger.Warn("the default user and password are ignored, because this is not the first start: use mirrormq rabbitmqctl add_user or change_password",
 			"user", cmp.Or(c.AdminUser, users.Guest))
 	}
 }
@@ -161,5 +161,5 @@ func (p *provisioner) settleGuest(ctx context.Context) error {
 }
 
 func (p *provisioner) seeder() *seed.Seeder {
-	return &seed.Seeder{Topology: p.metadata, Logger: p.metadata.Logger}
+	return &seed.Seeder{Topology: p.topology, Logger: p.logger}
 }

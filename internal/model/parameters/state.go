@@ -24,6 +24,7 @@ type State struct {
 	vhosts    map[string]table
 }
 
+// table holds the parameters of one vhost, or the global ones.
 type table map[parameterKey]Stored
 
 // parameterKey identifies a parameter within its table. The component is the parameter's kind, such as "shovel".

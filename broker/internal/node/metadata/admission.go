@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -22,7 +22,8 @@ import (
 type admissions struct {
 	base.Runtime
 	state   *lockedState
-	cluster *cluster.Cluster
+	isAlone func() bool // reports whether this broker is standalone
+	others  *peers.AppliedIndexes
 	layout  *placement.Layout
 	commit  func(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
 	// token identifies this process's latest request for an admission. It starts at the random Config.Boot, so it
@@ -59,11 +60,11 @@ func (a *admissions) seek() {
 // enforce returns once no broker can confirm a publish whose route lacks the entry with the given index. It skips
 // the admitted brokers that don't apply the entry in time. REQUIRES: the entry is applied here.
 func (a *admissions) enforce(ctx context.Context, index uint64) error {
-	if a.cluster.Alone() || a.layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
+	if a.isAlone() || a.layout.StandsBy() { // A standby changes no route, and no broker tells it what it has applied.
 		return nil
 	}
 	// Wait for the other living brokers. The wait has its own timeout, so some of them may still lag afterwards.
-	a.cluster.Applied.AwaitApplied(ctx, index)
+	a.others.AwaitApplied(ctx, index)
 	late := a.admittedBelow(index)
 	if len(late) == 0 {
 		return nil
@@ -79,7 +80,7 @@ func (a *admissions) enforce(ctx context.Context, index uint64) error {
 // admittedBelow returns the other admitted brokers that are not known to have applied the entry at index.
 func (a *admissions) admittedBelow(index uint64) (brokers []string) {
 	a.state.view(func(s *topology.State) { brokers = s.Admitted() })
-	return slices.DeleteFunc(brokers, func(name string) bool { return name == a.layout.Self() || a.cluster.Applied.HasApplied(name, index) })
+	return slices.DeleteFunc(brokers, func(name string) bool { return name == a.layout.Self() || a.others.HasApplied(name, index) })
 }
 
 // EnforceRoutes returns once no broker can confirm a publish by older routes than this broker's. It usually

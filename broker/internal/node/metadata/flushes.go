@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -22,7 +22,8 @@ import (
 type Flushes struct {
 	base.Runtime
 	loop     *raftgroup.Loop
-	cluster  *cluster.Cluster
+	isAlone  func() bool // reports whether this broker is standalone
+	others   *peers.AppliedIndexes
 	gateways *base.Table[entry.GroupID, *gateway.Client]
 	observer Observer
 	// announce tells the other brokers how far this one has flushed. It must run on the topology's loop.
@@ -113,10 +114,10 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 
 // awaitEverywhere waits until all brokers have flushed for the entry at the given index.
 func (f *Flushes) awaitEverywhere(ctx context.Context, index uint64) bool {
-	if f.cluster.Alone() {
+	if f.isAlone() {
 		return f.awaitHere(ctx, index)
 	}
-	return f.cluster.Applied.AwaitFlushed(ctx, index)
+	return f.others.AwaitFlushed(ctx, index)
 }
 
 // awaitHere waits until the local publishes that were routed before the entry at the given index
@@ -134,8 +135,8 @@ func (f *Flushes) awaitHere(ctx context.Context, index uint64) (flushed bool) {
 // IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index
 // are no longer in flight.
 func (f *Flushes) IsFlushed(index uint64) bool {
-	if f.cluster.Alone() {
+	if f.isAlone() {
 		return f.awaitHere(f.Context, index)
 	}
-	return f.cluster.Applied.FlushedEverywhere(index)
+	return f.others.FlushedEverywhere(index)
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -23,7 +23,8 @@ const historyFlushTime = time.Second
 type Histories struct {
 	base.Runtime
 	state    *lockedState
-	cluster  *cluster.Cluster
+	isAlone  func() bool // reports whether this broker is standalone
+	others   *peers.AppliedIndexes
 	observer Observer
 	flushes  *Flushes
 	contents *registry.Contents
@@ -62,9 +63,9 @@ func (h *Histories) awaitHistoryFlush(ctx context.Context) {
 	defer cancel()
 	var index uint64
 	h.state.view(func(s *topology.State) { index = s.Applied() })
-	if h.cluster.Alone() {
+	if h.isAlone() {
 		h.flushes.awaitHere(ctx, index)
 	} else {
-		h.cluster.Applied.AwaitLivingFlushed(ctx, index)
+		h.others.AwaitLivingFlushed(ctx, index)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -22,11 +22,13 @@ const alignInterval = time.Second
 // upkeep owns the changes that the topology's leader proposes by itself: the next member list, and the next format
 // level. The topology's loop calls its methods on every broker; loop.Term is 0 unless this broker leads.
 type upkeep struct {
-	loop     *raftgroup.Loop
-	cluster  *cluster.Cluster
-	layout   *placement.Layout
-	gateways *base.Table[entry.GroupID, *gateway.Client]
-	logger   *slog.Logger
+	loop      *raftgroup.Loop
+	isAlone   func() bool // reports whether this broker is standalone
+	peers     *peers.Table
+	announced func() placement.Announced
+	layout    *placement.Layout
+	gateways  *base.Table[entry.GroupID, *gateway.Client]
+	logger    *slog.Logger
 	// aligned is the time at which alignMembers last checked the member list.
 	aligned time.Time
 	// proposing is true while a submission made by propose is in flight.
@@ -52,8 +54,8 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 		raft = node.Members()
 	}
 	var told placement.Announced
-	if c := u.cluster; !c.Alone() {
-		told = c.Announced()
+	if !u.isAlone() {
+		told = u.announced()
 	}
 	known := s.Members()
 	// Align updates the list to match raft's configuration and the brokers' announcements. It returns nil if the
@@ -64,8 +66,8 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 		next.GroupsBy = u.layout.GroupsChooser(known, next)
 	}
 	// Rebalance only if the list is up to date, and every removed broker has left the topology's raft group.
-	if next == nil && !u.cluster.Alone() && !placement.HasRemovedMember(known, raft) {
-		next = placement.Rebalance(known, u.cluster.Peers.Reaches, u.cluster.Peers.Lost)
+	if next == nil && !u.isAlone() && !placement.HasRemovedMember(known, raft) {
+		next = placement.Rebalance(known, u.peers.Reaches, u.peers.Lost)
 	}
 	if next != nil {
 		// By default a cluster is named after its first broker, and federation links name their upstream queues
@@ -84,7 +86,7 @@ func (u *upkeep) raiseFormatLevel(s *topology.State) {
 	if u.loop.Term() == 0 || s.FormatLevel() >= topology.FormatLevel || u.proposing.Load() {
 		return
 	}
-	level := u.cluster.Peers.FormatLevel()
+	level := u.peers.FormatLevel()
 	if level <= s.FormatLevel() || level < topology.LowestLevel {
 		return
 	}

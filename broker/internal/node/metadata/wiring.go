@@ -26,7 +26,9 @@ func New(config Config, state *topology.State) *Store {
 // openFreshness creates the jobs that keep this broker's routes up to date.
 func (m *Store) openFreshness(runtime base.Runtime) {
 	m.refreshes = &refreshes{Runtime: runtime, gateways: m.Gateways, awaitApplied: m.awaitApplied}
-	m.admissions = &admissions{Runtime: runtime, state: &m.replica.mu, cluster: m.Cluster, layout: m.Layout, commit: m.Commit}
+	m.admissions = &admissions{
+		Runtime: runtime, state: &m.replica.mu, isAlone: m.Cluster.Alone, others: m.Cluster.Applied, layout: m.Layout, commit: m.Commit,
+	}
 	m.admissions.token.Store(m.Boot)
 	m.prover = freshness.New(freshness.Config{
 		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster.Voters, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },
@@ -48,8 +50,14 @@ func (m *Store) openRegistry(runtime base.Runtime) {
 // flight.
 func (m *Store) openRelocations(runtime base.Runtime) {
 	r := &m.replica
-	m.Flushes = &Flushes{Runtime: runtime, loop: r.loop, cluster: m.Cluster, gateways: m.Gateways, observer: m.Observer, announce: r.announce}
-	m.Histories = &Histories{Runtime: runtime, state: &r.mu, cluster: m.Cluster, observer: m.Observer, flushes: m.Flushes, contents: m.Contents}
+	m.Flushes = &Flushes{
+		Runtime: runtime, loop: r.loop, isAlone: m.Cluster.Alone, others: m.Cluster.Applied,
+		gateways: m.Gateways, observer: m.Observer, announce: r.announce,
+	}
+	m.Histories = &Histories{
+		Runtime: runtime, state: &r.mu, isAlone: m.Cluster.Alone, others: m.Cluster.Applied,
+		observer: m.Observer, flushes: m.Flushes, contents: m.Contents,
+	}
 	m.Relocator = grouping.NewRelocator(grouping.RelocatorConfig{
 		Context: m.Context, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
 		MissesBroker: func() bool { return !m.Cluster.Alone() && len(m.Cluster.Peers.Living()) < len(m.Layout.Names()) },
@@ -64,7 +72,10 @@ func (m *Store) connectReplica(runtime base.Runtime) {
 		policies: m.Policies, memoryQueues: m.MemoryQueues, discarder: m.Discarder, flushes: m.Flushes, histories: m.Histories,
 		journal: m.Journal, admissions: m.admissions, prover: m.prover,
 		overdueHolds: grouping.NewOverdueHolds(runtime, r.loop, m.Relocator),
-		upkeep:       &upkeep{loop: r.loop, cluster: m.Cluster, layout: m.Layout, gateways: m.Gateways, logger: m.Logger},
+		upkeep: &upkeep{
+			loop: r.loop, isAlone: m.Cluster.Alone, peers: m.Cluster.Peers, announced: m.Cluster.Announced,
+			layout: m.Layout, gateways: m.Gateways, logger: m.Logger,
+		},
 	}
 }
 
