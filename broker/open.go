@@ -138,7 +138,7 @@ func (b *Broker) openGateways(m *memberlist.Members) {
 		}))
 	}
 	for id := range m.Groups {
-		open(entry.GroupID(id), len(m.Groups[id].Brokers))
+		open(entry.GroupID(id), m.QuorumVoters(entry.GroupID(id)))
 	}
 	for i := range m.Brokers {
 		open(placement.VolatileGroup(m.Brokers[i].Number), 1)

@@ -165,6 +165,25 @@ func TestARefusedCommitGivesItsDeliveriesBack(t *testing.T) {
 	})
 }
 
+// The groups shrink one at a time. Until its turn, a group's leader is less than its majority, and doesn't know
+// before the commit whether a queue will refuse a publish.
+func TestACommitIsRefusedWhileTheGroupsShrinkToOneReplica(t *testing.T) {
+	playLate(t, 3, func(r *run) error {
+		if err := r.declareForCommits(); err != nil {
+			return err
+		}
+		return r.withWorker(r.hosts[0], func(*amqp091.Channel) error {
+			if err := r.APIAt(r.hosts[1].Broker, http.MethodPost, "cluster/settings", stage.Object{"copies": 1}, nil); err != nil {
+				return err
+			}
+			if err := r.commitInVain("far-full"); err != nil {
+				return err
+			}
+			return r.awaitSourceMessage()
+		})
+	})
+}
+
 func (r *run) commitInVain(to string) error {
 	return r.withSocket(r.Context(), r.hosts[1], stage.AMQP, func(socket *stage.Socket) error {
 		channel, err := openChannel(socket)

@@ -217,17 +217,8 @@ func (m *Layout) Names() []string { return m.at.Load().names }
 // Replicas is how many brokers have a replica of each queue group.
 func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 
-// PresentReplicas returns the number of replicas that ack quorums are based on: Replicas, capped at the
-// number of brokers. Joining brokers don't count.
-func (m *Layout) PresentReplicas() int {
-	members, present := m.Members(), 0
-	for i := range members.Brokers {
-		if b := &members.Brokers[i]; b.Serves() && b.State != memberlist.Joining {
-			present++
-		}
-	}
-	return max(min(int(members.Replicas), present), 1)
-}
+// PresentReplicas returns the number of replicas that ack quorums are based on: see Members.PresentReplicas.
+func (m *Layout) PresentReplicas() int { return m.Members().PresentReplicas() }
 
 // Groups is the number of queue groups.
 func (m *Layout) Groups() int { return len(m.Members().Groups) - 1 }

@@ -23,8 +23,8 @@ type Config struct {
 	Group entry.GroupID
 	// Session identifies this run of the broker's process.
 	Session entry.SessionID
-	// Voters is the number of voting replicas that the group should have. It determines which ack quorums are weak,
-	// that is, smaller than a majority.
+	// Voters is the number of voting replicas that the group should have: see memberlist.Members.QuorumVoters. It
+	// determines which ack quorums are weak, that is, smaller than a majority.
 	Voters int
 	// Self is this broker's name. While this broker leads, the Client uses the group's Server, which it
 	// finds in Config.Local. The Client reaches any other leader through Config.Remote.

@@ -102,8 +102,11 @@ func (k AckQuorums) OfNamedProducer(q *topology.Queue) replicate.Quorum {
 }
 
 // Stronger returns the quorum that needs more replicas on disk.
+//
+// In a tie it returns a, unless that is QuorumLeader. With one replica, all quorums need one disk. But in a group that
+// has yet to shrink to one replica, the leader is less than the majority.
 func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
-	if k.Disks(b) > k.Disks(a) {
+	if a == replicate.QuorumLeader || k.Disks(b) > k.Disks(a) {
 		return b
 	}
 	return a

@@ -57,3 +57,17 @@ func TestAHeaderOnlyRaisesTheQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestTheStrongerQuorumStaysStrongerWhileAGroupChangesItsSize(t *testing.T) {
+	for _, c := range []struct {
+		replicas         int
+		weaker, stronger replicate.Quorum
+	}{
+		{1, atLeader, atMajority}, {1, atLeader, atAll}, {5, 2, atMajority}, {5, atMajority, atAll},
+	} {
+		k := NewAckQuorums(c.replicas, "")
+		if a, b := k.Stronger(c.weaker, c.stronger), k.Stronger(c.stronger, c.weaker); a != c.stronger || b != c.stronger {
+			t.Errorf("BROKEN PROMISE: of %+v, the stronger is %d, and %d in the other order", c, a, b)
+		}
+	}
+}
