@@ -156,8 +156,9 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
-	// The messages of a relocated queue go only to its next group.
-	if dq.state.departed {
+	// From its seal on, the messages of a relocated queue go only to its next group. A message that has come after the
+	// seal gets another id there, so its ack would remove a different message.
+	if dq.state.fence.sealed || dq.state.departed {
 		return Delivery{}, 0, false
 	}
 	// Get may take the queue's first ready message. If the consumers wait for a higher high-water mark, dispatch

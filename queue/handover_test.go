@@ -122,6 +122,21 @@ func TestASealedQueueDeliversOnlyOnceItIsUnsealed(t *testing.T) {
 	}
 }
 
+// The new group gives this message's id to another message, which the ack would remove.
+func TestAGetTakesNoLatePublishFromASealedQueue(t *testing.T) {
+	s := sideWith(Settings{})
+	s.apply(1, AppendReserve(nil, 1, 100))
+	s.sealAndTakeOver(t, 10)
+	s.fill("a")
+	if d, remaining, found := s.d.Get(1, client, false); found || remaining > 0 {
+		t.Errorf("BROKEN PROMISE: the sealed queue gives %+v, and offers %d more; want nothing", d, remaining)
+	}
+	s.apply(1, AppendUnseal(nil, 1, 11))
+	if _, _, found := s.d.Get(1, client, false); !found {
+		t.Error("the unsealed queue gives nothing, want its message")
+	}
+}
+
 func publishWithKey(key string) []byte {
 	p := amqp.Properties{Headers: amqp.Table{"key": key}}
 	content := (&entry.Content{Properties: p.Append(nil)}).Append(nil)

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // Get takes one message from a queue. The answer is Sink.AppendDelivery or Sink.AppendEmpty. If the
@@ -46,6 +47,9 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 		if err != nil {
 			return err
 		}
+		if now.Next != 0 {
+			return ch.getAfterHold(ctx, q, noAck)
+		}
 		if now.Group != q.Group {
 			return ch.getFrom(ctx, now, noAck)
 		}
@@ -54,4 +58,21 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 		c.consumers.answerGet(s, reply)
 	}
 	return declare.OrNoSuchQueue(reply.Err, q)
+}
+
+// getAfterHold asks again once a relocation has switched the queue's group, or has been cancelled. Until then the queue
+// may be sealed, and look empty although it has messages.
+func (ch *Channel) getAfterHold(ctx context.Context, q *topology.Queue, noAck bool) error {
+	var now *topology.Queue
+	err := ch.conn.service.metadata.Await(ctx, func(s *topology.State) bool {
+		now = s.QueueByID(q.ID)
+		return now == nil || now.Next == 0
+	})
+	switch {
+	case err != nil:
+		return err
+	case now == nil:
+		return declare.OrNoSuchQueue(queue.ErrNoQueue, q)
+	}
+	return ch.getFrom(ctx, now, noAck)
 }

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"bytes"
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -256,6 +257,36 @@ func TestAGetFindsAQueueThatHasSwitchedUnnoticed(t *testing.T) {
 			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
 			if counts := u.ch.counts.sum; counts.Get != 1 || counts.GetEmpty != 0 {
 				t.Errorf("got %d messages and %d empty answers, want the new group's message", counts.Get, counts.GetEmpty)
+			}
+		})
+	}
+}
+
+// awaitedTopology is a Metadata that changes while it is awaited.
+type awaitedTopology struct {
+	Metadata
+	change func()
+}
+
+func (m awaitedTopology) Await(_ context.Context, holds func(*topology.State) bool) error {
+	m.change()
+	m.View(func(s *topology.State) { holds(s) })
+	return nil
+}
+
+func TestAGetWaitsForTheEndOfAHold(t *testing.T) {
+	for name, end := range map[string]topology.Home{"switched": {Group: 2, Former: 1}, "cancelled": {Group: 1}} {
+		t.Run(name, func(t *testing.T) {
+			u := newMovingQueue(t)
+			u.hold(func() error { return nil })
+			s := u.ch.conn.service
+			s.useMetadata(awaitedTopology{s.metadata, func() {
+				u.step(end)
+				u.groups[end.Group].getReply = gateway.GetReply{Found: true}
+			}})
+			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
+			if counts := u.ch.counts.sum; counts.Get != 1 || counts.GetEmpty != 0 {
+				t.Errorf("got %d messages and %d empty answers, want the message", counts.Get, counts.GetEmpty)
 			}
 		})
 	}
