@@ -13,8 +13,8 @@ type Handler interface {
 	// AwaitRequeued pauses the consumers whose messages are requeued by a submission, until the
 	// requeue is applied. It is called once the loop has the submission.
 	AwaitRequeued(*Message)
-	// HasQueuesOf reports whether the group has all queues that a submission names.
-	HasQueuesOf(*Message) bool
+	// MayRefuse reports whether an op of a submission could fail, for example because its queue is gone or has a limit.
+	MayRefuse(*Message) bool
 
 	// Suspend stops deliveries to a session. The session keeps its unacked messages.
 	Suspend(*Session)
@@ -44,7 +44,7 @@ type NoHandler struct{}
 func (NoHandler) Serve(*Session, *Message)             {}
 func (NoHandler) NoteSettled(*Session, *Message)       {}
 func (NoHandler) AwaitRequeued(*Message)               {}
-func (NoHandler) HasQueuesOf(*Message) bool            { return true }
+func (NoHandler) MayRefuse(*Message) bool              { return false }
 func (NoHandler) Suspend(*Session)                     {}
 func (NoHandler) BeginResume(*Session, *Session)       {}
 func (NoHandler) FinishResume(*Session)                {}

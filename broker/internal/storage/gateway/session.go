@@ -229,12 +229,12 @@ func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
 // submit hands a submission to the loop.
 //
 // If the submission's ack quorum is weak (smaller than a majority), the Client gets a first report before the
-// commit. That report lacks the ops' results, so it can't say that a queue is deleted. A submission for a deleted
-// queue therefore gets no such report, and its Client learns of the deletion at the commit.
+// commit. That report lacks the ops' results, so it can't say that a queue is deleted or full. A submission that may
+// be refused therefore gets no such report, and its Client learns the results at the commit.
 func (s *Session) submit(m *Message) {
 	sub, weak := m.submission(s.id)
 	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
-	if weak && s.server.handler.HasQueuesOf(m) {
+	if weak && !s.server.handler.MayRefuse(m) {
 		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
 	// If round trips are slow, let the replica on the Client's broker commit the entry before this leader does. The

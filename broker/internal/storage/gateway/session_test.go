@@ -18,7 +18,7 @@ type queuesHandler struct {
 	exist bool
 }
 
-func (h queuesHandler) HasQueuesOf(*Message) bool { return h.exist }
+func (h queuesHandler) MayRefuse(*Message) bool { return !h.exist }
 
 func TestAWeakQuorumConfirmsNothingForADeletedQueue(t *testing.T) {
 	for _, exists := range []bool{true, false} {

@@ -21,6 +21,8 @@ const maxCheckedQueues = 1000
 type Policies struct {
 	replica  *replica.Replica
 	metadata Metadata
+	// unapplied counts the proposals that are neither applied nor refused yet. The group's loop owns it.
+	unapplied int
 }
 
 // Apply computes the queues' settings from their arguments and current policies. If this
@@ -66,7 +68,12 @@ func (ps *Policies) proposeSettings(queues []*topology.Queue) {
 		raftgroup.GiveOps(ops)
 		return
 	}
-	ps.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){func() { ps.applyLaterPolicies(proposed) }}})
+	ps.unapplied++
+	applied := func() {
+		ps.unapplied--
+		ps.applyLaterPolicies(proposed)
+	}
+	ps.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){applied}})
 }
 
 // proposedSettings are the settings that the topology wanted for a queue, when the leader proposed them.

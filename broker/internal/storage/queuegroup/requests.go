@@ -8,7 +8,7 @@ import (
 
 // handler is the group's gateway.Handler. Each method comes from the part that does its job.
 type handler struct {
-	*Group       // Serve, HasQueuesOf, Release, PrepareDispatch
+	*Group       // Serve, MayRefuse, Release, PrepareDispatch
 	*settlements // NoteSettled, AwaitRequeued
 	*resumptions // Suspend, BeginResume, FinishResume
 	*sessionLog  // AllSessionsKnown, MayBeReassigned
@@ -94,7 +94,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// HasQueuesOf implements gateway.Handler.
-func (g *Group) HasQueuesOf(m *gateway.Message) bool {
-	return g.Replica.State.HasQueuesOf(m.SubmittedOps())
+// MayRefuse implements gateway.Handler. Settings that are proposed come before the submission in the log, and may
+// bring a limit.
+func (g *Group) MayRefuse(m *gateway.Message) bool {
+	return g.Policies.unapplied > 0 || g.Replica.State.MayRefuse(m.SubmittedOps())
 }

@@ -1,0 +1,36 @@
+package queue
+
+// A submission with an ack quorum below the majority is confirmed before it is applied, and so without the results of
+// its ops. Its gateway asks for such a quorum only if it expects no refusal. But the gateway goes by its own copy of
+// the topology, and by the time of the routing. A policy may have limited the queue since, or the group may still
+// have a limit that the topology has dropped. So the leader checks the submission against the group's own state.
+
+// MayRefuse takes the ops of one submission, and reports whether one of them could fail if it were applied to the
+// queues with their present settings. It costs O(ops).
+func (m *Machine) MayRefuse(ops []byte) bool {
+	var op Op
+	for b := batchOfOps(ops); b.NextOp(&op); {
+		if op.hasCondition() || (op.Queue != 0 && m.queues.find(op.Queue) == nil) {
+			return true
+		}
+		for i := range op.Queues() {
+			if q := m.queues.find(op.QueueAt(i)); q == nil || q.settings.Refuses() || q.fence.sealed {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasCondition reports whether an op can fail in a queue that exists and has no limit.
+func (op *Op) hasCondition() bool {
+	switch op.Kind {
+	case Enqueue, EnqueueExpiring:
+		return op.Sequence > 0
+	case AppendClaimed:
+		return len(op.name) > 0
+	case SettleIfStored, RestoreStream, InEpoch:
+		return true
+	}
+	return false
+}
