@@ -137,6 +137,7 @@ func (l *sessionLog) redeliverMissing() (ops []byte) {
 		// A session that has begun to resume, but has not finished, stays in the log.
 		if from == nil {
 			delete(l.term.logged, s)
+			delete(l.term.trusted, s)
 			ops = queue.AppendRemoveRecipient(ops, s)
 		}
 	}

@@ -49,8 +49,24 @@ func TestPromotedConsumerStaysActiveAfterLeaderChange(t *testing.T) {
 
 // The former consumer's broker may still hold deliveries that it has not written to the socket.
 func TestADismissedActiveConsumerGetsNoMessageBack(t *testing.T) {
+	t.Run("its broker is lost", func(t *testing.T) {
+		expectNoMessageBack(t, func(u *leaderUnderTest, _, b2 *peerUnderTest) { u.BrokerLost(b2.name) })
+	})
+	t.Run("its broker misses an election", func(t *testing.T) {
+		expectNoMessageBack(t, func(u *leaderUnderTest, b1, b2 *peerUnderTest) {
+			u.leadsAnew("b1")
+			b1.SetLeader("leader", 2)
+			b2.mute = true
+			b2.SetLeader("leader", 2)
+			b2.resets()
+		})
+	})
+}
+
+func expectNoMessageBack(t *testing.T, dismiss func(u *leaderUnderTest, b1, b2 *peerUnderTest)) {
 	const single = linkQueue + 1
 	u, b1, b2 := newLeaderWithTwoPeers(t)
+	u.setConsensus(&laterConsensus{Consensus: u.consensus, term: 1})
 	b1.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), single, queue.Settings{Vhost: "/", Name: "single", SingleActive: true})})
 	u.run()
 	from := func(c *queue.Consumer) { c.Queue = single }
@@ -61,7 +77,7 @@ func TestADismissedActiveConsumerGetsNoMessageBack(t *testing.T) {
 	}
 	b2.expect("1 2")
 	b2.resets()
-	u.BrokerLost(b2.name)
+	dismiss(u, b1, b2)
 	b1.expect("1r")
 	b2.returns()
 	if held := b2.Unacked(b2.holder, single); !held.Empty() {
