@@ -83,11 +83,6 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions.byID[m.current.batch.Session]
 	for ordinal := 0; m.current.batch.NextOp(&m.op); ordinal++ {
-		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
-			if code := appendRefusal(m.queues.find(m.op.Queue), &m.op); code != OK {
-				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
-			}
-		}
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
@@ -95,6 +90,15 @@ func (m *Machine) repeatResults(fx *Effects) {
 		// submission.
 		refused, known := s.refused.has(m.current.batch.Seq, uint32(ordinal))
 		mayBeRefused := refused || !known
+		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
+			code := appendRefusal(m.queues.find(m.op.Queue), &m.op)
+			if code == OK && refused { // The stream has forgotten the other client's claim since.
+				code = Full
+			}
+			if code != OK {
+				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
+			}
+		}
 		// The op RestoreStream reports every refusal with the code Full.
 		if m.op.Kind == RestoreStream && mayBeRefused {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})

@@ -94,7 +94,8 @@ type OpResult struct {
 	Kind Kind // the op's kind
 	Code Code
 	// N is the number of messages that were purged or deleted, or whose delays were ended. If Code is NotEmpty, N
-	// is the number of messages in the queue. If Code is TooOld, N is the producer's highest sequence.
+	// is the number of messages in the queue. If Code is TooOld, N is the producer's highest sequence. If a publish
+	// gets Full, N is the number of queues that dead-letter it instead; a repeated submission gets 0.
 	N uint64
 }
 

@@ -38,6 +38,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	storeNowhere := hasProducer && m.refuses(op)
 	refused := storeNowhere
 	missing := 0
+	var kept uint64 // the full queues that keep the message, in order to dead-letter it
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
 		switch {
@@ -55,7 +56,9 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
 			refused = true
-			m.overflow(q, op, fx)
+			if m.overflow(q, op, fx) {
+				kept++
+			}
 		// Another target queue is full, so this queue must not store the message either.
 		case storeNowhere:
 		// The queue got the publish in a former group, before it was relocated.
@@ -72,7 +75,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		}
 	}
 	if refused {
-		m.sessions.refuse(ordinal, op, Full, fx)
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full, N: kept})
+		m.sessions.rememberRefusal(ordinal)
 	} else if hasProducer && m.puts > putsBefore {
 		// At least one queue has stored the message, so a retry will be a duplicate.
 		m.producers.remember(op, m.current.now)

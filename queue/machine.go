@@ -162,7 +162,7 @@ func NewMachine() *Machine {
 	m.queues = newQueueSet(&m.pools)
 	m.entries = newLiveEntries(&m.current, &m.pools)
 	m.sessions = newSessionTable(&m.current)
-	m.producers = newProducers(&m.current, &m.queues)
+	m.producers = newProducers(&m.current, &m.queues, &m.sessions)
 	m.receipts = receipts{current: &m.current, queues: &m.queues}
 	m.keys = deduplicator{current: &m.current, entries: &m.entries}
 	m.retrier = retrier{current: &m.current}

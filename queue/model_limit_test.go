@@ -99,6 +99,7 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 				w.put(id, o, ref, fx)
 			}
 		case q.settings.Overflow == RejectPublishDLX:
+			r.Ops[len(r.Ops)-1].N++
 			m := w.put(id, o, ref, fx)
 			m.Deliveries = droppedCount
 			q.unacked = q.unacked.plus(1, int64(q.bodySize(*m)))

@@ -23,8 +23,9 @@ const (
 // even if it is retried in another session. This state, and the choice of producers to evict,
 // depend only on the applied entries.
 type producers struct {
-	current *currentEntry
-	queues  *queueSet
+	current  *currentEntry
+	queues   *queueSet
+	sessions *sessionTable
 
 	byKey              map[string]*producer
 	withoutUser        int       // how many producers in byKey have no user
@@ -50,9 +51,9 @@ type producer struct {
 	countedSize int // its share of producers.bytes
 }
 
-func newProducers(current *currentEntry, queues *queueSet) producers {
+func newProducers(current *currentEntry, queues *queueSet, sessions *sessionTable) producers {
 	return producers{
-		current: current, queues: queues,
+		current: current, queues: queues, sessions: sessions,
 		byKey: make(map[string]*producer), maxCount: maxProducers, maxBytes: maxProducerBytes,
 	}
 }
@@ -192,6 +193,7 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 		return true
 	case p.below(op.Sequence):
 		p.refuse(ordinal, op, fx)
+		ps.sessions.rememberRefusal(ordinal) // The producer may be forgotten before the submission is repeated.
 	default:
 		fx.Duplicates++
 		fx.Losses.repeated(ps.current.index, op)

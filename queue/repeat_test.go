@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -65,4 +66,31 @@ func TestAForgottenRefusalOutlastsTheQueuesLimit(t *testing.T) {
 	s.apply(1e9, AppendConfigure(nil, 1, Settings{Vhost: "/"}))
 	s.expectMessages(t, 1, 0)
 	expectRefusedTwice(t, s.m, publish)
+}
+
+func TestARepeatedPublishStaysRefusedAfterItsProducerIsForgotten(t *testing.T) {
+	s := sideWith(Settings{Vhost: "/"})
+	s.m.producers.maxCount = 1
+	s.apply(1, publishes([]entry.QueueID{1}, "p", 1+ProducerWindow))
+	tooOld := publishes([]entry.QueueID{1}, "p", 1)
+	expectRefusedTwice(t, s.m, tooOld)
+	s.apply(1, publishes([]entry.QueueID{1}, "another", 1))
+	if firstCode(s.m, 1, tooOld) == OK {
+		t.Error("BROKEN PROMISE: the repeat counts as stored, want a refusal")
+	}
+}
+
+func TestAReplacedProducerStaysRefusedAfterTheStreamHasForgottenTheClaim(t *testing.T) {
+	s := sideWith(streaming(1000, 1000, 0))
+	s.apply(1, AppendClaimProducer(nil, 1, "p", 5))
+	replaced := AppendClaimedToStream(nil, 1, "p", 7, []chunks.Published{{ID: 1, Entry: chunks.Entry{0, 0, 0, 0}}})
+	expectRefusedTwice(t, s.m, replaced)
+	var claims []byte
+	for i := range maxStreamNames {
+		claims = AppendClaimProducer(claims, 1, "other"+strconv.Itoa(i), 1)
+	}
+	s.apply(1, claims)
+	if firstCode(s.m, 1, replaced) == OK {
+		t.Error("BROKEN PROMISE: the repeat counts as stored, want a refusal")
+	}
 }

@@ -45,6 +45,11 @@ func (st *sessionTable) accept(id entry.SessionID, seq uint64) bool {
 // submission reports it again. ordinal is the op's position in its submission.
 func (st *sessionTable) refuse(ordinal int, op *Op, why Code, fx *Effects) {
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: why})
+	st.rememberRefusal(ordinal)
+}
+
+// rememberRefusal only records in the session that the op at this position was refused.
+func (st *sessionTable) rememberRefusal(ordinal int) {
 	if s := st.byID[st.current.batch.Session]; s != nil {
 		s.refused.add(st.current.batch.Seq, uint32(ordinal))
 	}

@@ -165,7 +165,7 @@ func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 	// The stream exists, so only one refusal is possible: another client has claimed the name. That refusal has no
 	// code of its own, and is reported as Full.
 	case op.Kind == AppendClaimed && appendRefusal(q, op) != OK:
-		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full})
+		sw.sessions.refuse(ordinal, op, Full, fx)
 	case op.Kind == AppendClaimed:
 		// Set the claim again, so that it counts as recently used when the stream must forget names.
 		q.stream.claims.set(op.name, namedNumber{op.Number, sw.current.index})

@@ -46,7 +46,7 @@ type result struct {
 // arrival is the result of enqueuing one message.
 type arrival struct {
 	id     entry.MessageID
-	code   queue.Code
+	result queue.OpResult
 	traced *traces.Traced // nil unless a trace follows the message
 }
 
@@ -105,12 +105,12 @@ func (j *moveJob) arrived(to *topology.Queue, arrivals []arrival) (removable []e
 	}
 	for _, a := range arrivals {
 		switch {
-		case !exists || a.code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
+		case !exists || a.result.Code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
 			j.homeless++
-		case a.code == queue.OK:
+		case a.result.Code == queue.OK:
 			removable = append(removable, a.id)
 			j.trace(a, to)
-		case diesAgain(to):
+		case a.isDeadLetter(to):
 			j.refused++
 			j.died++
 			removable = append(removable, a.id)
@@ -144,6 +144,10 @@ func (j *moveJob) exists(q *topology.Queue) (bool, error) {
 	}
 	return err == nil, err
 }
+
+// isDeadLetter reports whether the target has refused the message, but has kept a copy for its dead-letter exchange.
+// The group's result must say so, because a policy may have changed the queue's overflow since it was looked up.
+func (a arrival) isDeadLetter(to *topology.Queue) bool { return a.result.N > 0 && diesAgain(to) }
 
 // diesAgain reports whether a full queue dead-letters the messages that it refuses, which creates
 // another copy of them.
@@ -187,7 +191,7 @@ func (j *moveJob) addLetters(p *republish.Publisher) error {
 			Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body,
 		})
 		p.Add([]*topology.Queue{to}, func(ops []byte, _ []entry.QueueID) []byte { return l.append(ops, j.from) },
-			func(code queue.Code) { j.arrivals[to] = append(j.arrivals[to], arrival{m.ID, code, traced}) })
+			func(result queue.OpResult) { j.arrivals[to] = append(j.arrivals[to], arrival{m.ID, result, traced}) })
 	}
 	return nil
 }

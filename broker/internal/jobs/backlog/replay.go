@@ -212,10 +212,10 @@ func (j *replayJob) add(p *republish.Publisher, c *entry.Content) bool {
 	}
 	accepted := false // A message counts once, however many groups take it.
 	for _, queues := range to {
-		p.Add(queues, appendOp, func(code queue.Code) {
-			if code == queue.Full {
+		p.Add(queues, appendOp, func(result queue.OpResult) {
+			if result.Code == queue.Full {
 				j.refused++
-			} else if code == queue.OK && !accepted {
+			} else if result.Code == queue.OK && !accepted {
 				accepted = true
 				j.arrived++
 			}

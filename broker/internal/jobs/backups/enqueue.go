@@ -148,9 +148,9 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 }
 
 // countsStored returns the callback for the result of a message's op.
-func countsStored(takers []*target) func(queue.Code) {
-	return func(code queue.Code) {
-		if code != queue.OK {
+func countsStored(takers []*target) func(queue.OpResult) {
+	return func(result queue.OpResult) {
+		if result.Code != queue.OK {
 			return
 		}
 		for _, to := range takers {
@@ -166,7 +166,7 @@ func (e *enqueuer) publish(to []*topology.Queue, appendOp func([]byte, []entry.Q
 }
 
 // publishWith is like publish, and passes the op's result to the callback.
-func (e *enqueuer) publishWith(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte, onResult func(queue.Code)) error {
+func (e *enqueuer) publishWith(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte, onResult func(queue.OpResult)) error {
 	if e.publisher.Add(to, appendOp, onResult) < submissionBytes {
 		return nil
 	}

@@ -77,8 +77,8 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 		e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages+n, e.done.Bytes+size, to.messages+n, to.bytes+size
 		next := p.Next
 		appendOp := func(ops []byte, _ []entry.QueueID) []byte { return queue.AppendRestoreStream(ops, to.ID, to.next, p) }
-		err = e.publishWith([]*topology.Queue{to.Queue}, appendOp, func(code queue.Code) {
-			if code != queue.OK {
+		err = e.publishWith([]*topology.Queue{to.Queue}, appendOp, func(result queue.OpResult) {
+			if result.Code != queue.OK {
 				refused = disturbed(to.Queue)
 			} else if refused == nil {
 				to.stored = next

@@ -114,9 +114,9 @@ func add(ctx context.Context, out *republish.Publisher, m *Message, queues []*to
 		return append(ops, m.Body...)
 	}
 	several := len(queues) > 1
-	onResult := func(code queue.Code) {
-		o.refused = o.refused || code == queue.Full
-		if code != queue.Full || several {
+	onResult := func(result queue.OpResult) {
+		o.refused = o.refused || result.Code == queue.Full
+		if result.Code != queue.Full || several {
 			o.unstored--
 		}
 	}

@@ -48,7 +48,7 @@ type batch struct {
 	gateway.Submission
 	to      *gateway.Client
 	queues  map[entry.QueueID]bool // the queues that Quorum covers
-	results []func(queue.Code)     // one for each op
+	results []func(queue.OpResult) // one for each op
 	outcome raftgroup.Outcome
 }
 
@@ -64,7 +64,7 @@ func New(c Config) *Publisher {
 //   - queue.NoQueue: the group has none of the queues.
 //
 // If the result stays unknown, Flush returns an error and onResult is not called. It may be nil.
-func (p *Publisher) Add(to []*topology.Queue, appendOp func(ops []byte, to []entry.QueueID) []byte, onResult func(queue.Code)) int {
+func (p *Publisher) Add(to []*topology.Queue, appendOp func(ops []byte, to []entry.QueueID) []byte, onResult func(queue.OpResult)) int {
 	b := p.pending[to[0].Group]
 	if b == nil {
 		b = &batch{queues: make(map[entry.QueueID]bool)}
@@ -160,21 +160,21 @@ func (b *batch) report() (err error) {
 	if b.outcome.Err != nil {
 		return b.outcome.Err
 	}
-	codes := make(map[int]queue.Code, len(b.outcome.Ops))
+	failures := make(map[int]queue.OpResult, len(b.outcome.Ops))
 	for _, r := range b.outcome.Ops {
-		codes[r.Op] = r.Code
+		failures[r.Op] = r
 	}
 	for op, onResult := range b.results {
-		code := codes[op]
+		result := failures[op]
 		if b.outcome.Gone {
-			code = queue.NoQueue
+			result.Code = queue.NoQueue
 		}
-		if code == queue.Relocating {
+		if code := result.Code; code == queue.Relocating {
 			err = errors.New("a target queue is moving to another group: try again")
 		} else if code != queue.OK && code != queue.Full && code != queue.NoQueue {
 			err = fmt.Errorf("the result %q doesn't say whether a message was stored", code)
 		} else if onResult != nil {
-			onResult(code)
+			onResult(result)
 		}
 	}
 	return err

@@ -32,7 +32,7 @@ func newJob(c Config) *job {
 
 func (j *job) add(q topology.Queue) {
 	j.Add([]*topology.Queue{&q}, func(ops []byte, to []entry.QueueID) []byte { return queue.AppendEnqueue(ops, to, 0) },
-		func(code queue.Code) { j.codes = append(j.codes, code) })
+		func(r queue.OpResult) { j.codes = append(j.codes, r.Code) })
 }
 
 func TestEachOpGetsItsResult(t *testing.T) {
