@@ -19,8 +19,17 @@ var errUndecided = errors.New("the queue's group has not answered in time: the r
 
 // A queue numbers its delayed messages anew when it changes its group or is declared again. An id from
 // before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
-func tagOf(q *topology.Queue) string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, q.ID, q.Arrival)))
+//
+// The repair of an interrupted deletion also numbers them anew, but keeps the queue's record. So the tag includes the
+// topology's repair epoch, which rises with each repair.
+func tagOf(q *topology.Queue, repairEpoch uint64) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, q.ID, q.Arrival, repairEpoch)))
+}
+
+// currentTag returns the tag that the ids of q's delayed messages have now.
+func (s *Store) currentTag(q *topology.Queue) (tag string) {
+	s.Metadata.View(func(state *topology.State) { tag = tagOf(q, state.RepairFence().Epoch()) })
+	return tag
 }
 
 // CutTag parses the id of a delayed message. It returns 0 for "".
@@ -39,9 +48,9 @@ func IDText(tag string, id entry.MessageID) string {
 }
 
 // checkTag refuses the tag of another queue. The argument byID is false if the tag only continues an earlier request.
-func checkTag(q *topology.Queue, tag string, byID bool) error {
+func checkTag(current, tag string, byID bool) error {
 	switch {
-	case tag == "" || tag == tagOf(q):
+	case tag == "" || tag == current:
 		return nil
 	case byID:
 		return apitypes.Refused("the ids are from another queue, or the queue has moved: list its delayed messages again")
@@ -80,10 +89,11 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 func (s *Store) selectDelayed(ctx context.Context, q *topology.Queue, r *apitypes.DelayedRequest, last entry.MessageID) (
 	ids []entry.MessageID, done apitypes.DelaysEnded, err error,
 ) {
-	done.Until = cmp.Or(r.Until, IDText(tagOf(q), last))
+	current := s.currentTag(q)
+	done.Until = cmp.Or(r.Until, IDText(current, last))
 	for _, text := range append([]string{r.After, done.Until}, r.IDs...) {
 		tag, id, err := CutTag(text)
-		if err = cmp.Or(err, checkTag(q, tag, len(r.IDs) > 0)); err != nil {
+		if err = cmp.Or(err, checkTag(current, tag, len(r.IDs) > 0)); err != nil {
 			return nil, done, err
 		}
 		ids = append(ids, id)

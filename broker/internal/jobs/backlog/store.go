@@ -108,7 +108,7 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 	if q.Exclusive {
 		return nil, part, errExclusive
 	}
-	if err := checkTag(q, wanted.Tag, false); err != nil {
+	if err := checkTag(s.currentTag(q), wanted.Tag, false); err != nil {
 		return nil, part, err
 	}
 	size := 0
@@ -147,7 +147,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 	for part.Next = wanted.After; ; {
 		var page []queue.Browsed
 		if wanted.Delayed {
-			part.Tag = tagOf(q)
+			part.Tag = s.currentTag(q)
 			page, _, err = g.Operator.BrowseDelayed(ctx, q.ID, part.Next, pageSize)
 		} else {
 			page, err = g.Operator.Browse(ctx, q.ID, part.Next, pageSize, byID)
