@@ -86,10 +86,10 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 	}
 	defer c.endTransaction(f, tx)
 	if tx.spoiled {
-		return refuse("Bad transaction", "The transaction is aborted: the broker has refused one of its frames")
+		return c.aborted("Bad transaction", "the broker has refused one of its frames")
 	}
 	if slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.of != nil && !d.of.IsOpen() }) {
-		return refuse("Subscription not found", "The transaction is aborted: it settles a message whose subscription has ended")
+		return c.aborted("Subscription not found", "it settles a message whose subscription has ended")
 	}
 	if slices.ContainsFunc(tx.deferred, func(d deferred) bool { return d.of != nil }) {
 		tx.PrecedeAcks()
@@ -115,6 +115,17 @@ func (c *connection) commit(ctx context.Context, f *stomp.Frame, r receipt) erro
 	}
 	c.answer(r)
 	return nil
+}
+
+// aborted returns the ERROR for a COMMIT that the broker refuses. The transaction's messages stay unacked. With the
+// mode "client", the ACK of any later message would remove them too, although their results were never stored. That
+// ACK may be on its way already. So the connection then closes, which requeues the messages.
+func (c *connection) aborted(message, cause string) *refusal {
+	r := refuse(message, "The transaction is aborted: %s", cause)
+	for _, s := range c.subscriptions {
+		r.fatal = r.fatal || (s.mode == ackCumulative && s.IsOpen())
+	}
+	return r
 }
 
 // settleAtCommit handles an ACK or a NACK in a transaction. Its receipt can't wait for COMMIT, because some clients
