@@ -28,9 +28,9 @@ func (ch *Channel) SetSharedPrefetch(n uint32) {
 
 // setShared changes the shared limit. The channel's unacked deliveries count against it.
 func (p *prefetch) setShared(n uint32, held *unacked) {
-	p.global.Store(n)
 	p.outbox.Lock()
 	defer p.outbox.Unlock()
+	p.global.Store(n) // Under the lock, so that no new delivery overtakes those that wait for the old limit.
 	p.shared.set(int(n), held.len(), p.outbox)
 }
 

@@ -44,7 +44,7 @@ type transaction struct {
 	unproved     routing.UnprovedRoutes
 	traced       []*traces.Traced // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
-	// The commit then rolls the transaction back.
+	// The commit then submits nothing, and fails.
 	refusal error
 }
 
@@ -181,7 +181,10 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	}
 	tx := ch.transactions.open
 	if tx.refusal != nil {
-		return cmp.Or(ch.Rollback(), tx.refusal)
+		// The error closes the channel. Unlike after a rollback, the settled messages then count no failed delivery.
+		ch.transactions.drop()
+		ch.transactions.begin()
+		return tx.refusal
 	}
 	ch.transactions.begin()
 	ch.conn.submitter.flush()

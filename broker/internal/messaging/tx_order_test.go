@@ -124,6 +124,24 @@ func TestAFailedPublishLeavesTheDeliveriesOfItsTransactionUnsettled(t *testing.T
 	}
 }
 
+func TestACommitWithOutdatedRoutesCountsNoFailedDelivery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorker(t)
+		w.publish(2, 0, 0)
+		w.ch.transactions.open.refusal = partialCompletion()
+		testsupport.Must(t, w.ch.Settle(w.tag, false, Acked))
+		if err := w.ch.Commit(t.Context(), func() { w.committed = true }); err == nil {
+			t.Fatal("the commit has succeeded, want 406")
+		}
+		w.expectEnd(false)
+		for _, failed := range w.ch.failedDeliveries() {
+			if len(failed) > 0 {
+				t.Errorf("the close would count these deliveries as failed: %v; want none", failed)
+			}
+		}
+	})
+}
+
 // The group skips the acks if the target is full or deleted when it applies the entry.
 func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 	for name, c := range map[string]struct {
