@@ -20,6 +20,8 @@ import (
 )
 
 const (
+	// A trace has three settings: how long it records (For) and how long it keeps its steps (Keep), both in seconds,
+	// and the size of its stream in bytes.
 	day                                 = 24 * 3600
 	defaultFor, defaultKeep, maxSeconds = 3600, 2 * day, 365 * day
 	minBytes, defaultBytes, maxBytes    = 1 << 20, 1 << 30, 4 << 30
@@ -35,7 +37,7 @@ const (
 // definition is the value of a trace's parameter. It is a stored format: its fields must keep their JSON names.
 type definition struct {
 	apitypes.Trace
-	Stream string `json:"stream"`
+	Stream string `json:"stream"` // the name of the hidden stream that holds the steps
 	// Absent lists the brokers that were unreachable when the trace ended. They can no longer report their gaps.
 	Absent   []string `json:"absent,omitempty"`
 	Shortage shortage `json:"shortage,omitzero"` // the latest pause for lack of disk space

@@ -12,8 +12,8 @@ import (
 )
 
 // The topology's leader turns a trace's steps into OpenTelemetry spans, and sends them to a collector. It reads the
-// steps from the stream, so no message waits for the collector, and it can pair the steps of different brokers. It
-// stores the offset of the last exported step in the stream, and the next leader continues after that offset.
+// steps from the stream, so no message waits for the collector, and it can pair the steps of different brokers. Like
+// any reader of a stream, it has the stream remember how far it has got. The next leader continues after that offset.
 
 const (
 	exportReader = "otlp"      // the name under which the stream stores that offset
@@ -39,13 +39,13 @@ func (s *Service) beginExports(all []definition) {
 			defer s.mu.Unlock()
 			delete(s.mu.exports, d.Stream)
 		})
-		base.Put(&s.mu.exports, d.Stream, isStarted)
+		base.Put(&s.mu.exports, d.Stream, isStarted) // isStarted is false only if the broker is stopping.
 	}
 }
 
 // export sends a trace's spans, until the trace is deleted or this broker no longer leads.
 func (s *Service) export(d definition) {
-	defer s.Collector.Disconnect()
+	defer s.Collector.Disconnect() // It closes only idle connections, so the exports of other traces go on.
 	e := exporter{Service: s, maker: spans.NewMaker(d.Stream)}
 	isBehind := false
 	for {
@@ -97,7 +97,7 @@ func (e *exporter) round(stream *topology.Queue) (isBehind bool, err error) {
 	err = scan(roundStart, min(info.Next, roundStart+exportSteps), nil, func(position uint64, encoded []byte, _ uint64) error {
 		var r record
 		if r.parse(position, encoded) == nil && !r.isMark() {
-			r.Vhost, r.Body = stream.Vhost, nil
+			r.Vhost, r.Body = stream.Vhost, nil // A record doesn't store its vhost, and a span has no body.
 			e.maker.Add(position, r.Step)
 		}
 		e.next = position + 1

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// A broker reports a gap only afterwards. The gap is assumed to begin gapReach before its report.
+	// A report of a gap is written afterwards, and doesn't say when the gap began. So the gap is assumed to begin
+	// gapReach before its report.
 	gapReach = 10 * time.Second
 	// clockSkew is the assumed limit on the difference between two brokers' clocks.
 	clockSkew = time.Second
@@ -32,7 +33,7 @@ const (
 type gap struct {
 	apitypes.TraceGap
 	since time.Time
-	cause traces.Kind
+	cause traces.Kind // gapReport for dropped steps, or brokerStarted, leadLost or unreachable
 	// position is where the trace's stream has the gap's latest report, or 0 if it has none.
 	position uint64
 }
@@ -109,8 +110,8 @@ func (all gaps) list() []apitypes.TraceGap {
 }
 
 // touching returns the gaps in which a path may lack steps. It rules out only the gaps that ended before the publish,
-// and those that began after the last step of a complete path. A clock may have been set back, so a gap precedes the
-// publish only if the order of the stream agrees.
+// and those that began after the last step of a complete path. A clock may have been set back, so the times alone
+// don't prove that a gap ended before the publish. The gap's report must also not follow the publish in the stream.
 func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 	byTime := func(a, b *record) int { return a.Time.Compare(b.Time) }
 	first, last := slices.MinFunc(p.steps, byTime).Time, slices.MaxFunc(p.steps, byTime).Time

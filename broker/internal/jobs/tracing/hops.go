@@ -45,7 +45,8 @@ type attempt []*record
 // isOpen reports whether the attempt is a delivery without an outcome.
 func (t attempt) isOpen() bool { return len(t) == 1 && t[0].Kind == traces.Delivered }
 
-// rank orders the attempts of a hop. The lowest rank comes first.
+// rank orders the attempts of a hop as a message normally goes through them: the first delivery, the redeliveries that
+// were requeued or never answered, the one that was settled, and the removal by the queue. The lowest rank comes first.
 func (t attempt) rank() int {
 	const (
 		firstDelivery = iota
@@ -73,7 +74,8 @@ func (t attempt) rank() int {
 // can be compared. Therefore inOrder:
 //
 //  1. pairs each delivery with the next outcome on the same connection,
-//  2. pairs each requeue for a lost broker (BrokerLost), which names no connection, with a delivery that is still open,
+//  2. pairs each requeue with the reason BrokerLost with a delivery that is still open (the queue's leader records
+//     such a requeue when it loses the consumer's broker, and the step names no connection),
 //  3. sorts these attempts by rank, and then by their positions in the stream.
 func (h *hop) inOrder() []*record {
 	base.SortStable(h.steps, func(a, b *record) int { return a.Time.Compare(b.Time) })

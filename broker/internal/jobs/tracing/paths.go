@@ -53,7 +53,8 @@ func assemblePaths(b *bundle) (paths []*path) {
 			p.markDoubtfulQueues()
 		}
 	}
-	for len(asm.hops) > 0 { // No publish names the queues of these hops. Each call of enter takes at least one.
+	// The remaining hops belong to no publish that was found. Each call of enter takes at least one, so the loop ends.
+	for len(asm.hops) > 0 {
 		// If a recent-history exchange has kept the message, the hop probably came from there, and joins that path.
 		if i := slices.IndexFunc(paths, (*path).isInHistory); i >= 0 {
 			asm.enter(paths[i], []string{asm.firstQueue()})
@@ -157,7 +158,8 @@ func (asm *assembler) enter(p *path, queues []string) {
 		switch last := p.steps[len(p.steps)-1]; {
 		case len(last.Queues) > 0:
 			asm.enter(p, last.Queues)
-		case last.Reason == traces.Moved && len(asm.hops) > 0: // The move's step names no target, so guess it.
+		// A move that release 0.5.0 has recorded names no target queue, so guess the target.
+		case last.Reason == traces.Moved && len(asm.hops) > 0:
 			asm.enter(p, []string{asm.firstQueue()})
 		// No consumer has acked the message, and the queue has not removed it.
 		case !last.isDone() && !last.isRemoval():

@@ -20,9 +20,10 @@ import (
 // A record is the body of one message in a trace's stream. Numbers are uvarints, and texts begin with their length.
 //
 //	fingerprint    8 bytes; 0 in a mark
-//	numbers        time in Unix nanoseconds, the message's size, its id in its queue, the count of unlisted queues
+//	numbers        time in Unix nanoseconds, the message's size, its id in its queue, and the number of
+//	               target queues that didn't fit into the list of queues below
 //	flags          redelivered
-//	texts          those of textsOf
+//	texts          the fields that textsOf lists
 //	three lists    exchanges, queues and exclusive queues: a count, and texts
 //	headers        one text, which holds a text for each name and each value
 //	body           one text
@@ -30,7 +31,8 @@ import (
 //
 // A later release may append fields.
 
-// Marks are records that describe no message. They tell a search that steps may be missing.
+// Marks are records that describe no message. They tell a search that steps may be missing. The kind leadLost also
+// serves to report an unreachable broker: see recorder.markAbsent.
 const (
 	gapReport     traces.Kind = "gap"   // its header emit.GapHeader counts the steps that the broker has dropped
 	brokerStarted traces.Kind = "start" // the broker's former process may have lost steps

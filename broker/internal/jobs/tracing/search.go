@@ -46,7 +46,7 @@ type bundle struct {
 	match   uint64 // the position of that newest match
 	steps   []*record
 	bytes   int
-	omitted int
+	omitted int    // the steps that were left out because the bundle was full
 	body    string // from a step whose body the viewer may see
 }
 
@@ -59,7 +59,7 @@ func (s *search) run(first, end uint64) (apitypes.Stories, error) {
 	s.From = min(max(s.From, first), end)
 	s.Before = min(cmp.Or(s.Before, end), end)
 	s.bundles, s.gaps = map[uint64]*bundle{}, gaps{}
-	searched, err := s.findMatches()
+	searched, err := s.findMatches() // This page of results covers the positions from "searched" up to Before.
 	if err != nil {
 		return found, err
 	}

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// tickTime is how late a trace may end, and how late a gap or a full disk may be noticed.
+	// tickTime is the interval of the service's periodic work. A trace may end that much too late, and dropped steps
+	// or a full disk may stay unnoticed for that long.
 	tickTime = 250 * time.Millisecond
 	tidyTime = 5 * time.Second // bounds one call of tidy or of guardDisk
 )
@@ -44,12 +45,12 @@ type Service struct {
 	mu struct {
 		sync.Mutex
 		traces    []definition
-		streams   []*topology.Queue
+		streams   []*topology.Queue    // the streams of all traces, including deleted traces until tidy has run
 		recorders map[string]*recorder // by stream; those of ended traces may still have a gap to report
-		watches   []traces.Watch
-		absent    []string        // the unreachable brokers at the last call of markAbsent
-		exports   map[string]bool // by stream: a goroutine sends the trace's spans
-		ticking   bool            // the goroutine of Service.run exists
+		watches   []traces.Watch       // as last given to the tap: each running trace's filter and recorder
+		absent    []string             // the unreachable brokers at the last call of markAbsent
+		exports   map[string]bool      // by stream: a goroutine sends the trace's spans
+		ticking   bool                 // the goroutine of Service.run exists
 	}
 }
 

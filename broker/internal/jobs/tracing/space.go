@@ -100,6 +100,6 @@ func (s *Service) giveUpSpace(ctx context.Context, d definition, stream *topolog
 		offset -= (info.Next - info.First) / 2
 	}
 	_, err = group.SubmitAndWait(ctx, queue.AppendCutStream(raftgroup.TakeOps(), stream.ID, offset))
-	s.FreeLog()
+	s.FreeLog() // The removed steps stay on disk until the log drops them.
 	return err
 }
