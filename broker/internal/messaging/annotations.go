@@ -23,7 +23,7 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 	}
 	b.annotations = queue.AppendAnnotate(b.annotations, d.channelQueue.queue.ID, d.message, a)
 	d.channelQueue.settle(d.message, to)
-	ch.prefetch.free() // Let further deliveries pass.
+	ch.prefetch.free() // The delivery has ended, so one that waits because of a prefetch limit may be sent.
 	if len(b.annotations) >= flushBytes {
 		b.flush()
 	}

@@ -2,7 +2,8 @@ package messaging
 
 // Assembly collects the pieces of a message, for a protocol that needs the whole message before it can publish it.
 // The pieces count toward the memory that clients hold with unfinished requests (heldMemory). The protocol calls
-// Assemble for each piece, Expect to reserve memory for a large message, and Discard at the end.
+// Assemble for each piece, Expect to reserve memory for a large message, and Discard at the end. A message below
+// largeContent (64 KiB) needs no reservation.
 //
 // The zero value is empty. The reader owns the Assembly.
 type Assembly struct {
@@ -32,13 +33,15 @@ func (c *Connection) Assemble(a *Assembly, piece []byte) {
 	held, size := cap(a.bytes), len(a.bytes)+len(piece)
 	if size > held { // Doubling leaves less garbage than the steps of append.
 		room := 2 * size
+		// Doubling could take far more memory than was reserved, so stop at the reserved size. But leave largeContent
+		// bytes to spare in any case, or each piece beyond that size would cause another copy.
 		if a.expected > 0 {
 			room = min(room, max(a.expected, size+largeContent))
 		}
 		a.bytes = append(make([]byte, 0, room), a.bytes...)
 	}
 	a.bytes = append(a.bytes, piece...)
-	if a.expected > 0 {
+	if a.expected > 0 { // Show that the client keeps sending, as Expect demands.
 		c.holding.countArrived(len(piece))
 	}
 	c.holding.addPartial(cap(a.bytes) - held)

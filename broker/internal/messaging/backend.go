@@ -46,7 +46,8 @@ type Group interface {
 	Detach(id queue.ConsumerID, done func())
 	// Call sends a request to the leader. The callback gets the reply, or nil if the broker stops.
 	Call(m *gateway.Message, answer func(*gateway.Message))
-	// Leave is like Detach, for a consumer whose queue was relocated, and that goes on in the queue's new group.
+	// Leave is like Detach, for a consumer that follows its relocated queue to the new group. The old group doesn't
+	// treat that as a cancel: it neither auto-deletes the queue nor chooses another single active consumer.
 	Leave(id queue.ConsumerID, done func())
 	// Precedence returns a consumer's rank in the line to become its queue's single active consumer, so that the
 	// consumer can keep that rank in another group: see queue.Consumer.
@@ -64,8 +65,9 @@ type Group interface {
 	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
 	// EndTurn says that such a consumer has stopped.
 	EndTurn(id queue.ConsumerID)
-	// InSession reports whether a leader has accepted this broker's gateway, and has confirmed that since the last
-	// pause of this process. If not, the turns may have gone to other consumers.
+	// InSession reports whether a leader has accepted this broker's gateway. If this process was paused, for example
+	// by the hypervisor, the leader must have confirmed that since the pause. While the result is false, the leader
+	// may have given the turns of this broker's consumers to other consumers.
 	InSession() bool
 	// Known returns the leader that has accepted this broker's gateway, or "" if none has, and the last known term.
 	Known() (leader string, term uint64)
@@ -85,9 +87,8 @@ type Group interface {
 	// Unlike the others, the methods for streams wait for the leader.
 	streams.Leader
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
-	// During a long pause the leader may give the message to another consumer. Each pause starts a new
-	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;
-	// see stale.go.
+	// During a long pause the leader may give the message to another consumer. The argument "arrived" is the number
+	// of pauses before the delivery arrived, and the argument "now" is the number of pauses so far: see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 

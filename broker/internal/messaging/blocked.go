@@ -18,7 +18,7 @@ func (s *Service) Block(reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock() // Keep the lock, so that consecutive alarms reach each connection in order.
 	r.mu.blocked = reason
-	if reason == "" {
+	if reason == "" { // The next alarm begins with unused allowances: see Passage.
 		for kind := range passages {
 			s.passed[kind].Store(0)
 		}

@@ -39,7 +39,7 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would dead-letter a
 	// copy each time. Nor may a queue drop the message because it knows the message's deduplication key. So the
 	// message is enqueued as a restored one, like a message from a backup. That op skips both checks, and also
-	// carries the delivery count.
+	// carries the delivery count. A restored message doesn't inherit its queue's TTL, so the op has to carry that too.
 	if deliveries > 0 || settings.Refuses() || deduplicates {
 		in.Options.Sequence = 0 // The op of a restored message can't have a producer's sequence number.
 		in.Options.Restored = &queueargs.Restored{

@@ -20,7 +20,8 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 }
 
 // noteRedelivery records a redelivered message for ClientCases, if the message has come back to its queue many
-// times. A delivery has two counts of that, and each omits some requeues, so the higher count is used.
+// times. It uses the higher of the delivery's two counts: d.deliveries omits the requeues that don't count as failed
+// deliveries, and d.acquired has all requeues but is 0 for most messages. Deliveries to a link are not recorded.
 func (s *Service) noteRedelivery(d *delivery) {
 	to, returns := d.to, max(d.deliveries, uint32(d.acquired))
 	if returns < incidents.ManyReturns || to.channel.conn.isLink {

@@ -119,7 +119,7 @@ func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(con
 	done := ch.begin()
 	go func() {
 		defer done()
-		ctx, cancel := bound(ch.conn.AsAuthor(ctx))
+		ctx, cancel := bound(ch.conn.AsAuthor(ctx)) // A change of the topology records the client as its author.
 		defer cancel()
 		if err := f(ctx); err != nil {
 			// After a timeout, tell the client the context's cause, which says more than the context's error.
@@ -173,7 +173,7 @@ func (ch *Channel) release(done func()) {
 	ch.conn.consumers.closeChannel(ch)
 	if wasOpen {
 		ch.conn.service.counts.channelsClosed.Add(1)
-		// Channels and consumers share one budget of memory.
+		// Channels and consumers share one budget of memory, in which a channel counts as weightBytes.
 		ch.conn.service.held.Consumers.Add(-weightBytes)
 		ch.conn.quota.removeChannel()
 	}

@@ -28,8 +28,8 @@ type channelQueue struct {
 	get     bool            // the messages came from Get, to which prefetch does not apply
 	stream  *streamConsumer // nil unless the queue is a stream; never changes
 	// These fields serve the consumer timeout, and never change.
-	subscription subscription
-	ownTimeout   any // the consumer's argument x-consumer-timeout
+	subscription subscription // identifies the consumer or the Get, even across relocations
+	ownTimeout   any          // the consumer's argument x-consumer-timeout
 	// The next two fields depend on the queue's policies. They were computed for the value in the field "policies",
 	// and readPolicies renews them when that value is outdated.
 	deduplicates bool
@@ -116,7 +116,7 @@ func (s *channelQueue) deadLetters() bool {
 
 // reasonOfNacks returns the reason that the log records for a nack. A nack normally counts as a failed delivery. The
 // exception is a queue with delayed retry, which makes a requeued message wait before its next delivery: there, a nack
-// has a reason of its own.
+// has the reason Nacked, which doesn't raise the message's delivery count.
 func (s *channelQueue) reasonOfNacks() queue.Reason {
 	if retry := queueargs.Retry(s.queue); retry.Enabled() {
 		return queue.Nacked

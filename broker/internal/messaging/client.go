@@ -28,10 +28,12 @@ type Client struct {
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
 	// ClientID is the id of an MQTT client, and "" for other protocols. Topic permissions may name it. It also changes
 	// how an idempotent publish is handled, because the MQTT server, not the client, has added the headers with the
-	// producer's name and sequence number. Those headers are removed before the message is stored. And each queue, not
-	// only its group, records the sequence number: see queue.AppendTracked.
+	// producer's name and sequence number. Those headers are removed before the message is stored. Also, an MQTT client
+	// may retry a publish hours later, when its queue may be in a new group that doesn't know the sequence number. So
+	// each queue, not only its group, records that number: see queue.AppendTracked.
 	ClientID string
-	// WholeBodies says that no heartbeat may stand between the pieces of a large body.
+	// WholeBodies says that the protocol allows no heartbeat within a message's body. The writer then sends none while
+	// it waits for memory in the middle of a large body.
 	WholeBodies bool
 	// PromisesAll says that some answers of the protocol promise all earlier publishes, as a receipt of STOMP does.
 	// The routes of publishes without confirms must then be checked for missed queues too: see
@@ -81,7 +83,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
 		hidesClosing: client.HidesClosing, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
 	}
-	if info.inProcess {
+	if info.inProcess { // The prefix marks this connection's exclusive queues as the broker's own, not a user's.
 		info.id = topology.BrokerOwnerPrefix + info.id
 	}
 	_, remote := peer.Addresses()

@@ -14,8 +14,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A late publish is read after its channel was released. The client sent it without knowing that the connection
-// ends. A channel without confirms or transactions still takes it, because the client could not notice its loss.
+// This file ends a connection. Release closes its channels, and End frees the rest after the last read.
+//
+// Between the two, the reader may still find publishes in the socket. The client sent these late publishes without
+// knowing that the connection ends. A channel without confirms or transactions still takes them, because the client
+// could not notice their loss.
 
 // releaseTimeout bounds how long a closing channel or connection waits for its acks to be stored, for its
 // messages to be requeued or dead-lettered, and for its exclusive queues to be deleted.
@@ -59,8 +62,8 @@ func (c *Connection) CountEndIn(ends *atomic.Int64) { c.outbox.CountEndIn(ends) 
 
 // leave handles a client that disconnected before all its input was read. It stops counting the client
 // toward connection limits, and calls the protocol's callback "release", which must call Connection.Release.
-// Publishes that are still in the socket are processed once publishers are unblocked. If no channel can have such
-// publishes, the connection ends now.
+// The socket may still hold late publishes, which the reader handles once no alarm blocks them. If no channel takes
+// late publishes, the connection ends now.
 func (c *Connection) leave(release func()) {
 	c.life.abandon()
 	c.quota.removeConnection()
@@ -137,7 +140,8 @@ func (c *Connection) awaitWritten(withoutAcks bool) {
 }
 
 // releaseContext bounds how long a closing channel or connection waits for other brokers. Work
-// already started continues after the timeout.
+// already started continues after the timeout. Config.CallContext may end the wait before releaseTimeout, for
+// example if the broker has long been without a majority.
 func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	ctx, release := s.config.CallContext(ctx)

@@ -147,7 +147,8 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	}
 	ch := newChannel(c, number, c.service.newChannelID(), sink)
 	c.service.counts.channelsOpened.Add(1)
-	c.service.held.Consumers.Add(weightBytes) // Channels and consumers share one budget of memory.
+	// Channels and consumers share one budget of memory, in which a channel counts as weightBytes.
+	c.service.held.Consumers.Add(weightBytes)
 	c.channels.add(ch)
 	ch.announce(true)
 	return ch, nil
@@ -223,7 +224,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 	c.stalls.begin()
 	defer c.stalls.end()
 	for again := true; again; {
-		// Run the function that the protocol has set with WhileBlocked.
+		// During an alarm, run the function that the protocol has set with WhileBlocked to notice its client's close.
 		if c.stalls.mustLook() && !c.HasLeft() {
 			(*c.stalls.look.Load())()
 		}
@@ -292,7 +293,6 @@ func (c *Connection) SendHeartbeat() { c.outbox.SendIfIdle(c.peer.AppendHeartbea
 // keeps in memory; they count as unread output. Safe from any goroutine.
 func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.SendInOrder(size, encode) }
 
-// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. The writer
-// keeps those in one list with the stale deliveries, which is why this method calls RecheckStale. Safe from any
-// goroutine.
+// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. Despite its
+// name, RecheckStale retries all held-back deliveries, whatever the reason. Safe from any goroutine.
 func (c *Connection) Resume() { c.outbox.RecheckStale() }

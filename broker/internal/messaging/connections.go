@@ -164,8 +164,9 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 	return byVhost
 }
 
-// RecheckStale makes every connection recheck the deliveries that it is holding back (see stale.go).
-// Call it when a group's leader has reported which of those messages still belong to the channels
+// RecheckStale makes every connection recheck the deliveries that it is holding back. A delivery is stale if it arrived
+// before a pause of this process, during which the leader may have given the message to another consumer (see
+// stale.go). Call RecheckStale when a group's leader has reported which of those messages still belong to the channels
 // that received them.
 func (s *Service) RecheckStale() {
 	for _, c := range s.connections.list() {

@@ -22,8 +22,10 @@ type consumerSet struct {
 	outbox   *output
 	counters *counters
 	client   *clientInfo
-	crowd    *budget.Budget // the broker's budget for channels and consumers
-	weight   atomic.Int64   // what this connection's consumers use of that budget, in units of weightBytes
+	// The field "crowd" is the broker's budget of memory for channels and consumers. A consumer takes its weight times
+	// weightBytes of it. An ordinary consumer has the weight 1, and a costlier one, such as a stream's, has more.
+	crowd  *budget.Budget
+	weight atomic.Int64 // the sum of the weights of this connection's consumers
 
 	byID map[queue.ConsumerID]*consumer // guarded by the outbox's lock
 }

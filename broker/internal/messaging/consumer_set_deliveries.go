@@ -81,7 +81,7 @@ func (cs *consumerSet) sendParked(s *consumer) {
 }
 
 // replacePump stops the pump of a stream's consumer, if it has one. A new goroutine waits for that pump's end, and
-// then calls run. replacePump does nothing if the consumer has ended.
+// then calls run, which is the new pump. replacePump does nothing if the consumer has ended.
 func (cs *consumerSet) replacePump(s *consumer, run func(context.Context)) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -122,8 +122,10 @@ func (cs *consumerSet) deliverFromStream(ctx context.Context, to *consumer, at *
 		return false
 	}
 	r := to.stream
-	// Hand the batch's bytes to the writer, which counts r.unwritten down.
-	// at.Stored has the messages, at.Whole has any large ones that it lacks, and at.Values has their filter values.
+	// Hand the batch's bytes to the writer, which counts r.unwritten down. at.Stored has the messages, and at.Values
+	// has their filter values. A batch may wait long for its client, and must not keep much memory meanwhile. So
+	// at.Stored may lack the large messages, which the writer then finds through the weak pointer at.Whole, or reads
+	// from the stream again.
 	r.batch, r.whole, r.values, r.unwritten = at.Stored, at.Whole, at.Values, len(at.Items)
 	r.credit.Add(-int64(len(at.Items)))
 	for i, item := range at.Items {

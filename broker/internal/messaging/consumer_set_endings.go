@@ -50,12 +50,12 @@ func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
 	}
 }
 
-// endWithoutQueue removes a consumer that has lost its queue, drops its parked deliveries, and tells the client. The
+// endWithoutQueue removes a consumer whose queue is gone, drops its parked deliveries, and tells the client. The
 // flag "unseen" says that the queue ended while the consumer had no leader, so no leader has reported a deletion.
 func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 	// The bodies of a queue in another broker's memory can't be fetched any more.
 	s.lostBodies.Store(s.channel.conn.service.declaring.IsElsewhere(s.queue))
-	lost := s.whyLost(unseen) // It is nil after an ordinary deletion.
+	lost := s.whyLost(unseen) // It is nil after an ordinary deletion, and an error after a loss of the queue.
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
@@ -71,7 +71,9 @@ func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {
 		out.cancelled = append(out.cancelled, s.tag)
 		return
 	}
-	if lost != nil { // This comes first, so that a protocol can send its close instead of the cancel.
+	// Some clients ignore a cancel, and would wait for ever. So after a loss, the protocol may close the channel. It is
+	// told first, so that it can send its close instead of the cancel.
+	if lost != nil {
 		s.channel.watchCancel(lost, false)
 	}
 	cs.tellCancelled(s.channel, s.tag)

@@ -83,7 +83,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	c, sub := ch.conn, from.subscription
 	s := c.consumers.consumerOf(ch, sub)
 	// Without a consumer, the deliveries came from Get or from a cancelled consumer. The leader is then told the id
-	// 0, and has nothing to pause.
+	// 0. It has nothing to pause, but still counts the timeout in its statistics.
 	paused := make(chan struct{})
 	if s == nil {
 		from.buffer.group.Call(gateway.NewTimeOut(sub.queue, 0), func(*gateway.Message) { close(paused) })
@@ -120,7 +120,8 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost returns an error if the consumer's queue was lost, and nil after an ordinary deletion.
+// whyLost serves a consumer whose queue is gone. It returns nil after an ordinary deletion, for which a cancel is
+// enough. If the queue was lost, it returns the error for watchCancel, with which the protocol may close the channel.
 //
 // The flag "unseen" says that the queue ended while the consumer's group had no leader to report a deletion. That
 // counts as a loss: either this broker was out of touch, or the queue ended with the broker that had it in memory. A

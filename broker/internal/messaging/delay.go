@@ -11,16 +11,17 @@ import (
 // returns the properties to store. The result is valid until the next call. REQUIRES: the publish has its final
 // route.
 //
-// The headers have no effect in two cases. An unroutable message is returned unchanged. And a migration (c.bridge)
-// passes messages that have already waited at the old broker.
+// The headers have no effect in two cases. An unroutable message may go back to its publisher, and must be unchanged
+// then. And a migration (c.bridge) passes messages that have already waited at the old broker.
 func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 	in, c := &p.incoming, p.parts
 	if len(in.Route.Targets) == 0 || c.bridge {
 		return properties
 	}
-	var header int64
+	var header int64 // the value of x-delay
 	in.Options.Delay, header = queueargs.ParseDelay(properties, time.Now())
-	// Messages with the same due time keep their order, even across relocations and restores.
+	// The flag Dated selects an op with which messages that ask for the same due time keep their order, even if their
+	// queue is relocated or restored.
 	in.Options.Delay.Dated = true
 	if header == 0 {
 		return properties

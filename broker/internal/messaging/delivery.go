@@ -30,7 +30,9 @@ type delivery struct {
 	isMark bool
 }
 
-// History returns how often the message has come back to its queue. Call it only within Sink.AppendDelivery or Puller.Encode.
+// History returns how often the message has come back to its queue. The queue may have counted only the failed
+// deliveries, so Returns is the higher of the two counts. Call History only within Sink.AppendDelivery or
+// Puller.Encode.
 func (d *Delivery) History() convert.History {
 	return convert.History{Redelivered: d.Redelivered, Returns: max(d.of.deliveries, uint32(d.of.acquired)), Failures: d.of.deliveries}
 }
