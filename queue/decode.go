@@ -32,7 +32,7 @@ type Op struct {
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
-	Ranges   []entry.Range   // Settle, Requeue, Return, Drop, Die, EndDelays; Purge: ids to keep; DeleteEmpty: ids that are not ready
+	Ranges   []entry.Range   // all Settle ops, Requeue, Return, Drop, Die, EndDelays; Purge: ids to keep; DeleteEmpty: ids that are not ready
 	UpTo     entry.MessageID // Purge, Reserve, Carried
 	IfEmpty  bool            // Delete
 	Cancel   bool            // EndDelays
@@ -51,7 +51,7 @@ type Op struct {
 	Reason   Reason          // Return
 	Cause    Cause           // Die
 	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
-	epoch    uint64          // enqueues with a Sequence, set by producers.isNew: the highest arrivalEpoch of the target queues
+	epoch    uint64          // enqueues with a Sequence, set by producers.isNew: the epoch of the last relocation that brought a target queue here, or 0
 	settled  uint64          // dead letters, tracked publishes: the sender is finished with all numbers up to this one
 	kept     bool            // enqueues: an op KeptLetter precedes, so the source repeats a refused dead letter
 	settings []byte          // Create, Adopt, TakeOver, Configure
@@ -130,8 +130,8 @@ func (b *Batch) Open(payload []byte) error {
 	return b.Err()
 }
 
-// FirstSession returns the first session in a batch that is not the leader's own, or 0 if there is
-// none. The batch may be cut off anywhere after the header of that session's submission.
+// FirstSession returns the first session in a batch other than session 0, in which the leader submits its own ops.
+// It returns 0 if there is none. The batch may be cut off anywhere after the header of that session's submission.
 func FirstSession(batch []byte) entry.SessionID {
 	r := varint.NewReader(batch)
 	r.Byte()   // the version
@@ -286,7 +286,8 @@ func (o *Op) readEnqueue(r *varint.Reader) {
 		if o.Delay.Dated {
 			o.Delay.At = int64(r.AtMost(uint64(lastMillisecond)))
 		} else {
-			// An op Delayed with a delay of 0 has a due time in place of its stamp.
+			// An op Delayed has no field for a due time. AppendDueTime writes that time in place of the stamp, and
+			// marks this with a delay of 0.
 			o.Delay.decodeDueTime()
 		}
 		o.Kind = Kind(r.Byte())
@@ -355,6 +356,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	case CutStream:
 		op.Number = r.Uvarint()
 	case WallClock:
+		// The skew lies between -maxSkew and maxSkew, and the zigzag encoding doubles its magnitude.
 		op.skew = decodeZigzag(r.AtMost(2 * maxSkew))
 	case RestoreStream:
 		op.Number, op.part = r.Uvarint(), chunks.ReadPart(r, op.Queue)

@@ -182,9 +182,9 @@ type deduplicator struct {
 func (dd *deduplicator) inUse() bool { return dd.pools != nil }
 
 // eachKey calls fn for the keys of a publish to q: one for the queue's own deduplication, whose exchange is "", and
-// one for the exchange that the publish has passed. It calls nothing for a moved message, or for one that was once
-// dead-lettered (it has the header x-death). Those repeat an earlier message on purpose, and must not count as
-// duplicates.
+// one for each deduplicating exchange that the publish has passed on its way to q. It calls nothing for a moved
+// message, or for one that was once dead-lettered (it has the header x-death). Those repeat an earlier message on
+// purpose, and must not count as duplicates.
 func (dd *deduplicator) eachKey(q *queueState, op *Op, fn func(exchange string, d *Deduplication, key KeyHash)) {
 	headers := dd.current.headersOf(op)
 	if _, died := headers.Lookup("x-death"); died {

@@ -85,9 +85,10 @@ func (dp *duePlanner) scheduleSweep(id entry.QueueID) {
 			at = min(at, w.oldestExpiry())
 		}
 	}
-	// "never" is the highest int64, so this condition keeps the rounding from overflowing.
+	// Wait for one sweepDelay after the expiry, and then until the next multiple of sweepDelay, so that the sweeps of
+	// many queues share an entry. "never" is the highest int64, so the condition keeps the sum from overflowing.
 	if at < never-2*sweepDelay {
-		at = (at/sweepDelay + 2) * sweepDelay // Round up, so that the sweeps of many queues share an entry.
+		at = (at/sweepDelay + 2) * sweepDelay
 	}
 	dp.sweeps.set(id, at)
 }

@@ -21,9 +21,9 @@ const FirstDelayed entry.MessageID = maxMessage + 1
 const maxDelayedID = 1 << 63
 
 // maxDue is the highest number of messages that the Due ops of one entry make ready. Without a bound, a million
-// messages that are due together would stall the other queues of the group. A message takes a few microseconds,
-// because it lies at a random place in memory. maxDueLimit is the highest limit that the decoder accepts in an op
-// Due.
+// messages that are due together would stall the other queues of the group. Making one message ready takes a few
+// microseconds, because its record lies at a random place in memory. maxDueLimit is the highest limit that the
+// decoder accepts in an op Due.
 const maxDue, maxDueLimit = 256, 4096
 
 // Delay says when a message becomes ready. The zero value means at once.
@@ -36,8 +36,9 @@ type Delay struct {
 	Stamp uint64
 	// At is 0, or the due time in milliseconds on the group's clock, which overrides For.
 	At int64
-	// Dated selects the op Dated, with which messages with equal stamps keep their order even if their queue is
-	// relocated or restored. It needs format level 4.
+	// Dated selects the op Dated instead of the op Delayed. Only the op Dated can carry both a Stamp and At, so with
+	// it, messages with equal stamps keep their order even if their queue is relocated or restored. It needs format
+	// level 4.
 	Dated bool
 }
 
@@ -181,9 +182,11 @@ func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	d.forgetStamps(dl.current.now)
 }
 
-// makeDue appends a delayed message to its priority level. The message keeps its reference to its log entry, but gets
-// the level's next id. An id that was assigned at the publish would be too low by now: the message would overtake the
-// waiting messages, and would lie below the high-water mark, as if it might have been delivered.
+// makeDue appends a delayed message to its priority level. The argument "former" is the id that the message has while
+// it is delayed. The message keeps its reference to its log entry, but gets the level's next id.
+//
+// The level can't assign that id at the publish, because it would be too low by the due time: the message would
+// overtake the waiting messages, and would lie below the high-water mark, as if it might have been delivered.
 func (dl *delayer) makeDue(q *queueState, former uint64, fx *Effects) {
 	r, details := q.delayed.take(former)
 	l := q.levelOf(baseOf(r.rank()))
@@ -258,8 +261,8 @@ func (dl *delayer) noteCrowded(index uint64, offset uint32) {
 }
 
 // TakeCrowdedEntries returns the indexes of the crowded entries since the last call. The first read of any message in
-// an entry must read the whole entry, while later reads get only their own message. A crowded entry is large, so the
-// caller reads it once in advance, before its messages are due.
+// an entry must read the whole entry to verify its checksum, while later reads get little more than their own message.
+// A crowded entry is large, so the caller reads it once in advance, before its messages are due.
 func (m *Machine) TakeCrowdedEntries() (indexes []uint64) {
 	indexes, m.delays.crowded = m.delays.crowded, nil
 	return indexes

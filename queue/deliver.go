@@ -15,9 +15,9 @@ type Delivery struct {
 	Message    entry.MessageID
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
-	// Acquired counts all returns of the message, including those that Deliveries omits. It is 0
-	// unless the message has returned to a queue with delayed retry, or has returned because its consumer timed out
-	// or its link ended.
+	// Acquired counts all returns of the message. Deliveries omits some returns: those with the reason TimedOut or
+	// Released, and in a queue with delayed retry all except failures. Acquired is 0 until the message returns for
+	// one of those two reasons, or to such a queue.
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written
@@ -140,7 +140,7 @@ func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, 
 //
 // If ok is false, the result "remaining" says whether to retry:
 //   - If it is 0, the channel can get nothing. The queue is missing, has no ready message, or holds its messages back
-//     because of order by key or the memory limit of pending_limit.go.
+//     because of a relocation, order by key, or the memory limit of pending_limit.go.
 //   - Otherwise the next message lies above the high-water mark. The caller may retry once the ops from
 //     AppendReserves have raised the mark.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
@@ -150,28 +150,30 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 		return Delivery{}, 0, false
 	}
 	d.remover.expireHeads(dq, math.MaxInt)
+	// A getter is a placeholder consumer that holds the messages that a channel has taken from one queue with Get.
 	// If an earlier answer to this channel's Get was lost in transit, repeat that answer first: see Resume.
 	if c := d.channel(ch).getters[dq]; c != nil && !noAck {
 		if id, r, ok := c.nextLostAnswer(); ok {
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
-	// From its seal on, the messages of a relocated queue go only to its next group. A message that has come after the
-	// seal gets another id there, so its ack would remove a different message.
+	// From its seal on, a relocated queue gives its messages only to its next group. A message that has come after the
+	// seal gets another id there. If a client got it here, the client's ack could follow the queue to that group with
+	// the old id, and remove a different message.
 	if dq.state.fence.sealed || dq.state.departed {
 		return Delivery{}, 0, false
 	}
-	// Get may take the queue's first ready message. If the consumers wait for a higher high-water mark, dispatch
-	// again, because the message that comes next may not have to wait.
+	// The consumers may be waiting because the queue's next message lies above its high-water mark. This call can
+	// change which message is next, and each priority has its own mark. So have the queue dispatched again.
 	d.scheduler.retryAwaiting(dq)
 	id, r, ok := dq.peek()
 	if ok && d.pendingUse.awaitsRoom(dq) {
 		return Delivery{}, 0, false
 	}
 	if ok && dq.ordersByKey() {
-		// The getter is a placeholder consumer that holds the channel's messages and keys. If only the high-water
-		// mark is in the way (awaitsReserve), go on to return the number of ready messages, so that the caller
-		// retries.
+		// The channel's getter holds keys like any consumer, so look for a message that it may take. If only the
+		// high-water mark is in the way (awaitsReserve), go on to return the number of ready messages, so that the
+		// caller retries.
 		id, r, ok = d.nextFor(dq, d.owners.getter(d.channel(ch), dq))
 		if !ok && !dq.awaitsReserve {
 			return Delivery{}, 0, false

@@ -24,8 +24,8 @@ var (
 // methods ask for, and must call Dispatcher.Applied after each entry.
 //
 // A leader creates a dispatcher once it has applied all entries of earlier terms, and drops the
-// dispatcher when it steps down. A consumer or channel is registered by the first call that mentions
-// it. Each channel must eventually be closed.
+// dispatcher when it steps down. A consumer is registered by Attach, and a channel by the first call
+// that mentions it. Each channel must eventually be closed.
 //
 // An unacked message costs 8 bytes. Delivering or settling a message costs O(1) if it is done in id
 // order, and O(log messages) otherwise. The number of queues and consumers does not matter.
@@ -127,8 +127,9 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	c.detached = true
 	// If c was just woken to use its channel's free prefetch, scheduler.wakeNext will wake another consumer instead.
 	c.leaveList()
-	// When a full queue decides whether to refuse a publish, it doesn't count as many ready messages as its consumers
-	// could take at once. That capacity shrinks without c, so the leader must report it to the log again.
+	// The capacity is the number of messages that the queue's consumers could still receive. A queue that refuses
+	// publishes at a length limit subtracts the capacity from its ready messages. Without c the capacity shrinks, so
+	// the leader must report it to the log again.
 	d.reports.noteChange(c.queue)
 	c.queue.attached--
 	if c.Exclusive {
@@ -225,7 +226,8 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 
 // NotReady returns the messages of a queue that are delivered or settling, for AppendDeleteEmpty. It
 // omits messages that are being requeued: their Requeue op was proposed before the deletion, so they
-// are ready by the time the deletion is applied.
+// are ready by the time the deletion is applied. It also omits messages that pause before a retry, so
+// that they prevent the deletion, as delayed messages do.
 func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
@@ -309,6 +311,7 @@ func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry
 			case message.deliveries() == droppedCount: // Its dead letter may already be published.
 				return true
 			case !owned:
+				// The message was ready. If it is listed among the requeued ready messages, it must leave that list.
 				dq.requeued.delete(id)
 				d.owners.set(dq, id, c.slot)
 				d.owners.addUnacked(c)

@@ -36,7 +36,7 @@
 //	  duePlanner        due_timers.go      the timers for delays, pauses and expired keys
 //	  unackedReports    max_length.go      which unacked counts the log must learn
 //	  scheduler         scheduler.go       which queues the next dispatch visits
-//	  pendingUse        pending_limit.go   the memory of paused messages and held keys
+//	  pendingUse        pending_limit.go   the memory of paused messages, and of the keys that order a queue
 //	  activeConsumers   single.go          single active consumers
 //	  ownership         ownership.go       which consumer holds which message
 //	  remover           removal.go         messages that leave without an ack
@@ -74,7 +74,7 @@
 //     higher id waits until an op has raised the mark.
 //  5. In a queue that is ordered by key, a consumer skips the messages whose keys other consumers
 //     hold: see order.go.
-//  6. A queue waits while paused messages and held keys take too much memory: see pending_limit.go.
+//  6. A queue waits while paused messages and the keys of rule 5 take too much memory: see pending_limit.go.
 //
 // # Index of the code
 //
@@ -98,7 +98,7 @@
 //	a queue is too long and drops its head          max_length.go: remover.dropHeads
 //	a message waits for its key                     order.go: Dispatcher.nextByKey
 //	the single active consumer is replaced          single.go: activeConsumers.replace
-//	a gateway's link breaks, and it resumes         suspend.go: Dispatcher.Suspend, Resume
+//	a gateway is disconnected, and it resumes       suspend.go: Dispatcher.Suspend, Resume
 //	a new leader learns the unacked messages        dispatcher.go: Dispatcher.RestoreUnacked
 //	a returned message pauses before its retry      retry_state.go: retrier.returnOne
 //	a consumer annotates a message                  annotations.go: annotator.annotate
@@ -135,8 +135,8 @@
 //	   Removable (expired, queue too long,                Settle applied
 //	   requeued too often), delivery without ack
 //
-// A message stays in the requeuing state until its Requeue op is applied. Every state except the
-// ready state counts as unacked.
+// A message stays in the requeuing state until its Requeue op is applied. In the diagram, every state except the
+// ready state counts as unacked. The diagram omits the state "pausing": see "Delayed retry".
 //
 // # Replicated state and leader-only state
 //
@@ -371,11 +371,14 @@
 //
 //	last id(v) |
 //	details(v)     | { id - previous id(v) | expiration in ms + 1(v) | body's size + 1(v) | hash of the key(v) }… |
-//	messages(v)    | { message | due in ms << 8 + rank(8) }… |
+//	messages(v)    | { id - previous id(v) | index - previous index(v) | offset << 32 + size(8) |
+//	                   deliveries(v) | due in ms << 8 + rank(8) }… |
 //	stamps(v)      | { stamp - previous stamp(v) | due in ms(8) }… |
 //	ready since(v) | { id - previous id(v) | when(8) }…
 //
-// In a checkpoint of version 10, the difference of indexes is signed for all ready messages.
+// A checkpoint stores each message's log index as the difference from the previous message's: see "Checkpoint".
+// Among ready messages, a delay can make that difference negative. So from version 10 on, it is signed for the
+// ready messages of every queue.
 //
 // # Queues of limited length
 //
@@ -384,12 +387,15 @@
 //
 //   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
 //     fits. Under a later leader, the queue might be short enough to keep and deliver those messages.
-//     So messages that will be dead-lettered are first marked as dropped in the log.
+//     A message could then be both dead-lettered and delivered. So messages that will be dead-lettered
+//     are first marked as dropped in the log.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has the
 //     same outcome each time it is submitted. To count the ready messages, the machine subtracts
 //     the unacked messages from all the queue's messages. The leader reports the unacked messages
 //     (ReportUnacked) before the publishes of a batch. If the queue has consumers, the reported
-//     number is up to two log entries old. Without consumers the number is exact.
+//     number is up to two log entries old. Without consumers the number is exact. The leader also
+//     reports the "capacity": how many more messages the consumers could receive. That many ready
+//     messages are about to be delivered, so they don't count towards the limit.
 //
 // Only a message's body counts towards a byte limit.
 //

@@ -74,7 +74,7 @@ type Effects struct {
 	// ForgottenOffsets lists the offsets that streams have dropped because they had reached their limit of names.
 	ForgottenOffsets []ForgottenOffsets
 
-	leveled []entry.QueueID // the queues that got their priority levels: see quorum_priority.go
+	leveled []entry.QueueID // the quorum queues that got their levels for other priorities than the default: see quorum_priority.go
 
 	ops    []OpResult    // the memory behind each Result.Ops
 	ranges []entry.Range // the memory behind the ranges in the lists above: see keep

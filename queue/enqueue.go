@@ -8,13 +8,20 @@ import (
 // enqueue applies a publish. Each target queue stores the message, ignores it as a duplicate, or refuses it because
 // the queue is full. Dead letters have rules of their own, and so do restored messages, which come from a backup, a
 // migration or a relocation.
+//
+// A publish with a producer's sequence number is checked in two steps. First it is checked as a whole, against the
+// group's record of the producer (isNew) and the records that relocated queues have brought along (tooOldForQueue).
+// Then each queue is checked, because a retry may be new to only some of its queues. For example, the first attempt
+// has reached one queue here, and another target queue was relocated to this group afterwards.
+//
+// The producer may also retry a publish that a full queue has refused. To avoid duplicates from that retry, a publish
+// with a sequence number is enqueued in all of its queues or in none (storeNowhere).
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Restored.present {
 		m.enqueueRestored(ordinal, op, fx)
 		return
 	}
-	// A kept letter is a dead letter whose source keeps the original, and repeats the op until all targets have it.
-	if op.kept {
+	if op.kept { // The source of this dead letter keeps the original, and repeats the op until all targets have it.
 		m.enqueueKeptLetter(ordinal, op, fx)
 		return
 	}
@@ -33,8 +40,6 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		return
 	}
 	putsBefore := m.puts // m.puts counts the stored messages.
-	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
-	// retry, such a publish is enqueued in all of its queues or in none.
 	storeNowhere := hasProducer && m.refuses(op)
 	refused := storeNowhere
 	missing := 0
@@ -59,8 +64,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			if m.overflow(q, op, fx) {
 				kept++
 			}
-		// Another target queue is full, so this queue must not store the message either.
-		case storeNowhere:
+		case storeNowhere: // Another target queue is full, so this queue must not store the message either.
 		// The queue got the publish in a former group, before it was relocated.
 		case hasProducer && q.hadInFormerGroup(op):
 			fx.Duplicates++

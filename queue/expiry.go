@@ -55,7 +55,8 @@ func (es *liveEntries) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) 
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
 	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL, which is op.Lifetime.
-		// A restored message without a remaining TTL never expires, even if the queue has a TTL by now.
+		// A restored message that had no expiry comes in a plain op Enqueue. It never expires, even if the queue
+		// has a TTL by now.
 		at := int64(never)
 		if op.Kind == EnqueueExpiring {
 			at = deadline(es.current.now, op.Lifetime)

@@ -58,8 +58,9 @@ func (d *Dispatcher) NextExpiry() (at int64, any bool) {
 	return d.remover.expiries[0].expiry, true
 }
 
-// expiry returns when a ready message has to be removed. The result is "never" while a relocation forbids the
-// removal.
+// expiry returns when a ready message has to be removed. The result is "never" in two stages of a relocation. While
+// the queue is leaving this group, the next group may have a copy, and both groups would dead-letter the message.
+// While the message waits for older ones from the former group, those must be dead-lettered first.
 func (rm *remover) expiry(dq *dispatchQueue, id uint64, r record) int64 {
 	if !dq.state.mayDie(id) {
 		return never
@@ -125,7 +126,7 @@ func (rm *remover) hasExpired(dq *dispatchQueue, id uint64, r record) bool {
 }
 
 // expireHeads removes expired messages from the head of each priority level, up to the given limit
-// in total, and returns how many it removed.
+// in total, and returns how many it removed. Unlike nextUnexpired, it doesn't spare a message with a TTL of 0.
 func (rm *remover) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	for rank := 0; rank < dq.ranks() && n < limit && dq.state.expires(); {
 		id, r, ok := dq.firstReady(rank, rank)

@@ -57,7 +57,8 @@ func (f *fence) restore(in *blockReader) {
 //
 // Client consumers get nothing from a sealed queue. The reason is that a late publish gets another id in the new
 // group. If it were delivered here and later again there, it would have two ids, and a link (such as a shovel)
-// recognizes a repeated delivery only by the message's id.
+// recognizes a repeated delivery only by the message's id. Also, an ack that follows the queue to the new group with
+// the first id would remove a different message.
 func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Seal, q, epoch)
 }
@@ -74,8 +75,8 @@ func AppendInEpoch(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, InEpoch, q, epoch)
 }
 
-// AppendVacate appends the removal of a queue that lives in another group. The op does nothing if the
-// queue has a message, or a higher epoch.
+// AppendVacate appends the removal of a queue from a group that is not its home: the former group after a relocation,
+// or the new group after a cancelled one. The op does nothing if the queue has a message, or a higher epoch.
 func AppendVacate(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Vacate, q, epoch)
 }
@@ -89,8 +90,9 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 // lower epoch and no messages. Otherwise the op changes nothing, and its result is Replaced unless the epochs are
 // equal.
 //
-// AppendTakeOver returns false if the queue is not sealed with the given epoch. It also returns false while
-// messages of the queue hold deduplication keys, because the new group would not learn when an ack frees one.
+// AppendTakeOver returns false if the queue is not sealed with the given epoch. It also returns false while the queue
+// has deduplication keys that last as long as their messages are queued. An ack in the former group frees such a key,
+// and the new group would not learn of that.
 func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
 	q := m.queues.find(id)
 	if q == nil || q.fence != (fence{epoch, true}) || (q.keys != nil && q.keys.held.live > 0) {
@@ -118,7 +120,8 @@ func (m *Machine) takeOver(ordinal int, old *queueState, op *Op, fx *Effects) er
 		return err
 	}
 	m.queues.find(op.Queue).fence = fence{epoch: op.Number}
-	// The queue has brought its producers' windows along, which may exceed the group's memory limit for them.
+	// The queue has brought along the sequence numbers of its producers. Such records may now exceed the group's
+	// memory limit for them.
 	m.producers.limitFormer()
 	return nil
 }
@@ -157,10 +160,11 @@ func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 	return has
 }
 
-// repeatedRefusal returns the code for a refused publish whose first result was lost. The session doesn't record the
-// reason. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused message, so the
-// caller may assume that the message was dead-lettered. So the code is Relocating if a target queue may have been
-// sealed, that is, if it has seen a hold since it came to this group.
+// repeatedRefusal returns the code for a refused publish whose submission is repeated because its result was lost.
+// The session remembers that the publish was refused, but not whether the code was Full or Relocating, so this
+// function must guess. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused
+// message, so the caller may assume that the message was dead-lettered. So the code is Relocating if a target queue
+// may have been sealed, that is, if it has seen a hold since it came to this group.
 func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
 		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {

@@ -102,7 +102,7 @@ func (hw *highWaterMarks) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id u
 }
 
 // checkReserve adds a priority level to the list for AppendReserves, once the given message id is
-// within half a margin of the level's mark.
+// within half a margin of the highest mark that was proposed. l.low is set while the level is in that list.
 func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true

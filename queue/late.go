@@ -20,9 +20,10 @@ func AppendSettleRelocated(dst []byte, q entry.QueueID, ranges []entry.Range) []
 	return appendRanges(appendOp(dst, SettleRelocated, q), ranges)
 }
 
-// countAsArrived records the messages as arrived, so that Machine.enqueueRelocated ignores them as repeats. It
-// covers only ids up to arrival.limits, the last ids that the former group had given out when this group took the
-// queue over.
+// countAsArrived is called for an op SettleRelocated. Some of its messages may still be on their way from the former
+// group, and must not enter the queue afterwards. So it records them as arrived, and Machine.enqueueRelocated then
+// ignores them as repeats. It covers only ids up to arrival.limits, the last ids that the former group had given out
+// when this group took the queue over.
 func (q *queueState) countAsArrived(ranges []entry.Range) {
 	if q.arrival == nil {
 		return
