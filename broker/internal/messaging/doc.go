@@ -14,7 +14,8 @@
 //   - A late publish is one that the reader handles after its connection has begun to close. The client may have
 //     sent it without knowing of the close, so some channels accept it: see Channel.TakesLatePublishes.
 //   - A publish is unrefreshed if this broker could not bring its topology up to date in time. Its route may lack a
-//     queue, so no answer may promise it. A route is unproved while that check is still pending.
+//     queue, so the client must not be told that the publish is stored. A route is unproved while the broker is still
+//     checking that its topology is up to date.
 //   - An idempotent producer gives its publishes sequence numbers above 0, so that a group can drop a retry.
 //   - A submission is early if a standalone broker applies it before its fsync. It is provisional if it has
 //     completed before the disks of a majority have it.
@@ -26,6 +27,7 @@
 //   - A stream stores its messages in chunks. A pump is the goroutine that reads a stream for one consumer.
 //   - An alarm says that memory or disk space is short. It blocks publishers.
 //   - A consumer's credit is the number of further deliveries that its group or its pump may queue for it.
+//   - The writer holds a delivery back if it may not send it yet, and goes on with other output: see stale.go.
 //   - A connection stalls while it waits for something inside this broker, such as memory or a group.
 //
 // # How a protocol uses the package
@@ -50,11 +52,11 @@
 //
 // The files of the requests:
 //
-//	queues, exchanges, bindings   package declare; catalog.go for lookups; subscriber.go for a queue with a bound
+//	queues, exchanges, bindings   package declare; catalog.go for lookups; subscriber.go for slow subscribers
 //	publishes and confirms        publish.go, confirms.go, assembly.go; producers.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
-//	a close                       channel.go, closing.go; unstored_acks.go for its promise
+//	a close                       channel.go, closing.go; unstored_acks.go for the acks that it waits for
 //	transactions                  tx.go
 //	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go; package streams
 //

@@ -34,7 +34,7 @@ type groupBuffer struct {
 	confirms  []confirmRange         // confirm tags of the publishes in ops
 	unproved  routing.UnprovedRoutes // the routes of those publishes that still need a check
 	quorum    replicate.Quorum       // the ack quorum of those publishes
-	delays    bool                   // some of those publishes are delayed
+	delays    bool                   // some of those publishes have a message with a delay
 	patient   bool                   // some of those publishes must wait for a leader however long it takes
 	settled   []*channelQueue        // queues whose settlements are not in ops yet
 	dirty     bool                   // whether this buffer is in submitter.dirty
@@ -128,8 +128,8 @@ func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
 	var relocated []relocatedAcks // the acks that must follow their queue to another group
 	var ackers []*Channel         // the channels whose close must wait for this submission
-	// Acks may be delayed, because no client waits for them, except during AwaitStored (submitter.promises).
-	// Requeues must not be delayed, because a requeued message must be redelivered promptly.
+	// Acks may linger, because no client waits for them. The exception is a flush for Connection.AwaitStored, which
+	// sets submitter.promises. Requeues must not linger, because a requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
 	// The submission may take effect before its fsync only if each of its publishes and settlements may.
 	allEarly := b.early == b.published && !b.submitter.promises
@@ -150,8 +150,9 @@ func (b *groupBuffer) flush() {
 		return
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
-	// A timeout drops a submission, so it is allowed only if nacks can tell the client of that. A submission with
-	// settlements is never dropped (NoTimeout), but its publishes are still nacked after the timeout (WantsConfirm).
+	// A submission that times out is normally dropped. So it may time out only if it has publishes with confirms,
+	// whose nacks tell the client of the loss. Settlements must not be lost, so a submission that also has those is
+	// kept (NoTimeout). Its publishes are still nacked after the timeout (WantsConfirm).
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}

@@ -6,16 +6,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// With QoS 2, an MQTT client must not get a message twice. But a queue takes its unacked messages back if it counts their
-// broker as lost, and then delivers them again. So the protocol remembers each message until no further copy can come.
+// With QoS 2, an MQTT client must not get a message twice. But if a group's leader counts this broker as lost, it
+// requeues the broker's unacked messages, and delivers them again. So the protocol remembers each message, and drops
+// further copies of it. It may forget the message once no further copy can come.
 //
 // That is usually so once the message's ack is stored, for two reasons:
 //
 //  1. Even a late ack deletes the message.
 //  2. Each copy that the group has sent to this connection arrives before the ack's result.
 //
-// MayComeAgain reports the exceptions: the channel has ignored the ack, the writer may still hold a copy back after
-// a pause of this process, or the queue was relocated to another group.
+// MayComeAgain reports the exceptions:
+//
+//   - The ack had no effect, because the channel was closed or the consumer timeout had requeued the message.
+//   - This process was paused, so the writer may still hold a copy back.
+//   - The queue was relocated to another group.
 
 // Handout records which group made a delivery, and when.
 type Handout struct {

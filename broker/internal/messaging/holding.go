@@ -8,12 +8,14 @@ import (
 )
 
 // holding counts the memory that one connection holds, and records whether its client makes progress. When the
-// broker's budgets (heldMemory) run short, these figures decide which connections are closed. A content is a
-// message's header and body. Its methods are safe from any goroutine, unless they say otherwise.
+// broker's budgets (heldMemory) run short, these figures decide which connections are closed. The methods are safe
+// from any goroutine, unless they say otherwise.
+//
+// A content is a message's header and body.
 type holding struct {
 	service *Service
 
-	bytes        atomic.Int64
+	bytes        atomic.Int64  // the held memory: this connection's part of the budget Unfinished
 	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
 	lastProgress atomic.Int64  // the time from processStart to the last call of touch
 	contents     atomic.Int64  // announced sizes of the large contents being received
@@ -102,7 +104,8 @@ func (h *holding) freeContents(size int, reserved bool) {
 	incoming.Free(int64(size))
 }
 
-// held returns all held bytes, and the part of them that has no reservation.
+// held returns the connection's held memory, and by how much that exceeds its reservations. The second result may be
+// negative, because a reservation covers a content's whole announced size, of which only a part may have arrived.
 func (h *holding) held() (all, unreserved int64) {
 	all = h.bytes.Load()
 	return all, all - h.reserved.Load()
@@ -114,8 +117,9 @@ func (h *holding) isQuiet(now time.Duration) bool {
 	return h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime
 }
 
-// trickledFor returns for how long almost nothing of a large content has arrived. A stall is not the client's
-// fault, so it restarts that time. REQUIRES: heldMemory.closing is held.
+// trickledFor returns for how long almost nothing of a large content has arrived. The argument "stalled" says that
+// the broker itself keeps the client from sending. That is not the client's fault, so the measurement then restarts.
+// REQUIRES: heldMemory.closing is held.
 func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 	contents := h.contents.Load()
 	least := max(leastProgress, uint64(contents)/progressParts)
@@ -139,7 +143,7 @@ type progress struct {
 }
 
 // stalledFor returns the time since count last grew by minGrowth or more. Unless expectsGrowth is set, the
-// measurement restarts.
+// measurement restarts. Despite the name, this measures a client's slowness, not a connection's wait for the broker.
 func (p *progress) stalledFor(count, minGrowth uint64, now time.Time, expectsGrowth bool) time.Duration {
 	if !expectsGrowth || count >= p.count+minGrowth || p.since.IsZero() {
 		p.count, p.since = count, now

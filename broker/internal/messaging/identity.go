@@ -10,6 +10,13 @@ import (
 // asks for identities, and each delivery then has a header with an entry.Identity. Two different messages must never
 // have the same identity, or the second would be dropped as a duplicate. If the broker can't promise that, it omits
 // the header.
+//
+// The ids of the queue and the message are not enough, because a queue may reuse message ids. So an identity has three
+// more parts, and each tells such messages apart in one case:
+//
+//   - the group, if the queue is relocated;
+//   - the session of a gateway, if a broker starts on old data, because it then gets a new session;
+//   - the number of lost brokers, if the cluster is recovered from one survivor, which marks the others as lost.
 
 // identities is the state of a consumer that asked for the identities of its messages. It is owned
 // by the connection's writer goroutine.

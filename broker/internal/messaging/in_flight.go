@@ -40,7 +40,7 @@ func (f *inFlight) complete(s *submission, v verdict) {
 	defer f.outbox.Unlock()
 	for _, r := range s.confirms {
 		nack := v.nacksAll || r.refused
-		if v.failed {
+		if v.failed { // The nack is the cluster's fault, not a queue's refusal: see Channel.HasFailedPublish.
 			r.to.failedPublish.Store(true)
 		}
 		// A publish to several groups is answered after its last group, and nacked if any group has refused it.

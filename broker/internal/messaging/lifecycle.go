@@ -29,7 +29,7 @@ type lifecycle struct {
 	peer    Peer
 	outbox  *output
 	log     *slog.Logger
-	settled *base.Signal // wakes a relocation that waits for this connection
+	settled *base.Signal // notified at the end, so that a relocation stops waiting for this connection
 
 	state          atomic.Uint32
 	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
@@ -53,8 +53,8 @@ func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now(
 
 // Fail changes the state from Running to Closing, tells the client why, and wakes the reader.
 func (l *lifecycle) Fail(e *amqp.Error) {
-	// An internal error is the broker's fault, so the client's auto-delete queues on disk must wait for a new
-	// consumer.
+	// An auto-delete queue is normally deleted when its last consumer leaves. But an internal error is the broker's
+	// fault, and the client may come back. With sentAway, such a queue waits for a new consumer if it is on disk.
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}
@@ -74,7 +74,7 @@ func (l *lifecycle) forceClosed(e *amqp.Error) {
 }
 
 // closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left by choice,
-// so their auto-delete queues are deleted. After forceClosed, a stored auto-delete queue waits for a new consumer.
+// so their auto-delete queues are deleted. After forceClosed, an auto-delete queue on disk waits for a new consumer.
 func (l *lifecycle) closeForOperator(e *amqp.Error) {
 	l.forced.Store(true)
 	l.Fail(e)

@@ -16,9 +16,10 @@ import (
 //  2. Beyond the whole budget, a message with large headers waits, because headers can't be sent in pieces.
 //  3. While the budget stays exceeded, the broker ends each connection whose client reads nothing for quietTime.
 
-// width says how much output a writer collects. All sizes are in bytes.
+// width says how much output a writer collects before it writes to the socket. There are two widths: wide is the
+// normal one, and narrow saves memory. All sizes are in bytes.
 type width struct {
-	write   int // a buffer with so much is written, and a body of this size goes in pieces
+	write   int // the buffer is written once it holds this much; a body of this size or more is sent in pieces
 	piece   int // the most that Sink.AppendPiece may take at once
 	buffer  int // a new buffer's capacity; one that has grown to twice as much is not reused
 	buffers sync.Pool
@@ -99,7 +100,7 @@ func (s *Service) closeNonReaders() {
 
 // lacksRoomForHeaders reports whether a delivery must wait, because its headers are large and the budget Output is used
 // up. The writer never waits while its protocol keeps messages (HoldOutput). Their memory is freed only when this
-// writer sends them, so the writer might wait for itself.
+// writer sends them, so the writer might wait for itself. The broker's own connections don't wait either.
 func (w *writer) lacksRoomForHeaders(d *delivery, content *entry.Content) bool {
 	// If the protocol has encoded the whole message as one body, the headers go in pieces with it.
 	areLarge := len(content.Properties)+len(content.Sections) >= narrow.write && !d.isEncoded(content)

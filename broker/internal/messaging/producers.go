@@ -43,24 +43,26 @@ func (p *producers) takeUnrefreshed() bool {
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
-// The name may get a suffix, which protects a retry from being dropped after a relocation. A group keeps one record of
-// sequence numbers per producer name, shared by all its queues. Suppose that group A stored a publish and group B did
-// not. B's queue is then relocated to A, which is called an arrival. A knows the sequence number, and would drop the
-// retry, although the arrived queue lacks the message. So in a publish to several queues, the name gets a suffix that
-// changes with each arrival, and A takes the retry for a new publish. The queues that already have the message may then
-// get it twice. A name for each set of queues would also work, but a topic exchange could then need a new producer for
-// each message.
+// In a publish to several queues, the name may get a suffix. The suffix protects a retry from being dropped after a
+// relocation. A group keeps one record of sequence numbers per producer name, shared by all its queues. Suppose that
+// group A stored a publish and group B did not, so the client retries it. Meanwhile, B's queue is relocated to A, which
+// is called an arrival. A knows the sequence number, and would drop the retry, although the arrived queue lacks the
+// message. So the suffix changes with each arrival, and A takes the retry for a new publish. The queues that already
+// have the message may then get it twice. (A name for each set of queues would also work, but a topic exchange could
+// then need a new producer for each message.)
 //
-// Before the first arrival, the name in such a publish depends on the publisher:
+// Only a relocation below the format level topology.HoldEpochLevel counts as an arrival here. From that level on, the
+// group itself knows which queues have a publish: see producer_epochs.go in package queue. The suffix is used at every
+// level all the same, so that a producer's name doesn't change when the level rises.
 //
-//   - An ordinary client has no suffix, so that its retry is recognized after an upgrade or a new binding.
-//   - A link has a suffix. Its retry may come days later, when only one queue is still bound, and then has the plain
-//     name. That queue may have missed the first attempt, so the two names must differ.
-//   - An MQTT client has a suffix. Each queue recognizes its retries under any name: see isTracked.
+// If none of t's queues has had an arrival, the name in a publish to several queues depends on the publisher:
 //
-// Only a relocation below the format level topology.HoldEpochLevel counts as such an arrival. From that level on, the
-// group itself knows which queues have a publish: see producer_epochs.go in package queue. The rules above apply at
-// every level all the same, so a producer's name doesn't change when the level rises.
+//   - An ordinary client gets no suffix. So it has the same name as in a publish to one queue, and its retry is
+//     recognized even if a new binding has added a second queue, or if the broker was upgraded.
+//   - A link gets the suffix 0. Its retry may come days later, when only one of the queues is still bound. That queue
+//     may have missed the first attempt, so the group must not drop the retry. It doesn't, because a publish to one
+//     queue has no suffix, and so has another name than the first attempt.
+//   - An MQTT client gets the suffix 0. Each queue recognizes its retries under any name: see isTracked.
 func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -96,7 +98,7 @@ func (p *producers) isTracked(o *queueargs.PublishOptions) bool {
 // (topology.Queue.Arrival). A zero byte before the suffix keeps the result distinct from the names that clients
 // choose. A name that is too long to take the suffix is replaced by its hash.
 func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
-	const maxSuffix = 1 + 16
+	const maxSuffix = 1 + 16 // the zero byte, and the hexadecimal digits of a uint64
 	if len(producer) > queueargs.MaxProducer-maxSuffix {
 		sum := sha256.Sum256(producer)
 		producer = sum[:]

@@ -186,6 +186,8 @@ func (p *Publisher) assemble() {
 	case len(in.Route.Targets) == 0 && !in.mandatory && p.tracer.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
 	case len(in.Route.Targets) == 1 && p.mode.Load() != modeTx && !in.Unrefreshed:
+		// enqueueAssembled will submit this op. A publish in a transaction or with an unrefreshed route can't go that
+		// way, because only enqueue handles those.
 		in.target = &in.Route.Targets[0]
 		in.assembled = p.appendOrigin(raftgroup.TakeOps(), in.Route, in.target)
 		in.assembled = in.Options.AppendPublish(

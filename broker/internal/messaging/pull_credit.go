@@ -3,9 +3,15 @@ package messaging
 import "math"
 
 // A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling gives no
-// credit. The connection's writer counts the client's credit, because it knows what was really sent. It grants that
-// credit to the queue's group in portions. Unlike with other consumers, writing a delivery gives the group no credit
-// back.
+// credit. There are two accounts:
+//
+//   - The client's credit is the number of messages that the client still wants. The connection's writer counts it,
+//     because the writer knows what was really sent.
+//   - The group's credit is the part of the client's credit that the writer has granted to the queue's group. The
+//     writer grants it in portions, so that at most consumer.maxUnwritten deliveries wait for the socket.
+//
+// For other consumers, each written delivery gives the group its credit back. Here, the group gets new credit only as
+// far as the client has some left.
 //
 // A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit.
 
@@ -59,7 +65,7 @@ type pullCredit struct {
 // pulled is a consumer's part of the account. The writer owns it.
 type pulled struct {
 	granted   int  // credit that the group has got, and whose deliveries are not appended yet
-	asking    bool // the group has yet to answer a Reclaim
+	asking    bool // the group has yet to give its unused credit back: see reclaim
 	exhausted bool // a drain has found no more messages
 }
 
@@ -74,7 +80,8 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.pull
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
-		// An answer that is due for an earlier echo stays due. One for an earlier drain doesn't.
+		// An earlier echo that is unanswered still needs its answer. An earlier drain doesn't, because this call
+		// replaces that drain.
 		owesEcho := l.answerDue && !l.drain
 		l.drain = drain
 		l.answerDue = drain || echo || owesEcho

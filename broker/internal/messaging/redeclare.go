@@ -5,8 +5,9 @@ import "sync/atomic"
 // redeclarePace recognizes a client that declares its queue before each publish, and waits only for the answers to
 // those declarations. Its publishes arrive one by one, and a log entry for each would cost the brokers more than all
 // the client's other work. So they may linger, which means that the group waits briefly to put several into one entry.
-// The submission's flag MayWait allows that. (The similar flag MayLinger is only for acks.) The answer to a declaration
-// has the queue's message count, and that count still includes the lingering messages.
+// The submission's flag MayWait allows that. (The similar flag MayLinger is only for acks.) The client may check the
+// queue's message count in the answer to its next declaration. It misses no message there, because that count includes
+// the lingering ones.
 //
 // A publish lingers only if the one before it is still in flight. So a client is never delayed if it publishes
 // rarely, or waits until each message is consumed. Safe from any goroutine.

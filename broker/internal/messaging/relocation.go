@@ -18,8 +18,9 @@ import (
 //     (Service.SettleRelocations);
 //   - reattach the queue's consumers to the new group (supervisor.attend).
 //
-// Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
-// Acks and rejects then follow the queue: see relocated_acks.go.
+// Unacked messages normally stay with the former group, so their acks, nacks and rejects go there. But that group may
+// have requeued such a message meanwhile, and the relocation may have taken it to the new group. So acks and rejects
+// are afterwards sent to the new group too: see relocated_acks.go.
 
 // relocationRecheck is how long a connection waits for a relocation before it looks the queue up
 // again, in case the queue was deleted meanwhile.
@@ -75,8 +76,8 @@ func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queu
 }
 
 // noConsumer is an id that no consumer has. followQueue uses it to wait for the deliveries that a group has already
-// sent: Group.Leave with this id removes nothing, but its callback runs after those deliveries have arrived. The
-// callbacks of other calls do so too, but those calls would wait for a leader that is unreachable.
+// sent: Group.Leave with this id removes nothing, but the leader's answer arrives after those deliveries. Leave suits
+// this purpose because it doesn't wait for a leader that is unreachable: the gateway then answers the call itself.
 const noConsumer queue.ConsumerID = 0
 
 // followQueue attaches a consumer's replacement, with the same tag, to its queue's new group. Only then does
@@ -91,6 +92,8 @@ func (s *consumer) followQueue() {
 	if !hasTag || !ch.IsOpen() || newBuffer == nil || newBuffer == s.channelQueue.buffer {
 		return
 	}
+	// The replacement gets a new id. Its channelQueue keeps the consumer's first id (subscription.consumer), by which
+	// the consumer timeout recognizes the deliveries from both groups as one consumer's.
 	next := &consumer{
 		id: c.service.newConsumerID(), tag: s.tag, channel: ch, queue: q,
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
@@ -140,9 +143,12 @@ func (s *consumer) spec() queue.Consumer {
 }
 
 // retarget handles a queue that was relocated after the consumer looked it up, but before the
-// consumer attached to it. err is the result of attaching. After a success, the consumer is
-// reattached to the new group later. After a failure, retarget points the consumer at the new group
-// and returns true, and the caller retries.
+// consumer attached to it. err is the result of attaching to the former group. After a success, the
+// consumer is reattached to the new group later.
+//
+// Two errors may not apply in the new group: the former group lacks the queue (ErrNoQueue), or
+// another consumer excludes this one there (ErrExclusiveUse). After those, retarget points the consumer
+// at the new group and returns true, and the caller retries. Any other error is final.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
 	q := c.service.routing.CurrentRecord(s.queue)

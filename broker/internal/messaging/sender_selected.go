@@ -9,9 +9,13 @@ import (
 // A publisher may give further routing keys in the headers CC and BCC; RabbitMQ calls that sender-selected
 // distribution. Consumers see CC, but must not see BCC.
 
-// rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
-// that the client copied from another message. It returns two lists of routing keys: the first
-// (more) from CC and BCC, and the second (bcc) from BCC only. Few publishes have any of these headers.
+// rewriteHeaders removes the BCC header from a publish's properties. It returns two lists of routing keys: the first
+// (more) from CC and BCC, and the second (bcc) from BCC only. Few publishes have headers that need this function.
+//
+// It also rewrites the header x-death, which lists the queues that have dead-lettered a message. The broker reads that
+// header to stop dead letters that would circulate for ever. But a client may publish a dead letter again with all its
+// headers, and the deaths before that publish are no sign of a cycle. So each x-death entry gets a field with its
+// present count, and the check for cycles ignores the entry until its count rises.
 func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
 	var p amqp.Properties
 	if err := p.Parse(properties); err != nil {

@@ -8,8 +8,9 @@ type Outcome uint8
 const (
 	// Acked deletes the message.
 	Acked Outcome = iota
-	// Requeued and Nacked put the message back into its queue. They differ only in a queue with
-	// delayed retry, for which Requeued is a failure and Nacked is not.
+	// Requeued and Nacked put the message back into its queue, as basic.reject and basic.nack do with the flag
+	// "requeue". Both normally count as a failed delivery, and so raise the message's delivery count. They differ only
+	// in a queue with delayed retry, where Nacked doesn't count.
 	Requeued
 	Nacked
 	// Rejected means that the message is dead-lettered. If the queue has no dead-letter exchange, the

@@ -12,8 +12,9 @@ type sharedPrefetch struct {
 	parked []delivery
 }
 
-// set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
-// deliveries, and is used only if there was no limit before.
+// set changes the limit; 0 means no limit. s.sent is not kept up to date while there is no limit. So if there was none
+// before, s.sent starts at "unacked", the number of the channel's unacked deliveries. That number lacks the deliveries
+// that still wait in the outbox, so the client may get that many beyond the limit.
 func (s *sharedPrefetch) set(limit, unacked int, o *output) {
 	if s.limit == 0 {
 		s.sent = unacked
@@ -22,7 +23,7 @@ func (s *sharedPrefetch) set(limit, unacked int, o *output) {
 	s.sendParked(o)
 }
 
-// offer puts a delivery into the outbox, or parks it if the limit is reached.
+// offer puts a delivery into the outbox, or parks it if the limit is reached. REQUIRES: s.limit > 0.
 func (s *sharedPrefetch) offer(d delivery, o *output) {
 	if s.sent >= s.limit {
 		s.parked = append(s.parked, d)
@@ -32,7 +33,8 @@ func (s *sharedPrefetch) offer(d delivery, o *output) {
 	o.PutDelivery(d)
 }
 
-// settled makes room for n more deliveries.
+// settled makes room for n more deliveries. n may include deliveries that s.sent has never counted (see set), so the
+// count stops at 0.
 func (s *sharedPrefetch) settled(n int, o *output) {
 	s.sent = max(s.sent-n, 0)
 	s.sendParked(o)

@@ -53,7 +53,8 @@ func (w *writer) holdBack(d *delivery) {
 	d.to.noteHeldBack()
 }
 
-// noteHeldBack tells a stream's pump that its batch waits for the client.
+// noteHeldBack tells a stream's pump that its batch waits for the client. The pump then lets the connection's other
+// pumps read meanwhile: see pump.endRead.
 func (s *consumer) noteHeldBack() {
 	if s.stream != nil {
 		signal(s.stream.heldBack)
@@ -92,7 +93,7 @@ func (w *writer) writeStale() error {
 	// Start with nothing held back. encode holds a delivery back again if it must still wait.
 	waiting := w.heldBack
 	w.heldBack = nil
-	w.bodies.Expect(new(upcoming(waiting)))
+	w.bodies.Expect(new(upcoming(waiting))) // Announce the bodies, so that they can be read ahead.
 	for i := range waiting {
 		waiting[i].to.heldBack = 0
 		waiting[i].to.channelQueue.window.reopen()

@@ -144,7 +144,8 @@ func (s *consumer) describe() apitypes.Consumer {
 }
 
 // singleActivity reports whether the consumer is its queue's single active consumer, and gives RabbitMQ's word for
-// that state. It takes the gateway's lock.
+// that state. It takes the gateway's lock. So describe, which runs under the outbox's lock, doesn't call it, and
+// consumerSet.describeConsumers puts the result into the description afterwards.
 func (s *consumer) singleActivity() (active bool, status string) {
 	if queue.IsActive(s.channelQueue.buffer.group.Precedence(s.id)) {
 		return true, "single_active"

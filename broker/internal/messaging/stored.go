@@ -15,6 +15,9 @@ import (
 //  1. It waits until all submissions have completed.
 //  2. It sends a barrier, which is an empty submission, to each group that had a provisional one.
 //  3. It waits for the barriers. A group's log has no gaps, so all earlier submissions are then on the disks of a majority.
+//
+// Such an answer would also be wrong if a queue has refused one of the publishes. Without confirms, no nack tells the
+// client of that. So the connection notes such a refusal, and the protocol asks for it with Connection.TakeRefused.
 
 // isProvisional reports whether a power failure may still undo a submission that has succeeded. The outcome's log
 // index is 0 if the submission has reached an ack quorum below the majority, but is not committed yet.

@@ -58,8 +58,11 @@ type streamConsumer struct {
 
 	// The pump sets these fields before it queues a batch. The writer then owns them until it signals on the channel
 	// "written".
+	//
+	// To save memory, the batch may have nil in place of a large message. The writer then finds that message through
+	// the weak pointer "whole", or reads it again if the garbage collector has freed it: see stream_large.go.
 	batch     [][]byte                     // a delivery's ref.Index is its index here
-	whole     weak.Pointer[streams.Cursor] // has the large messages that were not copied; if it is freed, they are read again
+	whole     weak.Pointer[streams.Cursor] // the batch as it was read, with its large messages
 	values    streams.FilterValues         // the messages' filter values, by ref.Index; kept only for a link
 	unwritten int                          // the batch's deliveries that the writer has yet to write
 	decoder   convert.Decoder

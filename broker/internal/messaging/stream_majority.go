@@ -15,6 +15,9 @@ import (
 // In this file, a reader is a stream's consumer. It gets its messages from its own broker's replica. Without the
 // group's majority, that replica stops growing, and the reader would believe that nobody publishes. So the broker
 // ends such readers, once the majority has been missing for gateway.ReaderGrace.
+//
+// Requests to a stream, such as the start of a new reader, get the same grace period: they wait for the majority
+// until that period ends, and then fail.
 
 // lastLoss records when this broker last lost contact with another broker. A group can lose its majority only through
 // such a loss. So a majority that is missing now has been missing at least since that time.
@@ -89,7 +92,8 @@ func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
 	return !s.config.Cluster.LacksMajority(g) || s.AwaitMajority(ctx, g, s.lastLoss.grace())
 }
 
-// AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. Safe from any goroutine.
+// AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. The stream
+// protocol postpones such a request, so that the connection's other streams go on. Safe from any goroutine.
 func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	if c.LacksMajority(g) {
 		return c.service.lastLoss.grace() > 0
@@ -118,8 +122,10 @@ func (c *Connection) AwaitLeader(ctx context.Context, g entry.GroupID) {
 	}
 }
 
-// awaitTurn waits while the leader may have replaced a single active consumer without this broker's knowledge. It
-// returns false if ctx ends first.
+// awaitTurn keeps a single active consumer from reading while another one may have its turn. If this broker was paused
+// or partitioned, the leader may have chosen another consumer without this broker's knowledge. So awaitTurn waits until
+// a leader has confirmed this broker's session, and the group's majority is reachable. It returns false if ctx ends
+// first.
 func (s *consumer) awaitTurn(ctx context.Context) bool {
 	if !s.stream.takesTurns.Load() {
 		return true

@@ -92,6 +92,8 @@ func (p *pump) fail(err error) {
 func (p *pump) endRead(cursor *streams.Cursor) {
 	c, stream := p.channel.conn, p.stream
 	release := func() { <-c.streamReads }
+	// While the batch waits, it counts toward the broker's budget ReadAhead. If that is exceeded, all pumps read
+	// smaller batches: see batchLimit.
 	if cursor != nil {
 		size := int64(cursor.Size())
 		c.service.held.ReadAhead.Add(size)

@@ -80,6 +80,7 @@ func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
 		}
 		for _, ch := range c.channels.open() {
 			for _, stuck := range ch.unacked.stuck(now) {
+				// Don't return when the list is full: each channel needs its look, or its pauses are not measured.
 				if len(cases) == incidents.MaxCases {
 					continue
 				}
