@@ -59,7 +59,8 @@ func (c *Client) EndGone() {
 		w.answer(NewReply(queue.ErrNoQueue))
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
-		// The argument true says that the queue ended while the consumer was attached to no leader.
+		// The argument true says that no leader has reported a deletion. The connection then treats the queue as
+		// lost, not as deleted.
 		if f := cancelled[id]; !f.detached {
 			f.to.Cancelled(id, true)
 		}

@@ -2,9 +2,9 @@ package gateway
 
 import "time"
 
-// checkSession asks the leader whether the session has survived a pause of this process. If so,
-// the channels still own all their deliveries. If not, the leader answers MsgNotLeader, and the
-// Client resumes the session: it sends a new MsgHello and its state.
+// checkSession asks the leader whether the session has survived a pause of this process, that is, whether the leader
+// has neither suspended nor dismissed it. If it has survived, the channels still own all their deliveries. If not,
+// the leader answers MsgNotLeader, and the Client resumes the session: it sends a new MsgHello and its state.
 //
 // Resuming after every pause would be simpler, but resuming discards the results in flight. A broker
 // that is starved of CPU pauses several times a second, so it would never confirm a publish.
@@ -30,9 +30,9 @@ func (c *Client) checkSession(now time.Time) {
 	})
 }
 
-// confirmSession records that a session was alive in the given epoch; each pause starts a new epoch.
-// The parameter greeting is the number of the MsgHello that began the session. The result is false
-// if that session has ended since.
+// confirmSession records that the session was alive in the given epoch; each pause starts a new epoch. The parameter
+// greeting is the number of the last MsgHello before the check. If the Client has been disconnected or has sent
+// another MsgHello since, the check is out of date, and confirmSession returns false.
 func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

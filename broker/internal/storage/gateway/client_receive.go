@@ -31,7 +31,7 @@ func (c *Client) Receive(from string, m *Message) {
 			if m.greeting() == c.mu.greetings { // After the answer to an older MsgHello, the Client keeps waiting.
 				took := c.Now().Sub(c.mu.greetedAt)
 				c.mu.state = accepted
-				c.mu.timeout = min(max(helloTimeout, 2*took), maxHelloTimeout) // for the next MsgHello
+				c.mu.timeout = min(max(helloTimeout, 2*took), maxHelloTimeout) // for the answer to the next MsgHello
 			}
 		}
 		c.accepted.Broadcast()
@@ -84,8 +84,8 @@ func (c *Client) cancelled(id queue.ConsumerID) {
 	c.mu.consumers.remove(id)
 	c.mu.Unlock()
 	if f != nil {
-		// f.resuming is still set if this cancel answers the MsgAttach of a resuming session. The connection then
-		// knows that the consumer ended while it was attached to no leader.
+		// f.resuming is still set if this cancel answers the MsgAttach of a resuming session. The consumer then ended
+		// while it was attached to no leader, so its queue may have been lost rather than deleted.
 		f.to.Cancelled(id, f.resuming)
 	}
 }
@@ -106,7 +106,7 @@ func (c *Client) answered(m *Message) *call {
 		// The epoch lets the connection notice a pause of this process between now and its write to the socket.
 		m.epoch = c.mu.epoch
 		for i := range m.Deliveries {
-			c.mu.channels.delivered(&m.Deliveries[i], true)
+			c.mu.channels.delivered(&m.Deliveries[i], true) // true stands for basic.get
 		}
 	}
 	return w

@@ -13,7 +13,8 @@ import (
 // epoch is the number of the relocation, and the queues must be sealed with that number.
 //
 // TakeOver also returns the queues that the ops leave out. A queue is left out if this group lacks it, if it is not
-// sealed with that number, if its messages still hold deduplication keys, or if the ops are too large already.
+// sealed with that number, or if the ops are too large already. It is also left out while its messages hold
+// deduplication keys, because the new group would not learn when an ack frees such a key.
 func (r Requests) TakeOver(ctx context.Context, queues []entry.QueueID, epoch uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := r.leader.callAndWait(ctx, NewTakeOver(queues, epoch))
 	ops, missing = m.adoption()
@@ -35,8 +36,8 @@ func (r Requests) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.
 // of clients all have higher priorities.
 const RelocationPriority = queue.RelocationPriority
 
-// DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
-// needed because a connection may be slow to attach its consumers to the new group.
+// DetachClients stops this group's deliveries to the client consumers of a relocated queue. Each connection takes its
+// consumers to the new group itself, but it may be slow to do so, and they would get messages here until then.
 func (r Requests) DetachClients(ctx context.Context, q entry.QueueID) error {
 	_, err := r.leader.callAndWait(ctx, NewDetachClients(q))
 	return err

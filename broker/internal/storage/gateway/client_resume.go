@@ -28,7 +28,9 @@ func (c *Client) SetLeader(leader string, term uint64) {
 		return
 	}
 	if !same {
-		c.mu.inlineBodies.clear() // If most brokers lost their disks, a log index may now refer to a different entry.
+		// The kept bodies are looked up by their log index. If most brokers have lost their disks, the new leader's
+		// log may have a different entry at that index.
+		c.mu.inlineBodies.clear()
 		c.mu.leader, c.mu.term, c.mu.timeout = leader, term, helloTimeout
 		c.isLocal.Store(c.mu.leader == c.Self)
 	}
@@ -141,7 +143,7 @@ func (c *Client) resume() {
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
 	c.toLeader(NewHello(c.Session, c.mu.greetings))
 	if c.mu.state != disconnected {
-		// The leader is reachable, so undo any MarkGone.
+		// A failed send would have disconnected the Client. So the leader is reachable: undo any MarkGone.
 		c.Revive()
 	}
 	c.sendConsumers()

@@ -63,8 +63,9 @@ type Settlement struct {
 	// Rejected is set, together with NotByAck, if the messages were rejected. Release 0.3.0 neither sends nor reads
 	// the flag.
 	Rejected bool
-	// Dependent is set for the acks of an op queue.SettleIfStored, which the group skips if an earlier op of the
-	// submission has failed. So the channel keeps these messages, at the Client and at the leader, until the op has
+	// Dependent is set for a transaction's acks that count only if its publishes are stored (the op
+	// queue.SettleIfStored). The group skips such acks if an earlier op of the submission has failed. Other settled
+	// messages leave their channel at once, but these stay with it, at the Client and at the leader, until the op has
 	// removed them.
 	Dependent bool
 }
@@ -180,7 +181,7 @@ func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	s := c.submission(term, seq)
 	if s != nil {
 		c.mu.submissions.remove(seq)
-		c.mu.submissions.progress = c.Now()
+		c.mu.submissions.progress = c.Now() // While results keep arriving, no submission times out.
 		c.mu.channels.settleDependent(s, o)
 	}
 	c.mu.Unlock()

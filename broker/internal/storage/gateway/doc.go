@@ -9,8 +9,8 @@
 // result, consumers, and each channel's unacked messages. It sends that state to each new leader.
 // AMQP clients therefore see the loss of a leader or a lane only as a delay: no publish is lost or
 // enqueued twice, and no consumer gets a message twice. Each submission carries a session id and a
-// sequence number, so the state machine can ignore duplicates. A session is one run of a broker's
-// process.
+// sequence number, so the state machine can ignore duplicates. The session id stays the same for one run
+// of a broker's process. The Client "resumes" its session whenever it sends its state to a leader.
 //
 // The Server has a Session for the Client of each broker, including the leader's own broker. The
 // Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
@@ -32,7 +32,7 @@
 // On the client's broker:
 //
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
-//	acks wait for each other                        client_acks.go: Client.hold
+//	acks are held back to be sent together          client_acks.go: Client.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a queue is counted, purged or deleted           requests.go: Requests.Count, Purge, Delete
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
@@ -79,9 +79,9 @@
 //  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
 //     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to
 //     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
-//     for a previous leader that fell silent. There may also be brokers that the Server's broker has
-//     not reached since it started. The Server waits for those too, as long as any session that is
-//     recorded in the log has not resumed.
+//     for a previous leader that fell silent. The log lists the sessions that may hold unacked messages.
+//     While one of those is missing, the Server also waits for the brokers that its own broker has not
+//     reached since it started, because the missing session may belong to one of them.
 //  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
 //
 // An earlier leader may have dismissed a session, that is, ended it and requeued its messages. The
@@ -99,9 +99,10 @@
 //     transit. It is delivered again to the same consumer, in order and
 //     not marked as redelivered.
 //  4. A session that does not resume within SuspendTimeout is dismissed: its messages are
-//     requeued. A session is also dismissed if its broker opens a different session, or if
-//     its broker is lost and the leader has committed an entry since the loss. Server.SetGrace
-//     replaces SuspendTimeout by another time, and grants that time to a lost broker too.
+//     requeued. A session is dismissed sooner if its broker has restarted and opens a new session, or if
+//     its broker is lost. In the latter case the leader first commits an entry, to rule out that it is
+//     partitioned itself. Server.SetGrace replaces SuspendTimeout by another time, and grants that time to a
+//     lost broker too.
 //
 // # The process was paused
 //

@@ -37,7 +37,8 @@ type inlineBodies struct {
 type inlineBody struct {
 	from *inlineMessage
 	body []byte
-	// deliveries counts the pending deliveries of this body: a message may be in several queues.
+	// deliveries counts the pending deliveries of this body. A publish may reach several queues, which share its
+	// body.
 	deliveries int
 }
 
@@ -76,7 +77,8 @@ func (b *inlineBodies) put(m *Message) {
 	}
 	// An element of b.messages is empty once it has no bodies left. trim removes empty elements only from the front,
 	// so one body that is never taken would keep all later elements in the list. Therefore remove all empty elements
-	// here, once they are the majority.
+	// here, once they are the majority. They are if the list has more than twice as many elements as there are
+	// bodies. The extra 16 spares short lists.
 	if len(b.messages) > 2*len(b.bodies)+16 {
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}
@@ -113,6 +115,7 @@ func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 // drop forgets the remaining bodies of m.
 func (b *inlineBodies) drop(m *inlineMessage) {
 	for _, ref := range m.refs {
+		// The body may have been taken, and then have come again in a later Message. That copy must stay.
 		if b.bodies[ref].from == m {
 			delete(b.bodies, ref)
 		}

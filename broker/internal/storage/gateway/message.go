@@ -137,7 +137,7 @@ type Message struct {
 // An encoded message is preceded by one of these bytes, which selects the receiver.
 const (
 	ToLeader  = 'L' // the group's Server; for MsgFetch and MsgCopy, any broker with a replica
-	ToGateway = 'G' // a Client or the Asker; also the messages of package peermsg
+	ToGateway = 'G' // a Client, or the Asker (MsgFetched, MsgCopied); also the messages of package peermsg
 )
 
 // ErrMalformed is returned for a message that can't be decoded.
@@ -147,7 +147,8 @@ var ErrMalformed = errors.New("broker: malformed message between brokers")
 // at all. So do not raise it for a new Kind; add a format level instead (topology.FormatLevel).
 const protocolVersion = 5
 
-// Append appends the encoding of m to dst. All numbers are uvarints.
+// Append appends the encoding of m to dst. All numbers are uvarints. The consumer's priority may be negative, so it
+// is converted to uint32 first, which keeps it within five bytes.
 func (m *Message) Append(dst []byte) []byte {
 	dst = append(dst, protocolVersion, byte(m.Kind))
 	for _, n := range [...]uint64{

@@ -53,10 +53,12 @@ type CopyRequest struct {
 	Close, KeepAlive bool
 }
 
-// BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. A backup must
-// capture a relocated queue in its old group first, or it could miss a message in transit. If two groups exchange
-// queues, neither can go first as a whole. The backup then captures the leaving queues of both groups first, and the
-// rest afterwards. The zero value selects all queues. Brokers understand other values from format level 4 on.
+// BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. The zero value
+// selects all queues. Brokers understand other values from format level 4 on.
+//
+// A backup must capture a relocated queue in its old group first. In the opposite order, a message that changes
+// groups between the two captures would be in neither. But if two groups exchange queues, neither can go first as a
+// whole. The backup then captures the leaving queues of both groups first, and the rest afterwards.
 type BacklogPart struct {
 	Leaving     []entry.QueueID // in ascending order
 	OnlyLeaving bool            // false selects the rest

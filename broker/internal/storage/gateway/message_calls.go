@@ -91,10 +91,10 @@ func NewDetachClients(q entry.QueueID) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, n: flagBits(false, true)}
 }
 
-// NewTimeOut reports a consumer timeout, and pauses the consumer. The reply follows the consumer's last
-// delivery. The caller then requeues the consumer's messages, and calls Client.Detach. The id is 0 if the
-// messages came from basic.get, or if their consumer is detached already. Brokers understand the message
-// from format level 3 on.
+// NewTimeOut tells the leader that a consumer has not acked in time (a consumer timeout). The leader stops delivering
+// to the consumer, and its reply follows the last delivery. The caller then requeues the consumer's messages, and
+// calls Client.Detach. The id is 0 if the messages came from basic.get, or if their consumer is detached already.
+// Brokers understand the message from format level 3 on.
 func NewTimeOut(q entry.QueueID, id queue.ConsumerID) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id, Queue: q}, n: flagBits(false, false, true)}
 }
@@ -195,8 +195,9 @@ func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
 
-// NewTakeOver is like NewAdopt, for queues that are sealed with the given epoch. The epoch is the number of the
-// relocation. Flag 0 marks such a MsgAdopt.
+// NewTakeOver is like NewAdopt, but asks for the op queue.TakeOver instead of queue.Adopt. The queues must be sealed
+// with the given epoch, which is the number of the relocation. Flag 0 marks such a MsgAdopt. This release sends no
+// other MsgAdopt, but still answers one without the flag.
 func NewTakeOver(queues []entry.QueueID, epoch uint64) *Message {
 	m := NewAdopt(queues, epoch)
 	m.n = flagBits(true)

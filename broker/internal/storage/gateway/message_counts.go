@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// QueueTraffic counts what consumers did with a queue. A new leader continues counting from the
-// totals that its broker has recorded.
+// QueueTraffic counts what consumers did with a queue. A new leader doesn't start at zero: it continues from the
+// totals that its own broker has recorded from former leaders.
 type QueueTraffic struct {
 	// Got, GotNoAck and GotNothing count the answers to basic.get.
 	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck, GotNothing uint64

@@ -16,8 +16,9 @@ import (
 // ProbeRequest asks a broker with a replica of the group what its files hold.
 type ProbeRequest struct {
 	chunks.Probe
-	// Members is the version of the sender's list of the cluster's members. The sender may accept a gap once all
-	// replicas on that list have answered, so a replica with a newer list refuses the probe.
+	// Members is the version of the sender's list of the cluster's members. If no replica on that list has the
+	// chunks, the sender may give them up as lost. An outdated list might omit the one replica that has them, so a
+	// receiver with a newer list refuses the probe.
 	Members uint64
 }
 
@@ -42,7 +43,7 @@ func (m *Message) ProbeRequest() (ProbeRequest, bool) {
 }
 
 // NewGapPiece answers a request for chunks with a gap. The first four numbers are where NewRunPiece describes a run,
-// so they are 0. The next three are the edge at which the gap ends, and the last is the gap's time.
+// so they are 0. The next three are the edge at which the gap ends, and the last is chunks.Gap.Time.
 func NewGapPiece(request *Message, gap chunks.Gap) *Message {
 	m := NewPiece(request, 0, 0, nil)
 	m.numbers = []uint64{0, 0, 0, 0, gap.To.Slot, gap.To.Position, gap.To.Offset, uint64(gap.Time)}

@@ -84,8 +84,8 @@ func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
 	o.partial = nil
 	if o.known(epoch) {
-		// The epoch was answered before, so the deliveries from before its pause are decided. The new refusals come
-		// from a later resumption in the same epoch, and are not needed.
+		// A leader has answered for this epoch before, so OwnershipOf already knows the fate of each delivery from
+		// before the pause. The new refusals come from a later resumption without a pause, and are not needed.
 		return
 	}
 	o.epoch = epoch

@@ -104,9 +104,10 @@ func (srv *Server) awaitingSessions() bool {
 	return len(r.awaited) > 0
 }
 
-// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions recorded in
-// the log have resumed. Until then, a missing session may belong to such a broker, because a leader
-// that restarts and is re-elected may not have reached every live broker yet.
+// giveUpNeverReached stops waiting for the brokers that this broker has never reached, once all sessions that the log
+// lists have resumed. Such a broker is probably down. But if this broker has just restarted and was elected at once,
+// it may not have reached every live broker yet. So while a listed session is missing, that session may belong to
+// such a broker, and hold unacked messages.
 func (srv *Server) giveUpNeverReached() {
 	r := &srv.recovery
 	if len(r.neverReached) == 0 || !srv.handler.AllSessionsKnown() {

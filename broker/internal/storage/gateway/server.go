@@ -53,8 +53,9 @@ type Peers interface {
 	TellCommits(to string)
 	// ShareSyncs lets a broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
 	ShareSyncs(with string)
-	// HasMember reports whether a raft id belongs to a member of the group, and returns true for every id until the
-	// last change of members is durable. A removed member's vote may be needed until then.
+	// HasMember reports whether a raft id belongs to a member of the group. It returns true for every id until the
+	// last change of members is durable. The reason is that a removed broker shuts its replica down when it gets the
+	// answer false, and the group may need its vote until then.
 	HasMember(id uint64) bool
 	// Needed returns the raft ids of the members that must keep running so that the group stays available.
 	Needed() []uint64

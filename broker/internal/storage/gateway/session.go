@@ -98,7 +98,9 @@ func (s *Session) remind() {
 	suspendedFor := s.server.suspendTimeout() - timeLeft
 	if suspendedFor >= remindAfter {
 		s.reminded = true
-		s.send(NewNotLeader(s.server.group, s.term)) // If this is lost, package lanes repeats it.
+		// Bypass Session.Send, which sends nothing to a suspended session. One attempt is enough, because package
+		// lanes repeats a MsgNotLeader that it could not send.
+		s.send(NewNotLeader(s.server.group, s.term))
 	}
 }
 

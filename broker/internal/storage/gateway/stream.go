@@ -111,7 +111,7 @@ func (c *Client) CountStreamAcks(id queue.ConsumerID, n uint64) {
 // ChunkRequest asks a broker with a replica of the group for a stream's chunks.
 type ChunkRequest struct {
 	chunks.Query
-	// Index is an entry that the replica must have applied, or 0.
+	// Index is the log index that the replica must have applied before it answers, or 0.
 	Index uint64
 	// Wait lets the replica wait for a while, if it has no message at the offset yet.
 	Wait bool

@@ -9,8 +9,9 @@ import (
 )
 
 // A stream's retention removes its oldest messages, even if a slow reader still needs them. This file has the call
-// that tells how near that is for given offsets. The answer has a fraction for each offset: from 0 for a message
-// that is safe, to 1 for a message that is removed.
+// that tells how close the messages at given offsets are to removal. The answer has a fraction for each offset, which
+// says how much of the stream's limit on size or age is used up for that message: from 0 for a message that is safe,
+// to 1 for a message that is removed.
 
 // retentionFlag is the position of the bit in Message.n that marks this call, a MsgStream, and also its answer.
 // Release 0.4.0 ignores the flag, and answers with NewStreamReply.

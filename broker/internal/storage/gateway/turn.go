@@ -14,10 +14,13 @@ const (
 	// ReaderGrace is how long a broker that has lost the group's majority waits before it ends a stream's consumers.
 	ReaderGrace = 2 * time.Second
 	// TurnLease keeps two consumers from reading at once. A partitioned broker may still deliver to an active
-	// consumer. So after the leader has lost that broker, it starts no other consumer for this time. That is long
-	// enough for the broker to notice the partition, which takes a second, or three if it is busy. The broker then
-	// stops its deliveries, and tells its client after ReaderGrace. Stored offsets don't depend on the lease: the
-	// stream ignores an offset with an outdated Turn.Epoch.
+	// consumer. So after the leader has lost that broker, it starts no other consumer for this time, 4 s.
+	//
+	// The partitioned broker stops its deliveries when it notices the partition. That takes 1 s, or 3 s if the broker
+	// is busy, so the lease covers both cases. The broker tells its client ReaderGrace later, which in the first case
+	// is also within the lease.
+	//
+	// Stored offsets don't depend on the lease: the stream ignores an offset with an outdated Turn.Epoch.
 	TurnLease = ReaderGrace + 2*time.Second
 )
 
