@@ -11,10 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A leader gives up an unreachable broker within seconds, so that other consumers get its unacked messages. But a
-// paused or partitioned broker may still have consumers, which go on when it reconnects. Their queues must not be
-// deleted as unused meanwhile. So for a while, called the grace, the leader assumes that those consumers still
-// exist.
+// A leader gives up an unreachable broker within seconds: it dismisses the broker's session, so that other consumers
+// get its unacked messages. But such an "absent" broker may only be paused or partitioned, and still have consumers,
+// which go on when it reconnects. Their queues must not be deleted as unused meanwhile. So for a while, called the
+// grace, the leader counts on those consumers: it assumes that they still exist.
 //
 // The log doesn't say which queues they consume from. So during the grace, x-expires treats every queue as used.
 // Auto-delete and deletions with if-unused spare only the queues that may have such a consumer (absence.missed). For
@@ -74,7 +74,8 @@ func (a *absence) awaitsBroker() bool {
 	return a.replica.Loop.Now().Before(a.graceEnd) && a.missesBroker()
 }
 
-// assumedUse returns the last time at which an absent broker's consumers are assumed to have used every queue.
+// assumedUse returns, for x-expires, the last time at which every queue counts as used. While a broker is absent,
+// that is the present, but at most the end of the grace. Otherwise it is the last resumption: see noteResumed.
 func (a *absence) assumedUse(now time.Time) time.Time {
 	if a.missesBroker() {
 		return a.limit(now)

@@ -13,7 +13,7 @@ import (
 // wait for it to reach a given value.
 type appliedIndex struct {
 	index   atomic.Uint64
-	waiters atomic.Int64
+	waiters atomic.Int64 // the calls of AwaitApplied that wait; while there are none, set takes no lock
 	changed sync.Cond
 	ended   atomic.Bool // no more entries will be applied
 }
@@ -59,6 +59,7 @@ func (g *Group) AwaitApplied(index uint64) error {
 	}
 	a.waiters.Add(1)
 	defer a.waiters.Add(-1)
+	// A sync.Cond has no timeout, so a timer sets this flag and wakes the loop below. a.changed.L guards the flag.
 	late := false
 	timer := time.AfterFunc(applyTimeout, func() {
 		a.changed.L.Lock()

@@ -16,10 +16,14 @@ import (
 // queue. It also waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
 // cancelled if the queue is deleted.
 func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
+	// Record that the channel is open and holds these messages. The session may get deliveries from here on, so the
+	// log must list it: the next leader then waits for its report.
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	a.sessions.logSession(s.gateway)
 	isReattaching := m.Call == 0
-	hasRank := m.Consumer.Precedence != 0 // A consumer that follows its queue brings a rank from the former group.
+	// A consumer that comes along with its relocated queue brings its rank (Precedence) from the former group. A
+	// consumer without a rank counts as new.
+	hasRank := m.Consumer.Precedence != 0
 	if m.Consumer.Exclusive && !hasRank && !isReattaching && a.relocations.isArriving(m.Consumer.Queue) {
 		// A new exclusive consumer waits until the queue's relocation to this group ends. Another consumer may have had
 		// exclusive use of the queue before, and may be about to attach here.
@@ -35,7 +39,9 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 		a.tryAttach(s, m, reply)
 		return
 	}
-	from := s.gateway // Keep this session: s.gateway is replaced if the gateway resumes during a wait.
+	// If the gateway resumes during a wait, s.gateway is replaced, and the gateway repeats the call. So keep the
+	// Session that brought this call: afterDeletion drops the call if that Session is no longer served.
+	from := s.gateway
 	a.sessions.afterReports(func() {
 		a.deletions.afterDeletion(from, m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
@@ -47,7 +53,7 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 
 // tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
 func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
-	from := s.gateway // Keep this session: s.gateway is replaced if the gateway resumes during a wait.
+	from := s.gateway // As in serveAttach, a wait below must check the Session that brought the message.
 	// A relocation may be reading the queue with an exclusive consumer of its own. If only that prevents the attach,
 	// attachOrFollow accepts the client's consumer all the same, but that consumer gets no deliveries here.
 	err := a.relocations.attachOrFollow(s, m)

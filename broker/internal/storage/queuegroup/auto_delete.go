@@ -158,7 +158,9 @@ func (a *autoDelete) deleteUnconsumed() {
 			a.unconsumed.checkAt(q, now.Add(raftgroup.TickInterval))
 			continue
 		}
-		a.unconsumed.checkAt(q, now.Add(consumerWait)) // Applying the deletion removes the timer.
+		// Postpone the timer, so that the deletion isn't proposed again while it awaits its commit. Applying the
+		// deletion removes the timer.
+		a.unconsumed.checkAt(q, now.Add(consumerWait))
 		info, _ := a.replica.State.Queue(q.id)
 		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) {
 			// The group has deleted the queue, and LastConsumerGone now removes it from the topology. q.ended is set

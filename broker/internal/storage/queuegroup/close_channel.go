@@ -43,8 +43,8 @@ func (cl *closings) closeChannel(channel queue.ChannelID, how parting, done func
 func (cl *closings) finishClosing() {
 	if len(cl.waiting) > 0 {
 		closed, requeued := cl.removeChannels()
-		// A gateway requeues the messages that it has received before it closes a channel. So the remaining ones
-		// never reached it, and don't count as failed deliveries.
+		// Before a gateway closes a channel, it requeues all messages that it has received for that channel. So the
+		// messages that remain here never reached the gateway, and don't count as failed deliveries.
 		cl.requeues.requeue(requeued, cl.requeues.requeueUnreceived)
 		cl.channelsGone(closed)
 	}

@@ -55,7 +55,7 @@ func (c *compaction) freeSpace() {
 	}
 	c.releaseBodies()
 	if isFreeing {
-		return // A checkpoint would take all remaining steps at once, and stall the loop.
+		return // Starting a checkpoint would free all remaining messages at once, and stall the loop.
 	}
 	if c.checkpoints != nil {
 		c.checkpoints.AfterRound(c.replica.Loop)
@@ -105,8 +105,8 @@ func (c *compaction) thinEntries() {
 	if t == nil || !t.IsDue(c.replica.State, floor) || c.captures.AnyOpen() || c.tracer.examining || c.keepsFormerState() {
 		return
 	}
-	// A pass writes data that no client has asked for. That must wait until the cluster has a format level that this
-	// release writes, and a starting broker may not have raised the level yet.
+	// A starting broker may lead a group before it has raised the cluster to a format level that this release writes.
+	// Until then, an older broker might be unable to read what a pass writes, so no pass begins.
 	if c.replica.MayUseFormats() {
 		t.Begin(c.replica.State, floor)
 	}
@@ -138,9 +138,11 @@ func (c *compaction) releaseBodies() {
 	}
 }
 
-// examineWaiting starts a run of the tracer if messages wait for it. The entries that are released so far are
-// dropped as soon as that run ends, because no later run can need them. If they waited until the tracer is idle, a
-// steady flow of traced messages would keep them forever.
+// examineWaiting starts a run of the tracer if discarded messages wait for it. A run reads their bodies on another
+// goroutine, so no entry may be dropped meanwhile. But under a steady flow of traced messages, one run follows
+// another, and releaseBodies would never drop an entry. So each run takes along the entries that were released before
+// it began, and drops them when it ends. No later run needs them, because their messages had all left their queues
+// before this run.
 func (c *compaction) examineWaiting() {
 	if !c.tracer.mayStart() {
 		return

@@ -58,7 +58,8 @@ type Config struct {
 	// too. Spawn starts a goroutine, or returns false if the broker starts no more.
 	Tap   *traces.Tap
 	Spawn func(func()) bool
-	// Gateway is this broker's gateway to the group. It is nil for an in-memory group.
+	// Gateway is this broker's gateway to the group. A mirror tells it of applied submissions, so that it can confirm
+	// publishes without waiting for the leader's result. It is nil for an in-memory group.
 	Gateway *gateway.Client
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
