@@ -59,7 +59,8 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	return c
 }
 
-// CountSinceLead is like Count, but leaves out the totals of the queue's former leaders.
+// CountSinceLead is like Count, but its totals, such as publishes and deliveries, cover only the time since this broker
+// began to lead the queue. Count's totals include those of former leaders.
 func (cs *Counts) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
 	c := cs.Count(q)
 	cs.recorder.SubtractInherited(q, &c)

@@ -21,8 +21,9 @@ import (
 // In two cases the leader can't know whether the condition holds, so it refuses the deletion:
 //
 //   - A paused or partitioned broker may still have a consumer: see absent.go.
-//   - A sealed queue may have consumers and messages in another group. The client's broker then asks
-//     the former group for the queue's counts, and repeats the deletion in the new group.
+//   - A sealed queue is being relocated, and may have consumers and messages in its new group. The client's broker
+//     then tries again. It first checks the condition against this group's counts, and then asks the new group for
+//     the deletion.
 
 // Deletions owns the pending deletions of queues, and the requests that wait for their results.
 type Deletions struct {
@@ -118,9 +119,9 @@ func (d *Deletions) afterDeletion(from *gateway.Session, q entry.QueueID, f func
 	}
 }
 
-// Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads
-// the group. It first finishes the dead letters of all earlier rejections, requeues and publishes.
-// Safe from any goroutine.
+// Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads the group.
+// Earlier rejections, requeues and publishes may have made some of the queue's messages die. The deletion would lose
+// those, so Discard first lets their dead-lettering finish. Safe from any goroutine.
 func (d *Deletions) Discard(record *topology.Queue) {
 	q := record.ID
 	mayDelete := func() bool {
@@ -148,6 +149,7 @@ func (d *Deletions) Discard(record *topology.Queue) {
 func (d *Deletions) isThereToStay(q entry.QueueID) bool {
 	_, there := d.replica.State.Queue(q)
 	_, deleting := d.pending[q]
+	// The timers know of the other kind of pending deletion, which x-expires has caused.
 	return there && !deleting && !d.ttl.isDeleting(q)
 }
 

@@ -65,6 +65,8 @@ func (ds *deliveries) attachReply(id queue.ConsumerID, err error) *gateway.Messa
 func (ds *deliveries) deliver(d queue.Delivery) {
 	c := ds.consumers.byID[d.Consumer]
 	if d.NoAck {
+		// The dispatcher doesn't track no-ack deliveries. So the consumer's record keeps the id until the gateway has
+		// written the message to the client's socket. A message that is never written can then be requeued.
 		c.unwritten.Add(d.Message)
 		c.traffic.DeliveredNoAck++
 	} else {
@@ -116,9 +118,9 @@ func (ds *deliveries) removeDeadNow() {
 // them later. Up to this size, it is cheaper to send the bodies with the deliveries.
 const maxInlineToMirror = 16 << 10
 
-// inlineBodies returns the bodies to send along with deliveries. It returns them only if the
-// receiving broker has no replica of the group, or if the bodies are small. It takes only bodies that
-// are in memory, up to gateway.MaxInlineBytes, and only if the lane has room. The receiver fetches
+// inlineBodies returns the bodies to send along with deliveries. It returns none if the receiving broker has a complete
+// replica of the group, unless that broker is remote and the bodies are small (maxInlineToMirror). It takes only bodies
+// that are in memory, up to gateway.MaxInlineBytes, and only if the lane has capacity for them. The receiver fetches
 // the rest, or reads them from its replica.
 func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
 	if ds.cluster == nil { // The group is in memory.

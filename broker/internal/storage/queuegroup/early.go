@@ -14,10 +14,11 @@ import (
 //     knows the lost ids. A broker that joins later can't learn such an id either. It gets a replica only after
 //     an entry that changes the group's members. It gets a delivery only after the op AddRecipient, which records
 //     that a session gets deliveries. Both wait for an fsync, which makes all earlier entries durable.
-//   - The group's own ops wait for the disk. They include the high-water marks and AddRecipient, so a
-//     message that survives is marked as redelivered if a client may have seen it.
-//   - A link gets only durable messages. Its destination remembers their ids, and would drop a later
-//     message with the same id as a duplicate.
+//   - An entry with ops of the group itself is never early. Those ops include the high-water marks and AddRecipient,
+//     which tell the restarted broker which messages a client may have seen. So it marks those as redelivered.
+//   - A link gets only durable messages, which are those whose entries are on disk. Its destination remembers their
+//     ids, and would drop a later message with the same id as a duplicate. So its consumer sets NeedsDurable, and no
+//     entry is early while that consumer's channel is open.
 //   - An operator sees only the ids of durable messages. A later request to cancel or move a message by
 //     its id would otherwise hit another message.
 

@@ -6,10 +6,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ReportLost reports queues that end while a client still uses them. The argument lists the queues that the topology
-// has unregistered. ReportLost passes such a queue to Config.OnLost if the group still holds the queue, and if the
-// queue is exclusive or has a consumer. A client's deletion and an expiry remove the queue from the group first, so
-// those queues are never reported.
+// ReportLost reports the in-memory queues that end while a client still uses them. The cluster deletes such queues when
+// it can't reach their broker. If that broker was only paused or partitioned, its clients are still connected, and
+// would wait for messages forever. The report lets the broker close their connections.
+//
+// The argument lists the queues that the topology has unregistered. ReportLost passes such a queue to Config.OnLost if
+// the group still holds the queue, and if the queue is exclusive or has a consumer. A client's deletion and an expiry
+// remove the queue from the group first, so those queues are never reported.
 //
 // Call it before Discard, which deletes the queues and cancels their consumers, so that the report comes first. Safe
 // from any goroutine. REQUIRES: the group is in memory, so this broker leads it.

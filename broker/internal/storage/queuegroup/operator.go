@@ -73,7 +73,7 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 	err = o.runAsLeader(ctx, false, func() {
 		if info, ok := o.replica.State.Queue(q); ok {
 			last = info.Last
-			// Each lower priority has its own last id.
+			// The queue numbers the messages of each priority separately. Lower holds its other priorities.
 			for _, l := range info.Lower {
 				last = max(last, l.Last)
 			}

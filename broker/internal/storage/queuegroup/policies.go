@@ -21,7 +21,8 @@ const maxCheckedQueues = 1000
 type Policies struct {
 	replica  *replica.Replica
 	metadata Metadata
-	// unapplied counts the proposals that are neither applied nor refused yet. The group's loop owns it.
+	// unapplied counts the proposals that are neither applied nor refused yet. Group.MayRefuse reads it, because such a
+	// proposal may bring a length limit. The group's loop owns it.
 	unapplied int
 }
 

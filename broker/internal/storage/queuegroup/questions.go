@@ -29,9 +29,9 @@ type questions struct {
 	server      *gateway.Server
 }
 
-// serveCount replies with the counts of queues. A monitoring request gets them at once. A client's
-// queue.declare gets them after leadership is confirmed. A queue.declare also counts as a use of the
-// queue, and fails if the queue is gone.
+// serveCount replies with the counts of queues. A monitoring request gets them at once. Any other request, such as a
+// client's queue.declare, gets them strictly or by a shortcut. Such a request also counts as a use of the queue for
+// x-expires, and fails if the queue is gone.
 func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
 		reply(gateway.NewCountReply(m, qs.counts.Count, nil))
@@ -79,6 +79,7 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 		qs.forecaster.renew()
 		if allowed.lease && qs.replica.Loop.HoldsReadLease() {
 			forecast()
+			// Renew the lease if it is about to end, so that the next redeclaration need not wait for a round.
 			qs.replica.Loop.RenewReadLease()
 		} else {
 			// Without the lease, wait for a ReadIndex round, but not for the pending publishes.
@@ -135,16 +136,18 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 		}
 		isOnDisk := q.Group < entry.Volatile
 		allowed.forecast = isOnDisk && staysIn(q, qs.replica.ID)
-		// A question restarts the timer of x-expires. If a deposed leader answered, the real leader's timer would
-		// run on, and could delete a queue in use.
+		// The read lease can fail, as in a paused virtual machine, and a deposed leader then answers. A quorum queue
+		// doesn't accept that risk. Nor does a queue with x-expires, whose timer each question restarts: the real
+		// leader's timer would run on, and could delete a queue in use.
 		allowed.lease = allowed.forecast && q.Type != "quorum" && !hasXExpires
 	})
 	return allowed
 }
 
-// countWithClients returns a queue's counts for a deletion with if-unused (gateway.OfClients). It counts only the
-// consumers of clients, and not the one with which a relocation reads the queue. A consumer that may exist at an
-// absent broker counts too. It takes O(consumers) time.
+// countWithClients answers gateway.OfClients. A broker asks that of a relocated queue's former group, to check the
+// conditions of a deletion. So the result counts only the consumers that forbid a deletion with if-unused: those of
+// clients, and not the one with which the relocation reads the queue. A consumer that may exist at an unreachable
+// broker counts too. It takes O(consumers) time.
 func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
 	counts := qs.countWithinLimits(q)
 	counts.Consumers = 0

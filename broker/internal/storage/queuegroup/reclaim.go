@@ -5,6 +5,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// A consumer of AMQP 1.0 gets only as many messages as its client has asked for. That number is its credit. The
+// dispatcher has no separate field for it. Each delivery raises a consumer's count of "unwritten" deliveries, and the
+// dispatcher delivers while that count is below MaxUnwritten. The consumer's connection grants credit by lowering the
+// count. So the credit is MaxUnwritten minus the count.
+
 // serveReclaim answers a gateway.MsgReclaim, which takes back a consumer's unused credit. The answer follows the
 // deliveries of this round. If the client asks for a drain, it wants to use its credit for the available messages
 // first. Then the answer also waits until the earlier publishes are applied, and until the dispatcher has delivered
@@ -12,8 +17,7 @@ import (
 func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	answer := from.IfServed(func() {
 		if c := ds.consumers.byID[m.Consumer.ID]; c != nil {
-			// A consumer's credit is MaxUnwritten minus its count of unwritten deliveries. Reattach sets that count,
-			// so passing MaxUnwritten leaves the consumer no credit.
+			// Reattach only sets the count of unwritten deliveries. MaxUnwritten leaves the consumer no credit.
 			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten)
 		}
 		from.Reply(m, gateway.NewReply(nil))
@@ -29,8 +33,8 @@ func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
 	})
 }
 
-// afterDrain calls done once the consumer has got all messages that it can get. A message above the delivery
-// high-water mark must wait until a higher mark is committed, so that may take several rounds.
+// afterDrain calls done once the consumer has got all messages that it can get. A message above the delivery high-water
+// mark must wait until a higher mark is committed (the op Reserve), so that may take several rounds.
 func (ds *deliveries) afterDrain(id queue.ConsumerID, done func()) {
 	ds.afterDispatch = append(ds.afterDispatch, func() {
 		if ds.replica.Dispatcher.AwaitsReserve(id) {

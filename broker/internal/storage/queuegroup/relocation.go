@@ -55,9 +55,10 @@ func (rel *relocations) isLeaving(c *consumer) bool {
 	return !c.isCarrier() && (departing || rel.isElsewhere(c.Queue))
 }
 
-// attachOrFollow attaches a consumer. The carrier usually consumes exclusively, so it may block a consumer that has
-// not followed the queue yet. A refusal would end that consumer, so it is accepted and marked as "expelled": it gets
-// no deliveries here, and only waits for its connection to move it to the new group.
+// attachOrFollow attaches a consumer. A client's consumer that has not followed its queue yet may attach here after the
+// carrier, for example when its gateway reports it to a new leader. The carrier usually consumes exclusively, so the
+// dispatcher refuses that consumer, and the refusal would end it. So attachOrFollow accepts it all the same, and marks
+// it as "expelled": it gets no deliveries here, and only waits for its connection to move it to the new group.
 func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := rel.attacher.attachOrResume(s, m)
@@ -71,7 +72,8 @@ func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) e
 		rel.consumers.add(&consumer{
 			Consumer: spec, session: s, traffic: rel.recorder.TrafficOf(spec.Queue), detached: true, expelled: true,
 		})
-		rel.attacher.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // The consumer's channel keeps the unacked messages.
+		// The consumer's channel keeps the unacked messages. The id 0 stands for no consumer.
+		rel.attacher.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges)
 	}
 	return nil
 }
@@ -98,6 +100,7 @@ func (rel *relocations) expel(q entry.QueueID) {
 	for _, id := range slices.Sorted(maps.Keys(rel.consumers.byID)) {
 		if c := rel.consumers.byID[id]; c.Queue == q && !c.isCarrier() && !c.detached {
 			c.expelled = true
+			// withBroker tells auto-delete that the client has not cancelled the consumer.
 			rel.attacher.detach(id, withBroker, func() {})
 		}
 	}
@@ -121,7 +124,8 @@ func (rel *relocations) afterArrival(q entry.QueueID, f func()) {
 	rel.onArrival[q] = append(rel.onArrival[q], f)
 }
 
-// arrived runs the callbacks that were waiting for a queue's messages to come from another group.
+// arrived runs after each entry. It runs the callbacks of afterArrival whose wait the entry has ended. It also forgets
+// the departures that are over.
 func (rel *relocations) arrived(fx *queue.Effects) {
 	for _, q := range slices.Concat(fx.Created, fx.Deleted) {
 		delete(rel.departing, q) // The queue has come back, or is gone from this group.

@@ -21,9 +21,10 @@ func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Messa
 	reply(gateway.NewAdoptReply(rel.adoptOps(m)))
 }
 
-// adoptOps returns the ops that let another group take over queues. It also returns the queues that it leaves out,
-// because they no longer exist, exceed adoptBytes, are not sealed for this relocation, or have messages that still
-// hold deduplication keys.
+// adoptOps returns the ops that let another group take over queues. It also returns the queues that it leaves out. It
+// leaves out a queue that no longer exists, and all further queues once the ops have reached adoptBytes. For the op
+// TakeOver, it also leaves out a queue that is not sealed for this relocation, or whose messages hold deduplication
+// keys. Such a key is freed when its message leaves the queue, and the new group would not learn of an ack here.
 func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
 	// The number identifies the relocation. Both ops create the queue in its new group, without its messages. The
 	// request asks for TakeOver if the relocation has sealed the queue, and otherwise for Adopt.

@@ -67,8 +67,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.Deletions.deleteQueue(from, m, reply) })
 	case gateway.MsgAwaitDeadLetters:
-		// A wait for dead letters also ends when the loop does. The dead letters are then unfinished, so
-		// the gateway gets no reply and asks the next leader. The same holds for MsgDeadLetter.
+		// The callback also runs if this broker stops leading, or the loop ends. The dead letters are then unfinished,
+		// so IfServed drops the reply, and the gateway asks the next leader. The same holds for MsgDeadLetter.
 		g.Deaths.AfterJobs(m.Queue, from.IfServed(done))
 	case gateway.MsgDemand:
 		g.demand.await(from, m)
@@ -94,8 +94,11 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// MayRefuse implements gateway.Handler. Settings that are proposed come before the submission in the log, and may
-// bring a limit.
+// MayRefuse reports whether an op of a submission could fail, for example because its queue is full. Such a submission
+// must not be confirmed before its commit, even if its ack quorum is smaller than a majority.
+//
+// The state answers for the queues' present settings. But the settings from a policy may be proposed and not applied
+// yet. They precede the submission in the log, and may bring a length limit, so the result is true meanwhile.
 func (g *Group) MayRefuse(m *gateway.Message) bool {
 	return g.Policies.unapplied > 0 || g.Replica.State.MayRefuse(m.SubmittedOps())
 }

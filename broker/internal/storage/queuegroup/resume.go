@@ -132,6 +132,7 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 			opened = append(opened, channel)
 		}
 	}
+	// Without callbacks, Resume only lets the channels get deliveries again.
 	rs.replica.Dispatcher.Resume(opened, nil, nil)
 	var resumed []queue.ChannelID
 	for _, channel := range slices.Sorted(maps.Keys(reports)) {
@@ -157,7 +158,8 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 		return rs.replica.Dispatcher.Resume(channels, has, resend)
 	})
 	rs.requeues.requeue(unreceived, rs.requeues.requeueUnreceived)
-	// The dispatcher doesn't track no-ack deliveries, so add the lost ones from the consumers' records.
+	// The dispatcher doesn't track no-ack deliveries. Instead, each consumer's field "unwritten" holds those that its
+	// gateway has not yet reported as written to the client. Add the lost ones from there.
 	for _, channel := range resumed {
 		lost = rs.appendUnwritten(lost, channel, reports[channel])
 	}

@@ -28,7 +28,8 @@ type termSessions struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
 	// A session is trusted if an earlier leader logged it, or if it has finished reporting to this leader. Any other
-	// session may report messages that other clients have received since, so the leader examines its report last.
+	// session may have been dropped by a leader, and may report messages that other clients have received since. So the
+	// leader examines its report last.
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
@@ -84,8 +85,9 @@ func (l *sessionLog) unlogSession(from *gateway.Session) {
 	}
 	delete(l.term.logged, from.ID())
 	for _, q := range l.deaths.Busy() {
-		// The queue has rejected messages that are not dead-lettered yet, perhaps from this session. If a later
-		// leader delivers them again, they must be marked as redelivered.
+		// The queue has rejected messages that are not dead-lettered yet, perhaps from this session. If their deaths
+		// don't reach the log, a later leader delivers them again. That leader marks messages as redelivered only if it
+		// misses a logged session, and this session is leaving the log. So mark them now.
 		if l.deaths.HasRejections(q) {
 			l.replica.OwnOps = queue.AppendMarkRedelivered(l.replica.OwnOps, q)
 		}

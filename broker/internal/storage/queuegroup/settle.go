@@ -34,8 +34,8 @@ type settlements struct {
 // the channel must keep that message. If the submission is not applied yet, it may settle messages that no channel
 // holds under this leader. Those messages look ready, so Dispatcher.Resubmitted keeps them from being delivered.
 //
-// A dependent ack takes effect only if the earlier ops of its submission succeed. So its messages stay with their
-// channel until the ack is applied, and a resuming session reports them as unacked.
+// An ack may be "dependent": it takes effect only if the earlier ops of its submission succeed. So NoteSettled leaves
+// its messages with their channel until the ack is applied, and a resuming session reports them as unacked.
 func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	st.forecaster.extend(from, m)
 	if !from.Ready() {

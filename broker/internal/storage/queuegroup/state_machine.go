@@ -110,7 +110,8 @@ func (g *Group) Lead(term uint64) {
 	g.sessions.lead()
 	g.requeues.lead()
 	g.streams.lead()
-	// After a takeover, the lost site may have delivered any message up to this index.
+	// After a takeover, the lost site may have delivered any message up to the index Inherited. So the dispatcher marks
+	// those messages as redelivered.
 	g.Replica.Dispatcher.Inherit(g.config.Inherited)
 	g.memory.lead()
 	// A sweep is an op that drops expired deduplication keys. That op needs a format level that a starting broker
@@ -126,7 +127,8 @@ func (g *Group) Lead(term uint64) {
 	g.config.AnnounceLead(term)
 }
 
-// startTimers starts the timers for x-expires and for auto-delete. One pass over the queues serves both.
+// startTimers starts the timers for x-expires and for auto-delete. One pass over the queues serves both. It selects the
+// queues with x-expires (UnusedFor), and the auto-delete queues that have had a consumer (HadConsumer).
 func (g *Group) startTimers() {
 	g.ttl.start(g.loop.Now)
 	g.autoDelete.unconsumed.start(g.loop.Now)
@@ -273,8 +275,9 @@ func (g *Group) Installed() {
 	g.applied.set(g.Replica.State.Applied())
 }
 
-// setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
-// therefore fresh. It skips raft's own entries, which carry no time.
+// setClock sets a mirror's copy of the group's clock to the time in the entry that was just applied. An old entry would
+// set the clock too far back, so setClock uses only the leader's latest entry. It skips raft's own entries, which have
+// no payload and so carry no time.
 func (g *Group) setClock(index uint64, payload []byte) {
 	if len(payload) == 0 || g.Replica.Dispatcher != nil || g.config.Cluster == nil {
 		return

@@ -108,9 +108,12 @@ func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) 
 }
 
 // skew returns how far the leader's wall clock is ahead of the group's clock. Streams date their chunks by the wall
-// clock, so each entry carries this difference. The result is 0 if the group has no streams, or if a starting broker
-// has yet to raise the format level for the op that carries the difference. It is also 0 if the difference is too
-// small to matter, since chunks ignore changes below queue.ClockStep.
+// clock, so each entry carries this difference in an op, unless it is 0. The result is 0 if the group has no streams,
+// or if a starting broker has yet to raise the format level for that op.
+//
+// A difference below half of queue.ClockStep also counts as 0. A stream takes any change of a whole ClockStep for a
+// step of the wall clock, and begins a new segment. With the limit at half of that, a difference that drifts across the
+// limit doesn't look like a step.
 func (s *streams) skew() time.Duration {
 	if !s.hasStreams {
 		return 0
@@ -144,7 +147,7 @@ func (s *streams) warnOfStaleOffsets(stale []queue.StaleOffset) {
 }
 
 func (s *streams) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
-	const logged = 20
+	const logged = 20 // the most names in one log line
 	for _, f := range all {
 		info, _ := s.replica.State.Queue(f.Queue)
 		s.replica.Loop.Logger().Warn("a stream has too many stored offsets, and forgets the oldest; their readers count as new, and may skip messages",

@@ -29,9 +29,9 @@ const maxUnexamined = 100_000
 type tracer struct {
 	replica  *replica.Replica
 	deaths   *deaths.Tracker
-	tap      *traces.Tap // may be nil
-	spawn    func(func()) bool
-	isEnding func() bool
+	tap      *traces.Tap       // may be nil
+	spawn    func(func()) bool // starts a goroutine, or returns false if the broker starts no more
+	isEnding func() bool       // reports whether the broker has failed or is stopping
 
 	waiting   []unexamined
 	examining bool // the goroutine runs
@@ -70,7 +70,7 @@ func (t *tracer) newStep(q entry.QueueID, kind traces.Kind, reason traces.Reason
 }
 
 // wantedLosses returns an empty list, in which the next entry records the messages that it discards or refuses (its
-// "losses"). It returns nil at a mirror, and while nothing is traced.
+// "losses"). Room is the list's maximum length. wantedLosses returns nil at a mirror, and while nothing is traced.
 func (t *tracer) wantedLosses() *queue.Losses {
 	if t.replica.Dispatcher == nil || !t.tap.IsOn() {
 		return nil

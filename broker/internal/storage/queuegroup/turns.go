@@ -17,8 +17,8 @@ import (
 // The danger is a consumer that keeps reading at a partitioned broker, after another one has replaced it. So:
 //
 //  1. Each gateway reports its consumers' states when it resumes. A new leader decides only after its recovery.
-//  2. If the active consumer's broker is lost, the leader waits for gateway.TurnLease. By then, that broker
-//     has stopped delivering.
+//  2. If the active consumer's broker is lost, the leader starts no other consumer for the duration
+//     gateway.TurnLease. By then, that broker has noticed the partition, and has stopped delivering.
 //  3. The log gives each turn a number, its epoch. The stream ignores offsets that are stored with an older epoch.
 //  4. If the replaced consumer's broker reconnects, the leader recognizes its old epoch, and cancels it.
 
@@ -30,7 +30,7 @@ type team struct {
 
 // teams holds the consumers that take turns. The zero value is empty.
 type teams struct {
-	members map[team][]*consumer // in the order of Turn.Joined; never an empty list
+	members map[team][]*consumer // oldest first, by Turn.Joined; never an empty list
 	changed map[team]struct{}    // passTurns must look at these
 	// beginning holds the teams whose op BeginTurn is not applied yet. That op ends any earlier turn, even if its
 	// own consumer has left meanwhile.
@@ -126,8 +126,9 @@ func (ts *turns) holdFor(channel queue.ChannelID) {
 
 func (ts *turns) areHeld() bool { return ts.replica.Time() < ts.heldUntil }
 
-// nextPass returns when passTurns must run, on the group's clock. The flag is true if a team waits for passTurns.
-// The time is reported even if it has passed: otherwise the group could become quiescent, and would start no turn.
+// nextPass returns when passTurns must run, on the group's clock. The flag is true if a team waits for passTurns. The
+// time is the end of the last hold. It may be in the past, which asks for a round at once. Without that deadline, the
+// group could become quiescent, and would start no turn.
 func (ts *turns) nextPass() (at int64, any bool) {
 	return ts.heldUntil, len(ts.consumers.teams.changed) > 0
 }
@@ -148,7 +149,9 @@ func (ts *turns) passTurns() {
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
 	chosen := max(active, 0) // the active member, or else the oldest
-	// A super stream consists of several streams, its partitions. They choose different members, to spread the load.
+	// A super stream consists of several streams, its partitions, which are numbered from 1. To spread the load,
+	// partition 1 chooses the oldest member, partition 2 the second oldest, and so on, wrapping around. Any other
+	// stream has the number 0.
 	if partition := members[0].turn.Partition; partition > 0 {
 		chosen = int((partition - 1) % uint64(len(members)))
 	}

@@ -16,8 +16,9 @@ import (
 )
 
 // Many subscribers that each keep to their bound can still fill the memory. So while the broker is low on memory, a
-// stuck subscriber is reported too, even below its bound. The watcher looks at each queue with more than stuckBytes
-// once per lookTime. The subscriber is stuck if such a queue has settled no message during StuckLooks looks.
+// stuck subscriber is reported too, even below its bound. To find one, the watcher checks each large queue once per
+// lookTime. Such a check is called a look. A queue is large if it takes more than stuckBytes, or more than its bound.
+// The subscriber is stuck if a large queue has settled no message during StuckLooks looks in a row.
 const (
 	stuckBytes = 256 << 10
 	StuckLooks = 10
@@ -27,7 +28,7 @@ const (
 // A queue with at most fewMessages doesn't count towards its bound, because a single message may exceed the bound.
 const fewMessages = 2
 
-// Bound limits the memory of the queues of one subscriber, which may stall. The watcher only reports; it drops nothing.
+// Bound limits the memory of one subscriber's queues. The watcher only reports; it drops nothing.
 type Bound struct {
 	Subscriber    string // its id; if Watch gets several Bounds with one id, the first applies
 	Bytes         int64  // the limit for the ready and unacked messages of all its queues

@@ -3,11 +3,13 @@
 // Consumers keep removing messages while a backup reads them, and the log would then drop their bodies. So an open
 // snapshot, called a capture, holds the log entries with those bodies until its reader has passed them.
 //
-// A backup calls Set.Open, then Capture.Complete, then reads, and closes the capture. Between Open and Complete, the
-// capture "follows" the group: it also takes in the new messages, called latecomers.
+// A backup calls Set.Open, then Capture.Complete, then reads, and closes the capture. The groups take their snapshots
+// at different moments, so a message that passes from one group to another could be in neither snapshot. Between Open
+// and Complete, a capture therefore "follows" its group: it also takes in the new messages, called latecomers.
 //
-// A backup must capture a relocated queue in its old group first, or it could miss a message in transit. If two
-// groups exchange queues, neither group can go first. The backup then captures each in two parts
+// A relocation copies a queue's messages to the new group, and then removes them from the old one. A backup captures
+// the old group first, so that each message in transit is in at least one capture, and the older messages come first.
+// If two groups exchange queues, neither group can go first. The backup then captures each in two parts
 // (gateway.BacklogPart): first the queues that are leaving it, and then the rest.
 package capture
 
@@ -95,9 +97,10 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 	return c, nil
 }
 
-// Read returns an entry's payload, which is valid until the next call. After the call, entries with lower indexes
-// can no longer be read, with one exception. If the backlog's order differs from the log's, the reader must come
-// back to some entries. So the entries from the index Backlog.Revisited on stay readable.
+// Read returns an entry's payload, which is valid until the next call. The reader normally moves forward through the
+// log, so Read lets go of the entries with lower indexes. But if the order of the capture's messages differs from the
+// log's, the reader must come back to some entries. Backlog.Revisited returns the lowest index of those, and the
+// entries from there on stay readable.
 func (c *Capture) Read(index uint64) ([]byte, error) {
 	c.release(c.hold.advance(c, min(index, c.Revisited())))
 	if payload, ok := c.set.replica.Bodies.Recent(index); ok {

@@ -53,10 +53,10 @@ func (c *Counters) Events() (e figures.Events, d figures.Deaths) {
 	return e, d
 }
 
-// countDeaths counts dead messages under the labels that RabbitMQ would give them. Such a label, or class, combines
-// the queue's type with its dead-letter strategy. The strategy is "disabled" for a message that had no dead-letter
-// exchange. The argument "fates" says how many messages were dead-lettered, and how many were discarded for each
-// cause.
+// countDeaths counts dead messages under the labels that RabbitMQ would give them. Such a label, or class, combines the
+// queue's type with its dead-letter strategy. The strategy is "disabled" for a message whose queue names no dead-letter
+// exchange, or names one that doesn't exist. The argument "fates" says how many messages were dead-lettered, and how
+// many were discarded for each cause.
 func (c *Counters) countDeaths(q *topology.Queue, why figures.Removal, fates *figures.Fates) {
 	disabled, enabled := figures.ClassicDisabled, figures.ClassicAtMostOnce
 	withoutExchange := fates.Discarded[figures.NoDeadLetterExchange] + fates.Discarded[figures.NoSuchExchange]
@@ -64,7 +64,9 @@ func (c *Counters) countDeaths(q *topology.Queue, why figures.Removal, fates *fi
 		disabled, enabled = figures.QuorumDisabled, figures.QuorumAtMostOnce
 		if queueargs.DeadLettersAtLeastOnce(q) {
 			enabled = figures.QuorumAtLeastOnce
-			withoutExchange -= fates.Discarded[figures.NoSuchExchange] // RabbitMQ would wait for the exchange, so these don't count as "disabled".
+			// With at-least-once, RabbitMQ would keep a message until the missing exchange is declared. So such
+			// messages don't count as "disabled".
+			withoutExchange -= fates.Discarded[figures.NoSuchExchange]
 			c.confirmed.Add(fates.DeadLettered)
 		}
 	}

@@ -90,7 +90,8 @@ func (rec *Recorder) TrafficOf(q entry.QueueID) *gateway.QueueTraffic {
 	return t
 }
 
-// CountAcked counts acked messages. Rejected messages and no-ack deliveries don't count.
+// CountAcked counts the messages of a settlement if it is an ack. Requeues don't count. Nor do rejections and no-ack
+// deliveries, which both have the flag NotByAck.
 func (rec *Recorder) CountAcked(s *gateway.Settlement) {
 	if !s.Requeued && !s.NotByAck {
 		rec.TrafficOf(s.Queue).Acked += entry.Count(s.Ranges)

@@ -39,6 +39,8 @@ func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
 	}
+	// The shift keeps the epochs of different groups apart, since terms stay far below 1<<32. Within a group, a new
+	// term or another Number changes the sum.
 	return uint64(group)<<32 + term + c.Number
 }
 
@@ -108,8 +110,8 @@ func (ts *Totals) raise(q entry.QueueID, counted *gateway.QueueTraffic) {
 	}
 }
 
-// KeepOnly drops the records of queues that are not in the given list. It does so only if there are
-// more records than listed queues. In that case it costs O(queues).
+// KeepOnly drops the records of deleted queues. The argument lists all queues that exist. The search costs O(queues),
+// so KeepOnly skips it unless there are more records than queues.
 func (ts *Totals) KeepOnly(queues []*topology.Queue) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -66,11 +66,12 @@ func inOrderOf(request, taken []entry.Range) (sorted []entry.Range) {
 	return sorted
 }
 
-// rejectLate dead-letters messages, whichever channel holds them. Two kinds of messages are "undecided", and can't
-// be taken yet. One is leaving the queue for another reason, such as a move, but comes back if that fails. The other
-// may have been copied to another group by a relocation. While any message is undecided, rejectLate tries again in
-// each round, and the callback waits. So a relocated message has reached its new group before the callback is
-// called.
+// rejectLate dead-letters messages, whichever channel holds them. Two kinds of messages are "undecided", and can't be
+// taken yet. One is leaving the queue for another reason, such as a move, but comes back if that fails. The other
+// belongs to a queue that is being relocated, and may have been copied to the new group already.
+//
+// While any message is undecided, rejectLate tries again in each round, and the callback waits. A relocated message
+// stays undecided until it has left this group, and so has reached its new group.
 func (r *Rejections) rejectLate(from *gateway.Session, q entry.QueueID, ranges []entry.Range, done func()) {
 	taken, undecided := r.replica.Dispatcher.RejectLate(q, ranges)
 	if len(taken) > 0 {

@@ -319,7 +319,9 @@ func (d *Tracker) Forget(q entry.QueueID) {
 	}
 }
 
-// CancelJobs cancels the group's jobs when this broker stops leading it.
+// CancelJobs cancels the group's jobs when this broker stops leading it. It runs all callbacks that wait for those
+// jobs, although the jobs are unfinished. So a callback that must not act in that case has to check that this broker
+// still leads.
 func (d *Tracker) CancelJobs() {
 	for _, q := range d.Busy() {
 		for _, j := range d.jobsOf(q) {
@@ -342,12 +344,14 @@ func (d *Tracker) Settled(q entry.QueueID) uint64 {
 	return 0
 }
 
-// AfterJobs runs f once the queue's current jobs have finished. Deleting a queue waits for
-// these jobs, so that the queue's rejected messages are not deleted with the queue.
+// AfterJobs runs f once the queue's current jobs have finished or are cancelled. Deleting a queue waits for these jobs,
+// so that the queue's rejected messages are not deleted with the queue.
 func (d *Tracker) AfterJobs(q entry.QueueID, f func()) {
 	if jobs := d.jobsOf(q); len(jobs) > 0 {
 		j := jobs[len(jobs)-1]
 		j.after = append(j.after, f)
+		// Make StartJobs look at the queue again. If the queue has too many kept messages, its waiting jobs may never
+		// start, and StartJobs then lets f wait only for the started ones: see attachAfter.
 		d.reconsider(q)
 		return
 	}
