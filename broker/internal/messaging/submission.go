@@ -17,7 +17,7 @@ type submission struct {
 	gateway.Submission
 	buffer    *groupBuffer
 	size      int    // the bytes that it reserves in the flow-control windows
-	number    uint64 // counts the reader's submissions from 1, so that a Mark can wait for those up to a number
+	number    uint64 // counts the reader's submissions from 1, so that a goroutine can wait for the first n (mark.go)
 	confirms  []confirmRange
 	unproved  routing.UnprovedRoutes // the routes that must be checked before the answer
 	relocated []relocatedAcks        // the acks that must also go to their queue's new group before the answer
@@ -35,8 +35,10 @@ type submission struct {
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size(), s.complete
-	b.submitter.service.held.addHuge(s.size) // A huge submission counts toward the memory of incoming messages until its answer.
-	// A dead connection still submits the acks and publishes that it has read.
+	// Until its answer, a huge submission counts toward the memory of incoming messages. addHuge ignores other sizes.
+	b.submitter.service.held.addHuge(s.size)
+	// A connection that is closing or dead must still submit the acks and publishes that it has read. For such a
+	// connection, both calls below reserve the bytes at once, even if the windows are full.
 	flight := b.submitter.inFlight
 	if !flight.tryReserve(&b.window, s.size, counted) {
 		b.submitter.cpu.stalls.wait(slot, func() { flight.windows.ReserveFor(&b.window, s.size) })
@@ -96,12 +98,13 @@ func (s *submission) complete(o raftgroup.Outcome) {
 			o.Err = s.unproved.CheckNames(from.verifier)
 		}
 		if o.Err == nil && !s.unproved.IsProved() {
-			// Wait for the routes' proof. A publish to a group on disk keeps waiting during a network partition.
+			// Wait for the proof that the routes were current. A network partition shortens this wait only for a group
+			// in memory. A group on disk needs a majority anyway, so giving up early would gain nothing.
 			isOnDisk := s.buffer.id < entry.Volatile
 			o.Err = s.unproved.CheckAhead(from.verifier, isOnDisk)
 		}
 		s.answer(o)
-	}(o.Clone())
+	}(o.Clone()) // The outcome's slices are valid only until complete returns.
 }
 
 // answer confirms the publishes of a submission, and nacks those that the group refused.
@@ -111,8 +114,8 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}
-	// A mandatory publish whose queues are all deleted counts as refused: it is too late to return the message, and a
-	// confirm alone would say that a queue has it.
+	// refuseOrphans marks a mandatory publish as refused if all its queues are deleted. It is too late to return the
+	// message, and a confirm without a return would say that a queue has it.
 	if len(o.Ops) > 0 {
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}
@@ -130,7 +133,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 		untold:      err == errRefused && s.result == nil && refusesUnconfirmed(s.confirms, o.Ops),
 		provisional: isProvisional(&o),
 	})
-	s.buffer.window.Shared.WakeNext()
+	s.buffer.window.Shared.WakeNext() // inFlight.complete has freed room, for which another connection may wait.
 	from.service.held.removeHuge(s.size)
 	if s.result != nil {
 		result := txResult{err: err, skippedAcks: queue.HasSkippedAcks(o.Ops)}

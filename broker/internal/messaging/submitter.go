@@ -77,8 +77,9 @@ func (s *submitter) BufferFor(q *topology.Queue) (routing.Buffer, error) {
 	return b, nil
 }
 
-// noteRedeclaration records that the client has redeclared a queue of a group, so that its next publish may linger
-// (redeclare.go). It does so only if the connection has used that group. Safe from any goroutine.
+// noteRedeclaration records that the client has redeclared a queue of a group. A client that does so before each
+// publish sends its publishes one by one, so the next one may linger, and share a log entry with later ones
+// (redeclare.go). The method does nothing if the connection has not used that group. Safe from any goroutine.
 func (s *submitter) noteRedeclaration(id entry.GroupID) {
 	s.buffers.Lock()
 	defer s.buffers.Unlock()
@@ -205,8 +206,9 @@ func (s *submitter) endCommit() {
 }
 
 // isSettled reports whether the connection has submitted all publishes that it routed while Metadata.Relocations was
-// below the given value. A relocation waits for that before the queue switches groups. Despite its name, the method has
-// nothing to do with the settlement of deliveries. Safe from any goroutine.
+// below the given value. A relocation waits for that before the queue switches groups. An idle reader has no such
+// publishes, because it flushes before it becomes idle. Despite its name, the method has nothing to do with the
+// settlement of deliveries. Safe from any goroutine.
 func (s *submitter) isSettled(count uint64) bool {
 	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
 }

@@ -11,9 +11,10 @@ import (
 // connection share a limit on their size, the bound. Beyond the bound, the broker closes the connection and deletes
 // the queues. Dropping only some messages would be gentler, but the subscriber could not notice that.
 
-// Subscriber describes a connection to the group that enforces the bound. ID is the connection's id. IsHeldUp
-// reports whether the broker itself delays the deliveries. The group calls Exceeded once if the queues exceed the
-// bound.
+// Subscriber describes a connection to the group that enforces the bound. ID is the connection's id. The group calls
+// Exceeded once if the queues exceed the bound. While the broker is low on memory, the group also calls it below the
+// bound, for a subscriber that has stopped taking its messages. IsHeldUp reports whether the broker itself delays the
+// deliveries. Such a delay doesn't count as a stop.
 type Subscriber struct {
 	ID       string
 	IsHeldUp func() bool

@@ -7,9 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// supervisor handles what happens to a connection's consumers without a request from the client: a queue is
-// deleted or relocated, or a delivery is overdue. Other goroutines notice these events. But a channel belongs to the
-// reader, so they call attendSoon, and the reader then calls attend. All other methods are safe from any goroutine.
+// supervisor handles what happens to a connection's consumers without a request from the client: a queue is deleted or
+// relocated, or a delivery is overdue, which means that it has stayed unacked for longer than its consumer timeout.
+// Other goroutines notice these events. But a channel belongs to the reader, so they call attendSoon, and the reader
+// then calls attend. Except for attend and its two steps, the methods are safe from any goroutine.
 type supervisor struct {
 	service   *Service
 	client    *clientInfo
@@ -19,7 +20,7 @@ type supervisor struct {
 	consumers *consumerSet
 	channels  *channelSet
 
-	timeouts overdue.Timer[*channelQueue] // has a lock of its own
+	timeouts overdue.Timer[*channelQueue] // checks periodically for overdue deliveries; has a lock of its own
 }
 
 // attendSoon asks the reader to call attend, whether the reader pauses or waits for input.
@@ -52,7 +53,8 @@ func (v *supervisor) followRelocatedQueues() {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
 			// The queue may have been relocated and then deleted, before the consumer was attached to the new group. No
-			// group reports that deletion to the consumer, so it is reported here.
+			// group reports that deletion to the consumer, so it is reported here. An in-memory queue may instead have
+			// been lost with its broker, so its end counts as "unseen".
 			v.consumerCancelled(s.id, s.queue.InMemory())
 		}
 	}
@@ -64,9 +66,9 @@ func (v *supervisor) hasToFollow(s *consumer) bool {
 	return v.service.routing.CurrentRecord(q).Group != at
 }
 
-// consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it. The
-// flag "unseen" says that the queue ended while the consumer had no leader, so the queue may have been lost with a
-// broker.
+// consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it. The flag
+// "unseen" says that no leader saw the queue end while the consumer was attached. The queue may then have been lost
+// with a broker, and not deleted.
 func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
 	s := v.consumers.consumerByID(id)
 	switch {
@@ -78,7 +80,7 @@ func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
 	}
 }
 
-// watch starts the checks for deliveries with the given timeout, unless it is 0.
+// watch starts the periodic checks for deliveries that exceed the given timeout, unless it is 0.
 func (v *supervisor) watch(timeout time.Duration) { v.timeouts.Watch(timeout) }
 
 // checkSoon starts the checks after a change that may have given any delivery a new timeout.
@@ -103,8 +105,8 @@ func (v *supervisor) Timeout(from *channelQueue) time.Duration {
 
 func (v *supervisor) OnOverdue() { v.attendSoon() }
 
-// Ages returns the age of the oldest unacked delivery of each consumer or Get. A consumer that has no such delivery
-// now, but may get one, has the age 0.
+// Ages returns the age of the oldest unacked delivery of each consumer or Get. The timer stops when no entry of the
+// result has a timeout. So a consumer that has no unacked delivery, but may get one, is listed too, with the age 0.
 func (v *supervisor) Ages() map[*channelQueue]time.Duration {
 	ages := make(map[*channelQueue]time.Duration)
 	for _, ch := range v.channels.all() {

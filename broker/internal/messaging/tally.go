@@ -44,8 +44,8 @@ type tallied struct {
 
 func (t *tally) isEmpty() bool { return len(t.entries) == 0 }
 
-// of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
-// outbox's lock is not held.
+// of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the outbox's lock is not
+// held, because a full tally takes that lock to empty itself.
 func (t *tally) of(ch *channelCounts) *figures.Counters { return &t.entry(ch, nil).Counters }
 
 // published counts a publish on route r. size is the body's length in bytes.

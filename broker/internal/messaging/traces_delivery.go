@@ -27,7 +27,8 @@ type tracedDelivery struct {
 func (tr *tracer) traceDelivery(d *delivery, c *entry.Content, body []byte) {
 	to := d.to
 	scope := tr.service.config.Tap.OfQueue(tr.client.vhost, to.queue.Name)
-	// The scope is nil if nobody watches the queue. A mark only tells a stream's consumer its position.
+	// The scope is nil if nobody watches the queue. A delivery with isMark has no message: it only tells a stream's
+	// consumer its position in the stream.
 	if scope == nil || d.isMark {
 		return
 	}

@@ -27,8 +27,8 @@ func (tr *tracer) tracePublish(in *incoming, tx *transaction, r *routing.Route, 
 	}
 	m := traces.Message{Exchange: r.Exchange, RoutingKey: r.Key, Properties: entry.Visible(field), Body: body, IsArriving: !tr.client.isLink}
 	m.Client = tr.client.clientID
-	// The firehose must not copy its own copies. Only a link can publish one: a message from any other client
-	// (IsArriving) never counts as a copy.
+	// The firehose must not copy its own copies, and traces ignore them too. Such a copy gets here if a link publishes
+	// it again. For any other client, IsArriving is set, and IsOfFirehose then returns false.
 	if m.IsOfFirehose() {
 		return
 	}
@@ -62,7 +62,8 @@ func (tr *tracer) stepOfPublish(in *incoming, tx *transaction, r *routing.Route,
 		return traces.Step{Kind: traces.Unroutable, Reason: traces.Dropped}
 	case tx != nil:
 		return traces.Step{Kind: traces.Published, Queues: queues, Detail: "in a transaction"}
-	// A publish with a sequence number is dropped if its route may be outdated. Without confirms, no nack reports that.
+	// Publisher.enqueue refuses a publish with a sequence number if its route may be outdated. With confirms,
+	// traceConfirms reports the nack later. Without confirms there is no nack, so the refusal is reported here.
 	case in.Options.Sequence > 0 && tag == 0 && (in.Unrefreshed || r.Relocating):
 		return traces.Step{Kind: traces.Refused, Reason: traces.Failed, Detail: "the route may be outdated"}
 	case in.Options.Delay.For > 0:

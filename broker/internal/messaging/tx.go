@@ -116,7 +116,8 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	if groups := len(r.Targets); groups > 1 {
 		tx.fewestGroups = min(cmp.Or(tx.fewestGroups, groups), groups)
 	}
-	// An unrefreshed publish may have missed a queue, so the commit must fail.
+	// An unrefreshed publish may have missed a queue, so the commit must fail. If the publish has found no queue at
+	// all, the error is the same as for a refused publish.
 	switch {
 	case !from.incoming.Unrefreshed:
 	case len(r.Targets) == 0:
@@ -181,7 +182,9 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	}
 	tx := ch.transactions.open
 	if tx.refusal != nil {
-		// The error closes the channel. Unlike after a rollback, the settled messages then count no failed delivery.
+		// The error closes the channel, which requeues the messages that the transaction has settled. That must not
+		// count against their delivery limit. Rollback would make them unacked again, and the close counts each unacked
+		// delivery as failed. So the transaction is only dropped.
 		ch.transactions.drop()
 		ch.transactions.begin()
 		return tx.refusal

@@ -25,14 +25,15 @@ import (
 // failed delivery: a full destination queue would otherwise use up the messages' delivery limit.
 //
 // The first step also fails if all queues of a publish are deleted before it is stored, even without the flag
-// mandatory. RabbitMQ keeps the acked messages in that case too.
+// mandatory. The messages that the transaction acks then stay in their queues, as they do in RabbitMQ.
 //
 // One step is enough if the transaction only publishes, or only settles, or if all its settlements are requeues.
 //
 // A commit can also save the second step if one entry of one group can hold the whole transaction. The acks then go
 // into the same submission as the publishes, as dependent acks: the group applies them only if it has stored all those
-// publishes. The group may skip the acks although the first step succeeds. The commit then submits them again, as plain
-// acks in the second step.
+// publishes. The group may report the acks as skipped although the publishes have succeeded. That happens if the
+// gateway sends the submission a second time, and the group has forgotten its first result. The commit then submits the
+// acks again, as plain acks in the second step.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -41,9 +42,10 @@ const leavingGrace = time.Second
 // waits for a majority, whatever the ack quorum of its queues. REQUIRES: the channel has transactions.
 func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
-// takeDependent moves the settlements that must wait for the publishes to a transaction of their own. It returns nil if
-// none must wait. If they fit into the publishes' entry, it also appends them there as dependent acks. The result is
-// then submitted only if the group skips those acks. REQUIRES: the parts hold only publishes.
+// takeDependent moves the settlements that must wait for the publishes to a transaction of their own, "later". It
+// returns nil if none must wait. If the settlements fit into the publishes' entry, it also appends them there as
+// dependent acks. In that case, commitBefore submits "later" only if the group skips those acks. REQUIRES: the parts
+// hold only publishes.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
 		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel
@@ -94,7 +96,7 @@ func (p *txPart) appendDependentAcks(acks []txSettlement) {
 	}
 }
 
-// commitBefore commits the transaction, and then the result of takeDependent, which may be nil.
+// commitBefore commits the transaction, and then "later", which comes from takeDependent and may be nil.
 // REQUIRES: the caller owns the channel, and submitter.beginCommit was called.
 func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *transaction) error {
 	c := ch.conn

@@ -15,7 +15,7 @@ import (
 // word*unackedChunk+bit. fn may remove that delivery. REQUIRES: mu held.
 func (u *unacked) each(fn func(c *chunk, word, bit uint64)) {
 	base := u.mu.base
-	for i, c := range slices.Clone(u.mu.chunks) {
+	for i, c := range slices.Clone(u.mu.chunks) { // A removal changes the list and its base, so use copies of both.
 		if c == nil {
 			continue
 		}
@@ -25,9 +25,9 @@ func (u *unacked) each(fn func(c *chunk, word, bit uint64)) {
 	}
 }
 
-// age stores the age of each channelQueue's oldest delivery in the given map. All calls must pass the same origin,
-// which is a time in the past. A delivery's age counts from the first call that saw it, so that delivering reads no
-// clock.
+// age stores the age of each channelQueue's oldest delivery in the given map. unacked.add records only one time for a
+// whole chunk, which is too coarse for a timeout. So a delivery's age counts from the first call of age that saw it.
+// The times in chunk.seen are relative to the origin, which must be in the past, and the same in all calls.
 func (u *unacked) age(origin time.Time, ages map[*channelQueue]time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

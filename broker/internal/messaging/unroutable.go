@@ -13,8 +13,8 @@ import (
 func (p *Publisher) unroutable(r *routing.Route, mandatory bool, tag uint64, properties, body []byte) {
 	c := p.parts
 	p.countUnroutable(r, mandatory)
-	// The tag is 0 without confirms. A return says that no queue is bound, which this broker doesn't know for an
-	// unrefreshed publish. With confirms, such a publish therefore gets only its nack.
+	// A return tells the client that no queue is bound. For an unrefreshed publish, this broker can't be sure of that,
+	// so it sends only the nack. Without confirms (tag 0) there is no nack, so the message is returned anyway.
 	if mandatory && (tag == 0 || !p.incoming.Unrefreshed) {
 		returned := p.channel.appendReturn(nil, r, properties, body) // The body may be large, so encode it without the lock.
 		c.outbox.Send(func(dst []byte) []byte { return append(dst, returned...) })
@@ -34,9 +34,10 @@ func (p *Publisher) countUnroutable(r *routing.Route, mandatory bool) {
 	p.noteUnroutable(r)
 }
 
-// noteUnroutable records a publish that reached no queue, so that Service.ClientCases can show it to the operator.
-// It ignores links, retained messages and direct replies. ClientCases periodically resets the exchange's count. Only
-// the first publish after each reset is recorded with its details, so the others take no lock.
+// noteUnroutable records a publish that reached no queue, so that Service.ClientCases can show it to the operator. It
+// ignores links, retained messages and direct replies. The exchange counts such publishes in Counts.Unrouted, which
+// ClientCases resets every few seconds. Only the first publish after each reset is recorded with its details, so the
+// others take no lock.
 func (p *Publisher) noteUnroutable(r *routing.Route) {
 	c := p.parts
 	if r.Counts == nil || c.isLink || p.incoming.retained || declare.IsReplyQueue(string(r.Key)) || r.Counts.Unrouted.Add(1) > 1 {

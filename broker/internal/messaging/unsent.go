@@ -11,8 +11,9 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // never counts as failed: it is settled once it is written. All messages are still marked as redelivered, because
 // the writer may be writing one of them during the close.
 
-// ReleaseAtClose makes the channel's close count against no message's delivery limit, as if the client had settled
-// all messages as Released. Settling them first would let the queue deliver them to this channel again.
+// ReleaseAtClose makes the channel's close count against no message's delivery limit, as if the client had settled all
+// messages as Released. The protocol can't simply settle them that way before the close: the channel would still be
+// open, so the queue could deliver them to it again.
 func (ch *Channel) ReleaseAtClose() { ch.releases = true }
 
 // failedDeliveries returns, for each of the channel's groups, the deliveries that count as failed: the unacked ones,

@@ -19,9 +19,10 @@ import (
 // And the acks for a relocated queue may still be on their way to the queue's new group. Connection.AwaitStored would
 // prove it, but would also wait for the groups of all other channels.
 //
-// So each channel counts its submissions with acks, and its close waits for them. A submission is provisional if it
-// has succeeded, but a power failure may still undo it. After a failed or provisional one, the close sends that group
-// a barrier, which is an empty submission. Once the barrier is committed, the earlier acks are stored: see stored.go.
+// So each channel counts its submissions with acks, and its close waits for them. A submission is provisional if it has
+// succeeded, but a power failure may still undo it. If a submission has failed or is provisional, the close sends its
+// group a barrier, which is an empty submission. A log has no gaps, so the barrier's commit proves that the earlier
+// acks are stored too.
 
 // unstoredAcks are a channel's acks that are not known to be on the disks of a majority. The outbox's lock guards the
 // fields, except that inFlight may rise without it.

@@ -88,7 +88,8 @@ func (w *writer) run() {
 		err := w.write(&out)
 		w.slot.End()
 		if err != nil {
-			// The client is gone, but the requests that it sent before still count.
+			// The client is gone. giveUp ends the connection, but lets the reader handle the requests that have already
+			// arrived.
 			w.life.giveUp(fmt.Errorf("write: %w", err))
 			for ok { // Drop the remaining output, so that the reader doesn't wait for it.
 				out, ok = w.outbox.Take(out, w.reportCounts)
@@ -111,7 +112,9 @@ func (w *writer) write(out *outgoing) error {
 	w.width = w.service.held.width()
 	pooled := w.width.takeBuffer()
 	w.buffer = (*pooled)[:0]
-	*pooled = nil // If the buffer grows, a blocked write must not keep the smaller one too.
+	// append may replace the buffer with a larger one. Clear this reference, so that the old buffer can then be
+	// collected even while a write blocks.
+	*pooled = nil
 	w.countBuffer()
 	if len(out.Deliveries) > 0 || len(w.heldBack) > 0 {
 		w.now = time.Now().UnixNano()
@@ -197,7 +200,7 @@ func (w *writer) encode(d *delivery) error {
 		w.holdBack(d)
 		return nil
 	}
-	isLarge := int(d.ref.Size) >= w.width.write
+	isLarge := int(d.ref.Size) >= w.width.write // A large body is sent in pieces: see writer_large.go.
 	if isLarge {
 		if goesOn, err := w.prepareBody(d); !goesOn || !channel.IsOpen() {
 			return err
@@ -232,8 +235,8 @@ func (w *writer) encode(d *delivery) error {
 // appendDelivery gives a delivery its tag, and lets the protocol append it.
 func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody []byte) error {
 	to, channel := d.to, d.to.channel
-	// The delivery uses up one unit of the credit that the client has given, and one of the credit that was passed on
-	// to the group (granted).
+	// A consumer that pulls has two counts of credit: pull.credit is what the client allows, and "granted" is the part
+	// of it that was passed on to the group. The delivery uses one unit of each.
 	if channel.pull != nil {
 		channel.pull.credit.Use(1)
 		to.granted = max(to.granted-1, 0)
@@ -280,7 +283,9 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 		}
 		return d.to.stream.content(d, stored), nil
 	}
-	if d.to.lostBodies.Load() { // The queue was in another broker's memory, and has ended.
+	// lostBodies says that the queue was in another broker's memory, and has ended. That broker may have restarted, and
+	// then uses the same references for other messages. So the body must not be fetched.
+	if d.to.lostBodies.Load() {
 		return entry.Content{}, log.ErrNotFound
 	}
 	if d.to.identities != nil {
@@ -299,9 +304,10 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	return content, err
 }
 
-// unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
-// message is skipped. Otherwise this broker lags, is partitioned, or has a damaged disk. The writer then logs
-// the error, reports it to the client and closes the connection, so that the message is requeued.
+// unreadable handles a message whose body can't be read. If the log doesn't have the message, or the queue is in
+// memory, the queue is taken to be deleted, and the message is skipped. Any other error means that this broker
+// lags, is partitioned, or has a damaged disk. The writer then logs the error, reports it to the client and closes the
+// connection, so that the message is requeued. A stream's message is never skipped: any error closes the connection.
 func (w *writer) unreadable(d *delivery, err error) error {
 	q := d.to.queue
 	if d.to.stream != nil {
@@ -335,8 +341,9 @@ func (w *writer) answerGetEmpty(to *consumer) {
 	w.buffer = to.channel.sink.AppendEmpty(w.buffer)
 }
 
-// skip gives credit back for a delivery that is not written, so that the group can deliver another
-// message.
+// skip gives credit back for a delivery that is not written, so that the group can deliver another message. The client
+// will never settle this delivery, so skip also frees its place in the prefetch that the channel's consumers share, if
+// there is one.
 func (w *writer) skip(to *consumer) {
 	to.granted = max(to.granted-1, 0)
 	w.addCredit(to)
@@ -375,7 +382,8 @@ func (w *writer) flush() error {
 	return nil
 }
 
-// written counts a delivery that was written to the socket, and settles it if it needs no ack.
+// written counts a delivery that was written to the socket. If a consumer's delivery needs no ack, written adds it to
+// those that writer.credit will settle.
 func (w *writer) written(e *encoded) {
 	d, to := e.delivery, e.delivery.to
 	if d.isEnd {
@@ -423,9 +431,9 @@ func (w *writer) list(to *consumer) {
 	}
 }
 
-// credit reports written deliveries to the groups. For a consumer with acks, it defers the report
-// until the unreported deliveries reach a quarter of maxUnwritten. For a no-ack consumer it reports
-// at once, because the report settles the messages.
+// credit reports written deliveries to the groups. For a consumer with acks, it defers the report until the unreported
+// deliveries reach a quarter of maxUnwritten. For a no-ack consumer it reports at once, because the report settles the
+// messages. The credit of a consumer that pulls depends on its client's requests, so afterPull decides on it.
 func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil

@@ -39,8 +39,9 @@ type bodyMemory struct {
 	*budget.Budget
 	awaited atomic.Int64 // number of writers that wait for room
 	watched atomic.Bool  // whether a call of reclaim is scheduled
-	// writes lists the writers that have a reservation and are writing to their sockets. While a
-	// writer is listed, the embedded mutex guards writer.large and writer.bodies.
+	// writes lists the writers that have a reservation and are writing to their sockets. After a writer's deadline,
+	// reclaim may free its body from another goroutine. So while a writer is listed, the embedded mutex guards
+	// writer.large and writer.bodies.
 	writes struct {
 		sync.Mutex
 		deadlines map[*writer]time.Time
@@ -59,7 +60,7 @@ type unfinished struct {
 	delivery   *delivery
 	tag        uint64
 	from, size int  // how much of the body is appended, and its size
-	isBare     bool // it comes from Connection.SendBody: it needs no framing, and is counted as delivered
+	isBare     bool // it comes from Connection.SendBody: it needs no framing, and its delivery is already counted
 }
 
 var (
@@ -67,9 +68,9 @@ var (
 	errNoRoom  = errors.New("the connection has ended while a large message waited for memory")
 )
 
-// isEncoded reports whether load has the protocol encode the whole message, and returns the result as the body. It does
-// so if the message's AMQP 1.0 sections are large, because only a body can be sent in pieces. Only a consumer that
-// pulls gets those sections.
+// isEncoded reports whether the protocol must encode the whole message in advance. Only a body can be sent in pieces.
+// So if the message's AMQP 1.0 sections are large, writer.load puts the encoded message in the body's place. Only a
+// consumer that pulls gets those sections.
 func (d *delivery) isEncoded(content *entry.Content) bool {
 	return len(content.Sections) >= largeBody && d.to.channel.pull != nil
 }
@@ -103,7 +104,9 @@ func (w *writer) appendLargeBody(u unfinished) error {
 			u.delivery.to.noteHeldBack()
 			return nil
 		}
-		if u.size-u.from >= w.width.write/16 { // A short remainder is written together with the previous piece.
+		// Write a full buffer before the next piece. A short remainder isn't worth a write of its own, so it joins the
+		// previous piece.
+		if u.size-u.from >= w.width.write/16 {
 			if err := w.flushFull(); err != nil {
 				return err
 			}
@@ -255,6 +258,7 @@ func (w *writer) freeBody() {
 	memory.WakeNext()
 }
 
+// beginWrite lets reclaim free the writer's body, if endWrite does not follow within w.large.timeout.
 func (m *bodyMemory) beginWrite(w *writer) {
 	m.writes.Lock()
 	defer m.writes.Unlock()
