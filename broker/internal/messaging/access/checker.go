@@ -71,8 +71,9 @@ func (a *Checker) SetIdentity(id *login.Identity) {
 	}
 	a.identity = id
 	if id.HasOwnRights() {
-		// The cache starts with the right to the vhost, which the login checks with CheckVhost. That answer is not
-		// fresh: the backend is asked again, but the right holds if the backend is unavailable.
+		// The login checks the right to the vhost with CheckVhost, so the cache starts with that right. It is marked as
+		// not fresh, so the first check asks the backend again. But if the backend is unavailable then, the right still
+		// holds.
 		const isFresh = false
 		useVhost := login.Question{Vhost: a.Vhost}
 		a.grants = &grants{given: map[login.Question]bool{useVhost: isFresh}}
@@ -82,8 +83,8 @@ func (a *Checker) SetIdentity(id *login.Identity) {
 // HasOwnRights reports whether the user's rights come from its login, not from the topology. Safe from any goroutine.
 func (a *Checker) HasOwnRights() bool { return a.grants != nil }
 
-// Version changes when the login's earlier answers no longer hold. A cached route stands for the right to
-// publish, so the router then drops its routes.
+// Version changes when the login's earlier answers no longer hold. The router checks the right to publish only when it
+// computes a route, and then caches the route. So it must drop its cached routes when Version changes.
 func (a *Checker) Version() uint64 { return a.changes }
 
 // CheckVhost returns nil if the vhost exists and the user may use it. It may wait for a remote backend.
@@ -211,7 +212,9 @@ func (a *Checker) askBackend() (refusal *amqp.Error) {
 	a.Reader.WaitFor(func() { refusal = a.grants.ask(a.identity) })
 	if refusal != nil {
 		a.grants.deny()
-		return refusal.AsAccessRefused() // Even a revoked vhost closes only the channel, as for the topology's users.
+		// The refusal of a vhost normally closes the connection. Error 403 closes only the channel, which is also what
+		// happens when a user of the topology loses its rights.
+		return refusal.AsAccessRefused()
 	}
 	a.grants.allow(a.identity)
 	return nil

@@ -2,7 +2,7 @@
 // the Table lists all shares with their sizes. Their users decide what happens beyond a limit: they wait, go on
 // in smaller steps, or close a connection.
 //
-// Counting takes no lock. The budgets have no common cap, because each guards against another kind of client.
+// Counting takes no lock. The budgets have no common cap, because each guards against a different kind of client.
 package budget
 
 import (
@@ -85,7 +85,8 @@ func (b *Budget) Leave(w *Waiter) {
 	b.WakeNext()
 }
 
-// AfterRoom runs f in a goroutine of its own, once its turn has come. The caller may hold any mutex.
+// AfterRoom joins the line, and runs f in a goroutine of its own when there is room and its turn has come. The caller
+// may hold any mutex.
 func (b *Budget) AfterRoom(f func()) {
 	take := func() {
 		f()
@@ -93,6 +94,8 @@ func (b *Budget) AfterRoom(f func()) {
 	}
 	b.Enlist(&Waiter{Wake: func() { go take() }})
 	if b.HasRoom() {
+		// If there is room already, nothing else may wake the line. The first waiter's Wake may need a mutex that the
+		// caller holds, so WakeNext gets a goroutine.
 		go b.WakeNext()
 	}
 }

@@ -74,7 +74,7 @@ func (c *Tags) Append(dst []byte, to Encoder) []byte {
 			dst = to.AppendAck(dst, tag, false)
 		}
 	}
-	if cap(c.unsent) > 64 {
+	if cap(c.unsent) > 64 { // Don't keep a large slice after a burst.
 		c.unsent = nil
 	}
 	c.unsent = c.unsent[:0]
@@ -97,7 +97,7 @@ func (c *Tags) setBits(first, last uint64) {
 	for tag := first; tag <= last; {
 		word, bit := tag/64-c.base, tag%64
 		n := min(64-bit, last-tag+1)
-		c.words[word] |= (^uint64(0) >> (64 - n)) << bit
+		c.words[word] |= (^uint64(0) >> (64 - n)) << bit // Set n bits, from this bit upward.
 		tag += n
 	}
 }
@@ -111,7 +111,7 @@ func (c *Tags) advance() {
 			continue
 		}
 		bit := next % 64
-		run := uint64(bits.TrailingZeros64(^(c.words[0] >> bit)))
+		run := uint64(bits.TrailingZeros64(^(c.words[0] >> bit))) // the consecutive set bits, from the bit of "next" on
 		run = min(run, 64-bit)
 		c.low += run
 		if bit+run < 64 {

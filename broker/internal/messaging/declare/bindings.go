@@ -77,6 +77,7 @@ func (d *Declarer) bind(ctx context.Context, add bool, appendOp bindingOp, b top
 		return amqp.PreconditionFailed("%v", err)
 	}
 	return d.change(ctx, propose, ops, func(ctx context.Context, r topology.OpResult) error {
+		// If another client has made the same binding first, the code is Exists, and that client does the replay.
 		if replays && r.Code == topology.OK {
 			copied, err := c.Broker.Replay(ctx, &b)
 			c.Broker.Replayed.Add(copied)

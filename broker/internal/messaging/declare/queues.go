@@ -50,15 +50,15 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return d.findQueue(ctx, m, answer)
 	}
 	c := d.Client
-	reserved := topology.CheckNewQueueName(m.Name) // the refusal of a reserved name, or nil
+	reserved := topology.CheckNewQueueName(m.Name) // Check this first: a generated name may have a reserved prefix.
 	if m.Name == "" {
 		m.Name = c.generateQueueName(&m)
 	}
 	wanted := d.wantedQueue(&m)
-	// A conflicting queue may belong to a broker or a connection that is gone, and must then not block the
-	// declaration. So two conflicts are decided later: "remote" is a queue in another broker's memory, which is
-	// unregistered if its group no longer has it. "orphan" is an exclusive queue, which is deleted if its owner has
-	// left.
+	// A queue of this name may exist with other properties. But it must not block the declaration if it belongs to a
+	// broker or a connection that is gone. So two conflicts are decided later. "remote" is a queue in another broker's
+	// memory, which is unregistered if its group no longer has it. "orphan" is an exclusive queue, which is deleted if
+	// its owner has left. If the queue remains, the declaration is refused.
 	var remote, orphan *topology.Queue
 	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(users.Configure, topology.QueueKind, m.Name),
 		func(s *topology.State) *amqp.Error {
@@ -181,7 +181,7 @@ func (d *Declarer) checkNewQueue(s *topology.State, wanted *topology.Queue) *amq
 	if refusal := topology.CheckNewQueue(wanted); refusal != nil {
 		return refusal
 	}
-	s.WithPolicies(wanted)
+	s.WithPolicies(wanted) // A policy may decide whether the queue is stored on disk.
 	if wanted.WantsStorage() {
 		if refusal := topology.CheckAckQuorum(wanted, c.Broker.Quorums.Load().Replicas()); refusal != nil {
 			return refusal
@@ -254,10 +254,11 @@ func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created
 // readingFor returns how exact the counts in the answer to a declaration must be:
 //
 //   - Links and migrations delete the queues that they find empty, so they get exact counts (Strict).
-//   - A passive declaration waits for the client's earlier publishes (Leased). So does a channel that consumes from the queue, because
-//     its own messages must reach it before the answer.
-//   - Other clients get a Forecast, which counts uncommitted publishes as ready.
-//     Many redeclare a queue before each publish, and would otherwise wait for each commit.
+//   - A passive declaration waits for the commit of the client's earlier publishes (Leased). So does any declaration
+//     on a channel that consumes from the queue: the messages that the channel has published must be delivered to
+//     it before the answer.
+//   - Other clients get a Forecast, which counts uncommitted publishes as ready. Many clients redeclare a queue
+//     before each publish, and would otherwise wait for each commit.
 func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
 	switch {
 	case d.Client.IsLink:

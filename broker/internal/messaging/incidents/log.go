@@ -2,7 +2,7 @@
 //
 // Connections note such incidents without reading the clock. Every few seconds, the broker calls Log.Unroutable and
 // Log.Loops. Such a call is a look: it gives its own time to the incidents that were noted since the last look, and
-// returns the cases that an operator should see.
+// returns the cases that an operator should see. A case describes the incidents of one exchange or one queue.
 package incidents
 
 import (
@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// MaxCases limits the cases of each reason that a broker keeps.
+	// MaxCases limits the exchanges with unroutable publishes that a broker tracks, and separately the queues with
+	// loops.
 	MaxCases = 1000
 	// An incident is reported until it has been quiet for twice the interval between its last two occurrences. That
 	// time is at least shortestQuiet, and at most longestQuiet.
@@ -24,7 +25,7 @@ const (
 	// A queue has a redelivery loop if a message has returned ManyReturns times, and is still being
 	// delivered loopTime later. So a message that quickly reaches its delivery limit is no loop.
 	ManyReturns = 5
-	loopTime    = 8 * time.Second // two looks, even if their times vary
+	loopTime    = 8 * time.Second // two intervals between looks (5 s each by default), less a margin for jitter
 	// witnessTime is how long the broker waits for a message to return, before it follows another one.
 	witnessTime = time.Minute
 )
@@ -94,7 +95,7 @@ func (in *Log) AddUnroutable(of *atomic.Uint64, latest apitypes.Case) {
 		u = &unrouted{}
 		in.mu.unrouted[of] = u
 	}
-	latest.Messages = u.latest.Messages
+	latest.Messages = u.latest.Messages // Keep the running total, which the looks add to.
 	u.latest = latest
 }
 

@@ -48,7 +48,8 @@ func (out *Batch[D, B]) reset() {
 	out.ends, out.RecheckStale = 0, false
 }
 
-// trim frees memory that an idle connection need not keep.
+// trim frees memory that an idle connection need not keep. A large slice of deliveries goes into the pool "spare", so
+// that a later batch of any connection can reuse it.
 func (out *Batch[D, B]) trim(spare *sync.Pool) {
 	if cap(out.Control) > idleControl {
 		out.Control = nil

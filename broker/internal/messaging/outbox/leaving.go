@@ -46,7 +46,7 @@ func (m *Monitor) Released(mayWait bool) {
 	m.closing = m.closing || !mayWait
 }
 
-// BeginEnd records that the reader has stopped.
+// BeginEnd records that the reader has stopped, for CountEndIn. Unlike Outbox.End, it does not affect the output.
 func (m *Monitor) BeginEnd() {
 	m.Lock()
 	defer m.Unlock()
@@ -68,8 +68,9 @@ func (m *Monitor) countEnd(n int64) {
 	}
 }
 
-// CountEndIn lets a server count its connections that are ending. The connection adds 1 to the counter once its
-// client has left or BeginEnd is called. A call with nil subtracts that 1 again.
+// CountEndIn lets a server count the connections that no longer serve a client, but still hold memory. The server
+// delays new clients while there are many of these. The connection adds 1 to the counter once its client has left or
+// BeginEnd is called. A call with nil subtracts that 1 again.
 func (m *Monitor) CountEndIn(ends *atomic.Int64) {
 	m.Lock()
 	defer m.Unlock()

@@ -17,14 +17,14 @@ type Monitor struct {
 	room sync.Cond // wakes the goroutines that wait for room, or for the writer's progress
 
 	// The lock guards these fields.
-	ending bool // End was called: no more output is accepted, and the writer exits when all is written
+	ending bool // Outbox.End was called: no more output is accepted, and the writer exits when all is written
 	dead   bool // Kill was called: nothing can be written any more
 	// closing is set in two cases: this broker closes the connection (SendClose), or the client has left, its resources
 	// are released, and none of its publishes remain to be read (Released).
 	closing bool
 	client  clientState   // whether the client has closed its socket: see leaving.go
 	isOver  bool          // the client has left, or the reader has stopped; the connection then counts in m.ends
-	ends    *atomic.Int64 // a server's count of ending connections, or nil: see CountEndIn
+	ends    *atomic.Int64 // a server's count of the connections with isOver set, or nil: see CountEndIn
 
 	closingSignal base.Signal // see NextClosing
 	checkRead     atomic.Bool // see MustPause
