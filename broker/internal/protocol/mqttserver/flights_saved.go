@@ -21,7 +21,7 @@ func (c *connection) appendFlights(dst []byte) []byte {
 			dst = binary.AppendUvarint(dst, n)
 		}
 	}
-	// First mark the client's messages that their queues have confirmed since the last save.
+	// First mark as stored those of the client's messages that the queues have confirmed since the last save.
 	c.inbound.noteStored(c.answers.takeStored())
 	numbers(c.inbound.producer, c.inbound.last, uint64(len(c.inbound.sequences)))
 	for _, id := range slices.Sorted(maps.Keys(c.inbound.sequences)) {
@@ -64,12 +64,15 @@ func (c *connection) parseFlights(b []byte) {
 
 // adopt continues the flights of earlier connections. REQUIRES: the sender has no flights yet.
 func (s *sender) adopt(orphans []*flight) {
-	orphans = dropExcess(orphans, func(f *flight) bool { return f.step == awaitsCopy }) // The client has finished with these.
+	// A client that keeps reconnecting could collect orphans without end, so keep at most maxOrphans. First drop those
+	// in the step awaitsCopy: the client has sent their PUBCOMP, and they stay only so that the sender recognizes a
+	// redelivery. If that is not enough, drop any.
+	orphans = dropExcess(orphans, func(f *flight) bool { return f.step == awaitsCopy })
 	orphans = dropExcess(orphans, func(*flight) bool { return true })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.list = orphans
-	// The sender waits only for a limited time for the orphans' messages. That time begins now.
+	// The sender waits only for a limited time for the queue to redeliver the orphans' messages. That time begins now.
 	s.mu.orphaned = time.Now()
 	for _, f := range orphans {
 		// PUBREL is due if the client has sent PUBREC (awaitsComp). It is also due if the broker can't repeat the

@@ -38,10 +38,10 @@ type hub struct {
 	unused  chan struct{}        // the last member closes it
 	err     error                // why the hub has not started; set before ready is closed
 	members map[*connection]bool // guarded by the server's mutex
-	// The goroutine that calls Take and Flush owns the next three fields, and also connection.matched and
-	// connection.isOffered.
+	// The hub's consumer calls Take for each delivery, and Flush after a run of them. That goroutine owns the next
+	// three fields, and also connection.matched and connection.isOffered.
 	touched []*connection // the members that subscribe to the current message
-	offered []*connection // the members that Take has found for any message since the last Flush
+	offered []*connection // the members that subscribe to any message since the last Flush, which wakes them
 	passed  int           // the size of the messages that had a subscriber since the last Flush, in bytes
 	mu      struct {
 		sync.RWMutex
@@ -65,6 +65,7 @@ func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
 	if c.hub == nil {
 		s.mu.Lock()
 		c.hub = s.mu.hubs[c.vhost]
+		// A hub with another form has other routing keys. It ends once its members have left.
 		if c.hub == nil || c.hub.form != c.form {
 			c.hub = s.startHub(c.vhost, c.form)
 		}
@@ -191,8 +192,8 @@ func (h *hub) Take(d *messaging.Delivery) {
 	}
 }
 
-// Flush lets the members send the messages that Take has given them. One write for many messages makes a fan-out
-// fast.
+// Flush lets the members send the messages that Take has given them. Take leaves that to Flush, so that each member
+// needs only one write to its socket for many messages.
 func (h *hub) Flush() {
 	for _, c := range h.offered {
 		c.isOffered = false
@@ -203,7 +204,8 @@ func (h *hub) Flush() {
 	h.passed = 0
 }
 
-// add returns once all brokers route the subscription's messages to the hub.
+// add starts passing messages to a subscription, and binds the hub's queue for it if necessary. It returns once all
+// brokers route the subscription's messages to the hub.
 func (h *hub) add(ctx context.Context, s *subscription) error {
 	h.mu.Lock()
 	key := s.key
@@ -260,7 +262,7 @@ func (h *hub) forget(s *subscription) *hubBinding {
 
 // unbind removes the bindings from the topology and from the hub's map, except those that a subscription uses again.
 // After a failure it removes the rest only from the map, because each further attempt would wait for the cluster,
-// and could hold up the broker's stop. A binding that stays only brings messages that nobody wants.
+// and could hold up the broker's stop. A binding that stays in the topology does no harm: the hub drops its messages.
 func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 	var err error
 	for _, b := range bindings {

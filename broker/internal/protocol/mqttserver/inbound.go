@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// maxInbound is the broker's Receive Maximum: the messages of QoS 2 that may await a client's PUBREL. A client
-// before MQTT 5 can't learn that limit, so it gets the higher limit maxOldInbound. That limit can't be higher still,
-// because a queue's group recognizes a repeated message only within that many sequence numbers.
+// maxInbound is the broker's Receive Maximum: how many messages of QoS 2 may await a client's PUBREL. A client
+// before MQTT 5 can't learn that limit, so it gets the higher limit maxOldInbound. That one can't be raised, because
+// a queue's group recognizes a repeated message only within the last maxOldInbound sequence numbers.
 const maxInbound, maxOldInbound = 1024, 8192
 
 // inbound holds the client's messages of QoS 2, from PUBLISH to PUBREL. A persistent session publishes them as an
@@ -17,7 +17,7 @@ const maxInbound, maxOldInbound = 1024, 8192
 // until its queues have confirmed it.
 type inbound struct {
 	producer, last uint64            // the producer's random id, and its latest sequence number
-	settled        uint64            // no message up to this number is in doubt
+	settled        uint64            // no message up to this number is in doubt, so the queues may forget those numbers
 	sequences      map[uint16]uint64 // by packet id; 0 once the message is stored, and always in a clean session
 }
 
@@ -40,8 +40,9 @@ func (in *inbound) receive(id uint16, version mqtt.Version, persistent bool) (se
 	return in.last, nil
 }
 
-// noteStored marks the messages that their queues have confirmed, so that a repeated PUBLISH is only answered. It must not
-// be published again, because the queues may have forgotten its number by then. noteStored sets settled to the number
+// noteStored takes the sequence numbers of the messages that the queues have confirmed, and marks those messages as
+// stored. If the client repeats such a message, the broker only answers it. Publishing it again could duplicate it,
+// because the queues may have forgotten its number by then. noteStored also sets the field "settled" to the number
 // before the first message that is still in doubt.
 func (in *inbound) noteStored(stored []uint64) {
 	slices.Sort(stored)

@@ -14,7 +14,8 @@ import (
 
 // The form says how a topic becomes a routing key, for example whether a dot separates levels. Publishers and subscribers
 // with different forms would miss each other, so the whole cluster has one: see topology.TopicKeys. A broker whose
-// settings name a form sets it once after its start. A connection ends when the form changes.
+// settings ask for a form commits that form to the topology, once after its start. All connections end when the form
+// changes.
 
 // drainTime is how long a client is assumed to need, after it has reconnected, to read the messages that its
 // session's queues got before a change of the form.
@@ -64,8 +65,9 @@ func (s *Server) setForm(ctx context.Context) error {
 	defer s.settingForm.Unlock()
 	old := s.topicKeys()
 	form := s.wantedForm(old.Form)
-	// The topology also stores the name of MQTT's exchange, because it needs the form to check the topic permissions
-	// of that exchange. The default form 0 needs no such special check, so the name doesn't matter then.
+	// The form also affects how the topic permissions of MQTT's exchange are checked, so the topology stores that
+	// exchange's name with the form. A new name must therefore be committed too, except with the default form 0, under
+	// which the exchange is checked like any other.
 	differs := form != old.Form || (form != 0 && old.Exchange != s.Exchange)
 	if differs && !s.isFormSet.Load() { // Another call may have set the form while this one waited.
 		if err := s.changeForm(ctx, form); err != nil {
@@ -112,9 +114,10 @@ func (s *Server) mayQueueOtherForms(k topology.TopicKeys) bool {
 }
 
 // keyInCurrentForm returns a delivery's routing key in the connection's form. A message that was queued before a
-// change of the form has an outdated key. So keyInCurrentForm converts the topic in the message's envelope anew. But
-// an AMQP client can forge an envelope. So the topic counts only if one of the possible forms turns it into the
-// delivery's key. Otherwise the key stays.
+// change of the form has an outdated key, so this method computes a new one from the topic in the message's envelope.
+//
+// An AMQP client can forge an envelope, and name a topic to which it may not publish. So the topic is trusted only if
+// one of the possible forms turns it into the delivery's key. Otherwise the key stays.
 func (c *connection) keyInCurrentForm(d *messaging.Delivery) []byte {
 	headers, _ := d.Properties.Headers()
 	envelope, found := headers.Lookup(envelopeHeader)

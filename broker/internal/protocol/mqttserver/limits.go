@@ -50,9 +50,10 @@ func (q quota) checkRoom(persistent bool, growth int64) error {
 	})
 }
 
-// checkQueueRoom returns an error unless a binding exists already, or fits together with its queue. With
-// mayUseReserve, the limit is a quarter higher. A clean session can then still get the queue of a shared
-// subscription, after the queues of persistent sessions have used the limit up.
+// checkQueueRoom returns an error if a subscription's binding and queue could exceed the limit on the size of all
+// sessions' queues and bindings. A binding that exists already always passes. With mayUseReserve, the limit is a
+// quarter higher. A clean session can then still get the queue of a shared subscription, after the queues of
+// persistent sessions have used the limit up.
 func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) error {
 	return q.checkLimit(func(t *topology.State, l mqttstate.Limits) topology.OpResult {
 		switch {
@@ -65,7 +66,8 @@ func (q quota) checkQueueRoom(binding topology.Binding, mayUseReserve bool) erro
 	})
 }
 
-// admitSubscription reports whether a new subscription fits. If so, it counts the subscription in the batch.
+// admitSubscription reports whether a new subscription fits the limits. If so, it adds the subscription's size to the
+// batch, the connection's uncommitted changes, so that the check of the next subscription includes it.
 func (c *connection) admitSubscription(s *subscription) bool {
 	if !c.persistent && !s.isShared { // The session doesn't store this subscription.
 		return true
@@ -95,11 +97,12 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 		return nil, err
 	}
 	refusal, err = err, nil
+	// A batch with retained messages has a ticket, whose ops precede those messages. Count only the messages.
 	if b.ticket != nil {
-		accepted -= ticketOps // The ticket's ops come first. Count only the retained messages.
+		accepted -= ticketOps
 	}
-	// Free the packet ids of the refused messages. Otherwise the client's next attempt would count as a repeat, which
-	// is acknowledged but not retained.
+	// Free the packet ids of the refused messages of QoS 2. Otherwise the client's next attempt would count as a
+	// repeat, which is acknowledged but not retained.
 	for _, r := range b.dropRefused(accepted) {
 		c.inbound.forget(r.id)
 	}

@@ -23,7 +23,7 @@ import (
 const (
 	// maxConnect bounds the packet CONNECT, in bytes, as in RabbitMQ.
 	maxConnect = 64 << 10
-	// These are durations for each second of the client's keep-alive. With a keep-alive of 60 s, the broker expects
+	// These are multiplied by the client's keep-alive in seconds. With a keep-alive of 60 s, the broker expects
 	// input every 45 s, and ends the connection after 90 s of silence.
 	keepAliveShare, silenceShare = 750 * time.Millisecond, 1500 * time.Millisecond
 )
@@ -74,7 +74,9 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	}
 	keys := c.server.topicKeys()
 	c.form, c.hasOldKeys = keys.Form, c.server.mayQueueOtherForms(keys)
-	if !identity.HasOwnRights() { // The rights come from the topology, not a backend, so the will can recheck them.
+	// When a will is due, the broker checks its user's rights again. That is possible only for rights that the topology
+	// holds. "Own rights" come from another login backend, and are checked only at CONNECT.
+	if !identity.HasOwnRights() {
 		c.willUser = identity.Name
 	}
 	client := messaging.Client{
@@ -87,7 +89,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	return &connect, nil
 }
 
-// negotiate takes the client's id and limits.
+// negotiate sets the connection's client id, limits, session expiry and keep-alive from CONNECT.
 func (c *connection) negotiate(p *mqtt.Connect) error {
 	s := c.server
 	c.maxSize = min(p.Properties.Number(mqtt.MaximumSize, c.maxSize), c.maxSize)
@@ -103,9 +105,9 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 	case c.client == "":
 		c.client = rand.Text()
 	}
-	// A bridge is another broker, which must not get its own messages back. In MQTT 5 it asks for that with the
-	// option No Local instead. Both kinds of clients get an origin, a hash by which the broker recognizes their own
-	// messages. Its lowest bit is set, because 0 means no origin.
+	// Two kinds of clients may not want their own messages back. Before MQTT 5, a bridge (another broker) says so in
+	// CONNECT. In MQTT 5, any client can subscribe with the option No Local. Both kinds get an origin, a hash by which
+	// the broker recognizes their own messages. The hash's lowest bit is set, because 0 means no origin.
 	c.isBridge = p.IsBridge && c.version < mqtt.V5
 	c.sendsOrigin = c.isBridge
 	if c.version == mqtt.V5 || c.isBridge {
@@ -124,7 +126,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 		c.Heartbeat.MaxSilence = time.Duration(p.KeepAlive) * silenceShare
 	}
 	// While the broker doesn't read, as during an alarm, it sends PINGRESP unasked to keep the client connected. The
-	// library mqtt.js postpones its PINGREQ at each PINGRESP, so a client's silence must not count in that time.
+	// library mqtt.js postpones its PINGREQ at each PINGRESP, and so may send nothing in that time. The next flag
+	// keeps the broker from disconnecting it for that silence.
 	c.Heartbeat.PausesWhileStalled = true
 	c.Heartbeat.OnSilence = func() { c.fail(errSilent) }
 	return nil

@@ -28,15 +28,15 @@ const (
 // A body that consists of encoded sections of AMQP 1.0 has this type in AMQP 0-9-1, and this content type in MQTT.
 const encodedType, encodedContentType = "amqp-1.0", "message/vnd.rabbitmq.amqp"
 
-// message is an application message. Once it is offered to a client it is immutable, because clients share it.
+// message is an application message. It is immutable once a sender has it, because several senders may share it.
 type message struct {
 	topic, payload []byte
 	kept           *messaging.Body // replaces payload for a large message, whose body stays in its queue until it is sent
 	properties     mqtt.Properties // the properties of MQTT 5 that subscribers get unchanged, such as the content type
 	uid            uint64          // random for QoS 2, and otherwise 0
 	origin         uint64          // the hash of the publisher's client id, or 0; the option No Local compares it
-	born           int64           // when the lifetime began, in Unix milliseconds; both count only if expires is set
-	lifetime       uint32          // in seconds
+	born           int64           // when the lifetime began, in Unix milliseconds; valid only if expires is set
+	lifetime       uint32          // in seconds; valid only if expires is set
 	qos            byte
 	retain         bool
 	expires        bool
@@ -127,7 +127,8 @@ func (m *message) amqpProperties(form mqttstate.KeyForm) *amqp.Properties {
 		case len(name) > maxKey || p.Headers[name] != nil:
 			// Only the envelope keeps a user property with a long or repeated name.
 		case name == producerHeader || name == sequenceHeader || name == "CC" || name == "BCC":
-			// A user property is a text, and the broker would refuse the message if it got these headers as texts.
+			// Only the envelope keeps these too. The broker interprets headers with these names, and could refuse the
+			// whole message because of a user property's text in one of them.
 		default:
 			p.Headers[name] = string(v.Data)
 		}
@@ -180,11 +181,13 @@ func (m *message) payloadSize() int {
 	return len(m.payload)
 }
 
-// isPlain reports whether all clients accept a text. Clients that use mosquitto's library disconnect at a control
-// character, such as the newline in a stack trace, and would then get the same message again.
+// isPlain reports whether a text is valid in MQTT and has no control character, such as the newline in a stack trace.
+// Clients that use mosquitto's library disconnect at such a character, and would get the same message again after
+// they have reconnected. So propertiesOf leaves out the texts that are not plain.
 func isPlain(b []byte) bool { return mqtt.IsText(b) && !bytes.ContainsFunc(b, unicode.IsControl) }
 
-// responseKey returns the routing key for replies, or nil. A client of AMQP 1.0 gives it as an address in reply-to.
+// responseKey returns the routing key for replies, or nil. The key is in responseHeader, or else in reply-to, where a
+// client of AMQP 1.0 puts an address of the form /exchanges/NAME/KEY. That address must name the given exchange.
 func responseKey(from amqp.RawProperties, exchange []byte) []byte {
 	headers, _ := from.Headers()
 	if field, found := headers.Lookup(responseHeader); found {

@@ -13,9 +13,9 @@ import (
 )
 
 // A ticket keeps the retained messages of a topic in order: a writer routes its messages only after the topic's
-// earlier tickets have ended (ticket.go). A ticket stays open until the queues have stored its messages. The
-// connection's reader must not wait for that. A queue without a leader would hold up the client's pings and acks,
-// and the topology and the queues could never commit in parallel. So the work is divided:
+// earlier tickets have ended (ticket.go). A ticket stays open until the queues have stored its messages. If the
+// connection's reader waited for that, a queue without a leader would hold up the client's pings and acks, and the
+// topology and the queues could never commit in parallel. So the work is divided:
 //
 //  1. The reader commits a batch that begins a ticket and retains the messages (openTickets.begin).
 //  2. The reader waits for earlier writers of the same topics, and routes the messages (routeInOrder).
@@ -38,12 +38,13 @@ type openTickets struct {
 	list     []openTicket // oldest first
 	bytes    int64        // the sum of their sizes
 	messages uint32       // the number of the latest retained message: see nextNumber
-	// stamp changes with each new ticket, and serves as the uid of a retained message that has none. If a queue
-	// refuses a message, the topology withdraws the retained message that has the same bytes. Without the stamp, that
-	// could remove an equal message of a later ticket.
+	// stamp makes equal messages of different open tickets differ in their bytes. If a queue refuses a message, the
+	// topology withdraws the retained message that has the same bytes, and must not hit a later ticket's message. So
+	// a retained message without a uid gets the stamp as its uid. The stamp counts the tickets modulo MaxTickets,
+	// because no more than that many are open at once.
 	stamp uint64
-	// finished is the number of the latest finished ticket. A batch that ends this ticket
-	// resets the field to 0, so that the goroutine doesn't end the ticket too.
+	// finished is the number of the latest finished ticket. A batch that ends this ticket resets the field to 0, so
+	// that the ticket's goroutine doesn't end it too.
 	finished atomic.Uint64
 }
 
@@ -78,7 +79,8 @@ func (o *openTickets) begin(reader *messaging.Connection, t *ticket, beginOp []b
 	return append(topology.AppendEndTicket(fence, finished), beginOp...)
 }
 
-// await waits until no more than "most" tickets are open, and their sizes add up to no more than maxOpenBytes.
+// await waits until no more than "most" tickets are unfinished, and their sizes add up to no more than maxOpenBytes.
+// It removes the finished tickets from the list.
 func (o *openTickets) await(reader *messaging.Connection, most int) {
 	for len(o.list) > 0 {
 		oldest := o.list[0]
@@ -113,7 +115,8 @@ func (c *connection) routeInOrder(ctx context.Context, b *batch) error {
 		if len(earlier) > 0 {
 			<-earlier[len(earlier)-1].finished
 		}
-		if routed.AwaitConfirms() && c.State() == messaging.Running { // Otherwise the ticket ends with the connection.
+		// A closing connection need not finish its ticket, because all its tickets end when it gives its session up.
+		if routed.AwaitConfirms() && c.State() == messaging.Running {
 			c.finishTicket(ctx, t, retains)
 		}
 		close(open.finished)

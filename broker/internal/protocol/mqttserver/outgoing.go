@@ -18,7 +18,7 @@ type outgoing struct {
 	retained       *retainedList // if set, the entry stands for a long list of retained messages, and has no message
 	flight         *flight       // nil for QoS 0, and until the window has room for the message
 	size           int           // the bytes that the entry counts for while it waits
-	place          uint64        // the message's place in its queue, which gives its packet id; 0 without a queue
+	place          uint64        // the message's number in its queue, from which its packet id is computed; else 0
 	qos            byte          // of this copy; message.qos is the publisher's
 	retain         bool          // of this copy; message.retain is the publisher's
 	dup            bool          // the flag DUP: the client may have got the message before
@@ -36,7 +36,7 @@ type source struct {
 }
 
 // outgoingFor returns the one copy of a message that a client gets for all its subscriptions whose patterns match.
-// It returns false if all of them refuse the message.
+// It returns false if all of them refuse the message, for example because of the option No Local.
 func outgoingFor(m *message, matched []*subscription) (o outgoing, wanted bool) {
 	o.message = m
 	o.size = outgoingSize + len(m.properties) + len(m.payload)
@@ -90,7 +90,7 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	if s.isLarge(o) { // The packet only announces the size, and writeLarge sends the payload after it.
 		p.Payload, p.Following = nil, o.payloadSize()
 	}
-	if o.slashed {
+	if o.slashed { // The way to the routing key and back turns the dots into slashes.
 		p.Topic = s.conn.form.AppendTopic(nil, s.conn.form.AppendKey(nil, p.Topic))
 	}
 	if o.flight != nil {
@@ -115,7 +115,9 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 // payload is in memory. REQUIRES: mu held.
 func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	p := s.packetOf(o)
-	const aliasSize = 3 + 2 // 3 for the property; the encoded lengths of the properties and the packet may each grow by 1
+	// An alias must not make the packet too large for the client. Its property takes 3 bytes, and the encoded lengths
+	// of the properties and of the packet may each grow by 1.
+	const aliasSize = 3 + 2
 	if s.maxAliases > 0 && p.Size(mqtt.V5)+aliasSize <= int(s.conn.maxSize) {
 		if alias := s.mu.aliases[string(p.Topic)]; alias > 0 {
 			p.Topic = nil
@@ -125,7 +127,7 @@ func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 			p.Properties = p.Properties.WithNumber(mqtt.TopicAlias, alias)
 		}
 	}
-	// holdOutput charges this size to the broker's budget for output.
+	// Note the size of the largest properties, which holdOutput charges to the broker's memory budget for output.
 	s.mu.maxProperties = max(s.mu.maxProperties, len(p.Properties))
 	if o.flight != nil {
 		o.flight.isWritten = true

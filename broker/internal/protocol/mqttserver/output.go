@@ -158,7 +158,8 @@ func (s sink) AppendNack(dst []byte, tag uint64) []byte {
 	return s.ch.conn.appendAnswers(dst, s.ch, tag, false, false)
 }
 
-// AppendDelivery appends nothing. All messages pass the sender, which keeps their order and their window.
+// AppendDelivery appends nothing, and passes the delivery to the sender instead. The sender writes all messages, so
+// that they keep their order and stay within the client's window.
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {
 	s.ch.conn.sender.offerQueued(s.ch, &d)
 	return dst
@@ -172,6 +173,9 @@ func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 
 // AppendCancelled is called when the broker has cancelled the consumer of a queue. It ends the connection, because
 // MQTT can't say that a subscription has ended.
+//
+// This method and the next call fail in a new goroutine, because package messaging holds its lock on the output here,
+// and fail needs that lock.
 func (s sink) AppendCancelled(dst []byte, queue string) []byte {
 	const why = "the queue %q is deleted, or an acknowledgement is overdue, or another consumer has the queue"
 	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, why, queue))

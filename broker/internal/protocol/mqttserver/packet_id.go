@@ -81,8 +81,8 @@ func (o *outgoing) wantedID() uint16 {
 	return o.from.ch.ids.at(o.place)
 }
 
-// freeID returns the wanted id, or a spare one if that is 0 or in use. Each connection begins at a random
-// spare id, so a late acknowledgement hardly ever fits one.
+// freeID returns the wanted id, or a spare one if the wanted id is 0 or in use. Each connection begins at a random
+// spare id. A late acknowledgement for an earlier connection's spare id is then unlikely to match a new flight.
 func (f *flights) freeID(wanted uint16) uint16 {
 	if wanted != 0 && f.find(wanted) == nil {
 		return wanted

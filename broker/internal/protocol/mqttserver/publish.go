@@ -35,7 +35,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if p.QoS > 0 && c.State() != messaging.Running {
 		return nil
 	}
-	// A connection may have to drop the message if a newer connection has taken its session.
+	// If a newer connection has taken the session, this one drops a message with RETAIN. During an alarm it drops
+	// others too, once a budget for such late messages is used up.
 	if c.dropsAsReplaced(&p) {
 		c.server.dropped[figures.MQTTReplaced].Add(1)
 		return nil
@@ -49,9 +50,11 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if !routed {
 		a.reason = mqtt.NoSubscribers
 	}
-	// At QoS 2, a known packet id marks a repeat. The id's sequence number becomes 0 once the message is known to be
-	// stored. With any other number, the first attempt may have failed. The message is then published again under
-	// that number, by which its queues drop a duplicate.
+	// At QoS 2, a known packet id marks a repeat. The id's sequence number says what to do with it:
+	//
+	//   - 0: the message is known to be stored, or the session is clean. The repeat gets only its answer.
+	//   - Any other: the first attempt may have failed. The message is published again under that number, by which
+	//     its queues drop a duplicate.
 	sequence, isRepeated := c.inbound.sequences[p.ID]
 	if p.QoS >= 2 {
 		a.kind = mqtt.KindPubRec
@@ -65,8 +68,8 @@ func (c *connection) publish(packet mqtt.Packet) error {
 		if c.persistent {
 			c.batch.parts |= mqttstate.FlightsPart
 		}
-	} else if isRepeated && sequence == 0 { // The message is stored already, so the repeat gets only its answer.
-		repeated := a
+	} else if isRepeated && sequence == 0 {
+		repeated := a // The closure takes a copy, so that the variable a need not move to the heap.
 		return c.batch.inOrder(func() error { c.answerRepeated(repeated); return nil })
 	}
 	a.sequence = sequence
@@ -151,8 +154,9 @@ func (c *connection) release(id uint16) {
 
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
-	// If a queue refuses the message, the connection removes the retained message that has the same content. That must
-	// not hit an equal, later message. So the content gets a stamp, a number that differs for each open ticket.
+	// If a queue refuses the message, the connection withdraws the retained message that has the same bytes. That must
+	// not hit an equal, later message. So a message without a uid gets a stamp as its uid: a number that differs for
+	// each open ticket.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)
@@ -168,13 +172,15 @@ func (c *connection) retain(m *message, a *answer) error {
 		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
 		c.batch.ticket = t
 	}
-	// The batch has a ticket at this point. Number the message, so that a refusal can be matched with it, and add it
-	// to the ticket's size.
+	// Number the message, so that a refusal can be matched with it, and add it to the ticket's size. The condition
+	// always holds, because the batch's first ops always begin a ticket.
 	if c.batch.ticket != nil {
 		a.retained = c.tickets.nextNumber()
 		replaced := r.Size() - growth // the size of the topic's former retained message
 		c.batch.ticketBytes += r.Size() + replaced
 	}
+	// The commit may refuse the message because of a limit. The batch then drops its waiting work (batch.then) from
+	// this message on, and frees the packet id at QoS 2. So record that position and that id.
 	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}
 	if m.qos == 2 {
 		pending.id = a.id

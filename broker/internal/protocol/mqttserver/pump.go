@@ -20,8 +20,10 @@ import (
 // Only a flight of QoS 2 in a persistent session needs a save. If its PUBLISH went first, the next connection could
 // repeat the message under another id, and the client would take it twice.
 //
-// Properties fit if the budget for output has room for them. That budget bounds the memory of the messages that wait
-// for all clients of this broker. All methods of this file require that the sender's mutex is held.
+// A message's properties are copied into each client's packet. They "fit" if the budget for output has room for that
+// copy. The budget bounds the memory of the messages that wait for all clients of this broker.
+//
+// All methods of this file require that the sender's mutex is held.
 
 // pump moves the waiting messages on as far as they can go. Each event that ends a wait must call it: a new message,
 // an acknowledgement, a save, a write to the socket, and the end of a pause. The messages would otherwise stay.
@@ -52,7 +54,8 @@ func (s *sender) isSending() bool {
 }
 
 // admitOffered admits messages until the window is full. An entry may stand for a long list of retained messages,
-// which takeStep unpacks a few at a time. Such a list waits while listStep admitted messages are still unwritten.
+// from which takeStep unpacks listStep messages at a time. To bound their memory, the next step waits until fewer
+// than listStep admitted messages are unwritten.
 func (s *sender) admitOffered() {
 	for s.mu.admitted < len(s.mu.waiting) {
 		next := &s.mu.waiting[s.mu.admitted]
@@ -112,7 +115,7 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	if size := len(o.properties); size <= s.mu.maxProperties || s.conn.HasRoomForHeaders(size) {
 		return true
 	}
-	s.mu.stuck = time.Time{} // The wait is not the client's fault, so isStuck must not count it.
+	s.mu.stuck = time.Time{} // The wait is not the client's fault, so isStuck must not blame the client for it.
 	if !s.mu.awaitsRoom {
 		s.mu.awaitsRoom = true
 		s.conn.AfterRoomForHeaders(func() { // A callback, because the caller may be the hub, which must not block.
@@ -125,8 +128,9 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	return false
 }
 
-// holdProperties charges a message's properties to the budget before they are copied. The allocation may wait for
-// the garbage collector, and thousands of senders would otherwise count on the same free memory meanwhile.
+// holdProperties charges a message's properties to the budget before they are copied. Charging afterwards would be
+// too late. The copy's allocation may wait for the garbage collector, and meanwhile thousands of other senders would
+// find room in the budget, and begin their copies too.
 func (s *sender) holdProperties(o *outgoing) {
 	if o.message != nil && s.conn.version == mqtt.V5 && len(o.properties) > s.mu.maxProperties {
 		s.mu.maxProperties = len(o.properties)

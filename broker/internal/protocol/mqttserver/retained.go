@@ -16,17 +16,17 @@ const (
 	// longList is the number of retained messages up to which each gets its own entry among the waiting messages. A
 	// longer list gets one entry for all.
 	longList = 16
-	// A long list counts as at most maxCounted messages towards maxWaiting, the limit on the bytes that wait for a
-	// client. So no single list exceeds that limit.
+	// A client is disconnected if more than maxWaiting bytes wait for it. A long list counts as at most maxCounted
+	// messages towards that limit, so that no single list exceeds it, however long the list is.
 	maxCounted = 256
 	// listStep is how many messages a sender takes from a long list at a time.
 	listStep = 64
 )
 
-// retainedList is the rest of a long list. The sender's mutex guards it.
+// retainedList is the part of a long list that the sender has not taken yet. The sender's mutex guards it.
 type retainedList struct {
 	all  iter.Seq[outgoing]
-	next func() (outgoing, bool) // nil until the first step
+	next func() (outgoing, bool) // next and stop come from iter.Pull(all); nil until the first takeStep
 	stop func()
 }
 
@@ -57,7 +57,9 @@ func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq
 			if m == nil {
 				continue
 			}
-			m.uid = 0 // A queue may deliver this message too. With equal uids, the sender would drop that as a repeat.
+			// The session's queue may deliver the same message too. If the retained copy kept its uid, the sender
+			// would take the queue's copy for a redelivery, and drop it.
+			m.uid = 0
 			o, wanted := outgoingFor(m, matched)
 			o.isFromRetained = true
 			o.retain = true

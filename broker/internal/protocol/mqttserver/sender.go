@@ -47,7 +47,7 @@ type sender struct {
 		unwritten     int       // the bytes of packets that wait for the socket
 		writeSize     int       // bounds unwritten, give or take one packet; a payload of this size is sent without a copy
 		maxProperties int       // the size of the largest properties among the unwritten packets
-		awaitsRoom    bool      // the budget for output had no room, and a timer will call pump again
+		awaitsRoom    bool      // the budget for output had no room, and will call pump when it has
 		held          int       // the bytes that holdOutput has charged to the broker's budget for output
 		stuck         time.Time // since when isStuck has seen no progress; zero after a message is sent
 		paused        bool
@@ -67,7 +67,8 @@ func (s *sender) init(c *connection, window, aliases uint32) {
 	s.mu.paused = true
 }
 
-// add makes a persistent session's subscription apply to the messages from its queue.
+// add records a persistent session's subscription, so that offerQueued can match the queue's deliveries against it.
+// A shared subscription needs no record, because its queue serves it alone.
 func (s *sender) add(sub *subscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,8 +111,9 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	o.place = placeOf(d)
 	o.dup = d.Redelivered
 	if ch.isOwnReliableQueue() && !d.Redelivered {
-		// Some flights, called orphans, wait for a redelivery of their message. A queue sends its redeliveries before
-		// any new message, so this delivery may end that wait.
+		// This is a first delivery from the session's queue for QoS 1 and 2. Some flights, called orphans, wait for
+		// that queue to redeliver their messages. A queue sends its redeliveries before any first delivery, so the
+		// orphans may be able to stop waiting.
 		s.endOrphans(d.Handout)
 	}
 	if !wanted { // All matching subscriptions refuse the message, for example because of No Local.
@@ -122,7 +124,8 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	s.pump()
 }
 
-// appendMatched appends the subscriptions for which a queue has got a message. REQUIRES: mu held.
+// appendMatched appends the subscriptions that match a delivery and use the channel's queue. A session has one queue
+// for its subscriptions of QoS 0, one for the others, and one for each shared subscription. REQUIRES: mu held.
 func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messaging.Delivery) []*subscription {
 	if share := ch.share.Load(); share != nil {
 		return append(matched, share)
@@ -193,7 +196,8 @@ func (s *sender) pause() {
 	s.mu.paused = true
 }
 
-// resume undoes pause. The given messages precede those that have not been admitted.
+// resume undoes pause. The argument holds the retained messages of new subscriptions. They go before the waiting
+// messages that have not entered the window yet.
 func (s *sender) resume(first []outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +223,8 @@ func (s *sender) written(n int) {
 }
 
 // isStuck reports whether more than stuckBytes have waited for stuckTime, while the client has taken no message. The
-// time counts from an earlier call, so the caller must poll.
+// time counts from an earlier call, so the caller must poll. It starts anew while the connection's writer waits for
+// memory, which is not the client's fault.
 func (s *sender) isStuck(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,7 +234,8 @@ func (s *sender) isStuck(now time.Time) bool {
 	return now.Sub(s.mu.stuck) >= stuckTime
 }
 
-// close counts the messages that end with the connection.
+// close discards the waiting messages. It counts them as dropped, except the deliveries from queues, which are
+// requeued.
 func (s *sender) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

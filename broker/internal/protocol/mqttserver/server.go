@@ -148,7 +148,8 @@ func (s *Server) mqttChanged(formerHolders []uint64, unknown bool) {
 	s.mu.Unlock()
 	for _, c := range suspects {
 		if c != nil && !c.holdsSession() {
-			// If the cluster's form has changed, name that as the cause.
+			// A change of the cluster's form takes all sessions from their connections too. If that has happened, name
+			// it as the cause.
 			c.fail(cmp.Or(c.checkForm(), errTakenOver))
 		}
 	}

@@ -33,7 +33,8 @@ const (
 //  1. Check the will, and that a new session fits the limits.
 //  2. Replace the former holder: see claim.
 //  3. Register the connection with the server, which from then on closes it if it loses the session.
-//  4. Check that it has not lost the session between steps 2 and 3, which the server would have missed.
+//  4. Check that the form is unchanged, and that the connection has not lost the session between steps 2 and 3. The
+//     server would have missed such a loss.
 //  5. Resume the subscriptions.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
 	mine := mqttstate.Session{Client: c.client, Login: c.login()}
@@ -41,7 +42,7 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err
 		}
-		// During an alarm, the broker accepts wills only within a budget.
+		// During an alarm, the broker accepts wills only within a budget of bytes. PassAlarm charges that budget.
 		if !c.PassAlarm(messaging.Wills, len(mine.Will)) {
 			return false, errTooManyWills
 		}
@@ -158,7 +159,7 @@ func (c *connection) leaveSession(ctx context.Context) {
 	}
 	change := c.changeOf(0)
 	s := c.server.Sessions.Session(c.vhost, c.client)
-	if s == nil || s.ID != c.holder {
+	if s == nil || s.ID != c.holder { // s.ID names the holder. The connection has lost the session, or never got it.
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
@@ -171,9 +172,10 @@ func (c *connection) leaveSession(ctx context.Context) {
 		change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
 		c.addDeparture(change)
 	}
-	// PUBCOMP ends a flight without a save. So save the flights now, or the next connection would
-	// resume finished ones. Don't save them after a failure. They may then hold the packet id of a PUBLISH whose
-	// batch was never committed, and the client's next attempt would count as a repeat.
+	// PUBCOMP ends a flight without a save. So save the flights now, or the next connection would resume finished ones.
+	//
+	// Don't save them if an error has ended the connection. They may then hold the packet id of a PUBLISH whose
+	// changes were never committed, and the client's next attempt would wrongly count as a repeat.
 	if c.persistent && c.accepted.Load() && c.fatal.Load() == nil && len(s.Flights) > 0 {
 		change.Parts |= mqttstate.FlightsPart
 		change.Flights = c.appendFlights(nil)

@@ -16,6 +16,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// This file handles SUBSCRIBE and UNSUBSCRIBE. A shared subscription gets its messages from a queue that all its
+// members consume. Any other subscription gets them from one of its session's own queues, or from the hub if the
+// session is clean. Changes to the stored session collect in c.batch, until connection.commit saves them.
+
 const (
 	// maxSubscriptions bounds the subscriptions of a session.
 	maxSubscriptions = 10_000
@@ -96,8 +100,8 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 			}
 		}
 	}
-	// catchesUp forces a commit, even an empty one. After it, this broker knows all messages that were retained
-	// before the subscriptions began.
+	// This broker's topology may lag, and lack a message that was retained before the subscriptions began. A commit
+	// brings it up to date, so catchesUp forces one, even if the batch is empty.
 	c.batch.catchesUp = len(wantRetained) > 0
 	if err := c.commit(ctx); err != nil {
 		return err
@@ -295,8 +299,9 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 	}
 }
 
-// declare declares a missing queue. The steward deletes the queue when its session expires. The queue's x-expires
-// applies only if no session has the queue, so it need not fit the session's expiry.
+// declare declares a missing queue. Normally the steward deletes the queue when its session expires. The queue's
+// x-expires only removes a queue that is left over, because it applies only while no session has the queue. So it
+// need not follow this session's expiry, and is a little more than the longest expiry that any session may have.
 func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
 	exists := false
 	c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil })

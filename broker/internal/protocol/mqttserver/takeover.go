@@ -22,8 +22,9 @@ const (
 	grantExpiry                         // stores the expiry that the client asked for, in place of a provisional 0
 )
 
-// After an error the connection ends, and leaveSession gives the session up. After a crash, the steward does that.
-// Then the steward, or the next CONNECT, finishes the work that is left:
+// A takeover can stop after any step. After an error the connection ends, and leaveSession gives the session up. After
+// a crash, the steward gives it up. Then the steward, or the next CONNECT, finishes the work. The outcome depends on
+// the last step that was completed:
 //
 //   - After replaceHolder, an old will that was due is still published. An ended session's own queues are deleted,
 //     because the session has the expiry 0. Its shared queues wait for their x-expires.
@@ -39,7 +40,7 @@ var errOvertaken = errors.New("the session has another holder")
 // takeover is one attempt to replace a session's holder. MQTT calls that a session takeover.
 type takeover struct {
 	conn *connection
-	old  predecessor
+	old  predecessor       // the session that the CONNECT has found, and its queues; old.ID is 0 if there is none
 	mine mqttstate.Session // the holder and the will that the CONNECT asks for
 
 	endsOld   bool // the client asks for a clean start, or the old session has expired
@@ -70,6 +71,8 @@ func (c *connection) planTakeover(old predecessor, mine mqttstate.Session, clean
 	t.endsOld = cleanStart || hasExpired
 	t.willIsDue = len(old.Will) > 0 && (t.endsOld || delayIsOver)
 	t.withholdsExpiry = t.endsOld && mayHaveQueues && mine.Expiry > 0
+	// A resumed session keeps the names of its queues. A new session gets the same names, unless release 0.4.0 has
+	// named the old queues in another way: see errBorrowedQueues.
 	c.queues = old.names
 	if t.endsOld {
 		c.queues = old.newNames
@@ -102,7 +105,8 @@ func (t *takeover) run(ctx context.Context) error {
 			continue
 		}
 		if t.endsOld && err != errOvertaken {
-			t.conn.expiry = 0 // leaveSession saves this, so that the steward deletes the queues that remain.
+			// leaveSession saves this expiry. The steward then ends the session, and deletes the remaining old queues.
+			t.conn.expiry = 0
 		}
 		return err
 	}
@@ -152,8 +156,8 @@ func (t *takeover) saveMine(ctx context.Context, part mqttstate.Parts) error {
 	return t.conn.server.Sessions.ChangeWithin(ctx, t.limits(), t.conn.vhost, &change)
 }
 
-// storeNewWill deletes the old will even if the new one doesn't fit. The steward would otherwise publish the old
-// will again.
+// storeNewWill replaces the old will, which is published by now. If a limit refuses the new will, storeNewWill still
+// deletes the old one, which the steward would otherwise publish again.
 func (t *takeover) storeNewWill(ctx context.Context) error {
 	err := t.saveMine(ctx, mqttstate.WillPart)
 	if mqttsessions.IsRefusal(err) {
@@ -175,9 +179,9 @@ func (t *takeover) limits() mqttstate.Limits {
 	return limits
 }
 
-// deleteOldQueues looks the own queues up again, because the former connection may have declared one since the plan.
-// The same view of the topology must also show that this connection still holds the session. The queues could
-// otherwise be a successor's.
+// deleteOldQueues deletes the ended session's own queues, and the shared ones that no other session has. It looks the
+// own queues up again, because the former connection may have declared one since the plan. The same view of the
+// topology must also show that this connection still holds the session. The queues could otherwise be a successor's.
 func (t *takeover) deleteOldQueues(ctx context.Context) error {
 	c := t.conn
 	var own []*topology.Queue

@@ -68,10 +68,12 @@ func (t *ticket) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
-// withdraw undoes the retaining of the messages that a queue has refused: each of their topics gets the ticket's
-// last accepted message for it, or else the message that it had before the ticket. An empty message deletes its
-// topic's retained message. Such a deletion is not undone, because the topology can't tell it from another writer's
-// later deletion. "retains" lists all messages of the ticket, and "refused" holds the numbers of the refused ones.
+// withdraw undoes the retaining of the messages that a queue has refused. "retains" lists all messages of the ticket,
+// and "refused" holds the numbers of the refused ones. If the ticket's last message for a topic was refused, the topic
+// gets the ticket's last accepted message back. If there is none, it gets the message that it had before the ticket.
+//
+// An empty message, which deletes its topic's retained message, always counts as accepted. Undoing that deletion
+// would be unsafe, because the topology can't tell it from another writer's later deletion.
 func (t *ticket) withdraw(ctx context.Context, retains []pendingRetain, refused map[uint32]bool) error {
 	// By routing key: the ticket's last message, and its last message that may stay.
 	last, accepted := map[string]*mqttstate.Retained{}, map[string]*mqttstate.Retained{}

@@ -108,7 +108,7 @@ func (c *connection) disconnectsCleanly(input []byte) bool {
 
 // PublishWill returns once the queues have stored a session's will, or the will is refused for good. After an error
 // the caller must keep the will, so that it is published again. If the session has another holder by now, the will
-// is left to that holder.
+// is left to that holder. The argument "held" is the session as it was when the caller became its holder.
 func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.Session) error {
 	w := s.parseWill(vhost, held)
 	if w == nil {
@@ -123,8 +123,8 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	// End the ticket of a retained will, so that the topic's next writer may go on. Tidying means that the steward
-	// holds the session. The ticket then ends when the steward gives the session up.
+	// End the ticket of a retained will, so that the topic's next writer may go on. The steward (held.Tidying) can
+	// spare that commit: its tickets end anyway when it gives the session up.
 	if err == nil && t != nil && !held.Tidying {
 		return t.end(ctx)
 	}
