@@ -33,8 +33,8 @@ func NewChangesReply(c Changes) *Message {
 	return &Message{Kind: MsgReply, seq: c.Cursor.Term, m: c.Cursor.Question, n: flagBits(c.All), numbers: convert[uint64](c.Queues)}
 }
 
-// Changes asks the leader which queues have changed since its earlier answer. Without an answer, all queues
-// count as changed.
+// Changes asks the leader which queues have changed since the answer that the cursor identifies. If the call fails,
+// all queues count as changed.
 func (r Requests) Changes(ctx context.Context, since Cursor) Changes {
 	m, err := r.leader.callAndWait(ctx, NewChanges(since))
 	if err != nil {

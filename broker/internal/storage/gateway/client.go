@@ -77,10 +77,10 @@ type Client struct {
 		term       uint64
 		state      clientState
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
-		waiting    []*Message          // messages that wait for room on the lane, and held acks
-		held       heldAcks            // describes the acks that wait so that they can be sent together
+		waiting    []*Message          // messages that wait for room on the lane, and acks that are held back
+		held       heldAcks            // describes those acks, which wait so that they can be sent together
 		greetings  uint64              // sequence number of the last MsgHello
-		checkedAt  time.Time           // when the pending check of the session after a pause began, or zero
+		checkedAt  time.Time           // when the Client asked if its session survived a pause; zero if no check runs
 		greetedAt  time.Time           // when the Client last tried to send MsgHello
 		timeout    time.Duration       // how long to wait for the answer to MsgHello
 		epoch      uint32              // Pause.Epoch, which each pause raises, at the last MsgHello or successful check

@@ -65,7 +65,8 @@ func (c *Client) hold(s *Submission) bool {
 // up. In doubt, it returns true. REQUIRES: the settlement's messages still count as unacked.
 func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *consumerTable) bool {
 	ch := channels[n.Channel]
-	if ch == nil || ch.prefetch > 0 { // A channel's shared prefetch also covers other queues.
+	// A prefetch that a channel's consumers share also counts messages of other queues, which this check doesn't see.
+	if ch == nil || ch.prefetch > 0 {
 		return true
 	}
 	// f is the consumer that received the channel's unacked messages from this queue, or nil for basic.get. If
@@ -75,7 +76,8 @@ func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *cons
 	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}
-	// The held acks and the unacked messages together may fill half of the prefetch. A prefetch of 0 means no limit.
+	// The leader counts both the unacked messages and those of the held acks against the prefetch. Together they may
+	// fill half of it, and at most maxHeld. A prefetch of 0 means no limit.
 	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), h.messages
 	return held >= most || ch.unacked[n.Queue].Exceeds(most-held)
 }

@@ -115,7 +115,8 @@ func (c *Client) AwaitAll(ctx context.Context) error {
 const transferAttempt = 1500 * time.Millisecond
 
 // Transfer asks the leader to transfer leadership to another broker, and waits until that broker leads.
-// It repeats the request: if the target is slow, raft gives the transfer up, or a third broker is elected.
+// It repeats the request, because one attempt can fail: raft gives the transfer up if the target is slow, and a third
+// broker may win the election.
 //
 // Errors: RemoteError if the leader refuses; ctx.Err().
 func (c *Client) Transfer(ctx context.Context, to string) error {

@@ -82,9 +82,9 @@ func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the last argument
 // lists the delivered messages, and Credit settles them.
 //
-// After a broken lane, the leader repeats each delivery that is neither reported as unacked nor settled. A MsgCredit
-// may be lost with the lane, but the settlement is a submission, which the Client sends again. So the leader never
-// mistakes a written message for one that was lost in transit.
+// The leader must never mistake a written no-ack message for one that was lost in transit. After a broken lane, it
+// repeats each delivery that the Client has neither reported as unacked nor settled. MsgCredit alone can't prevent
+// that, because it may be lost with the lane. The settlement can: it is a submission, which the Client sends again.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,7 +110,7 @@ func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 }
 
 // settlement returns a submission that settles messages delivered with no-ack. No client waits for its result. So it
-// never times out, it may linger, and it may be applied before its fsync (Early).
+// never times out, may be delayed to share an entry (MayLinger), and may be applied before its fsync (Early).
 func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
 	return &Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true, Early: true,
