@@ -23,7 +23,8 @@ package queue
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.
 func (d *Dispatcher) Recovered() {
-	// The end of recovery also makes the choice of each single active consumer final.
+	// Until here, each queue's single active consumer was chosen provisionally, because consumers reattach to a new
+	// leader in any order. The end of recovery makes those choices final: see single.go.
 	d.single.confirm(d.queues)
 	for id, s := range d.machine.queues.byID {
 		if s.messages.live == 0 || s.settings.GroupHeader != "" {
@@ -44,7 +45,9 @@ func (d *Dispatcher) Recovered() {
 				})
 			}
 			s.messages.each(highest+1, func(id uint64, r record) bool {
-				// droppedCount only marks a message as dropped, and doesn't show that it was requeued.
+				// A message was requeued if its delivery count is above 0, or its count of all returns (acquired),
+				// which also covers the requeues that raise no delivery count. The special count droppedCount only
+				// marks a message as dropped.
 				if id <= upto && (r.deliveries() > 0 || s.acquired(id) > 0) && r.deliveries() != droppedCount {
 					highest = id
 				}

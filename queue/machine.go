@@ -59,8 +59,9 @@ type queueState struct {
 	bodyBytes uint64
 	// orderKeys maps ids to the hashes of their keys, if the queue is ordered by key. It is nil until needed.
 	orderKeys *table[uint64]
-	// For a queue that refuses publishes when it is full, these fields hold the leader's last report:
-	// the totals of the unacked messages, and how many more messages the consumers could receive.
+	// A queue that refuses publishes when it is full must count its ready messages, so it needs two numbers that the
+	// leader reports: see overflow.go. "unacked" holds the totals of the messages that are not ready. "capacity" is how
+	// many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
@@ -127,7 +128,7 @@ func (q *queueState) updateRecords(in entry.Range, change func(id uint64, r *rec
 	})
 }
 
-// Info describes a queue.
+// Info describes a queue. An epoch is a number that is higher for each later relocation of the queue.
 type Info struct {
 	ID              entry.QueueID
 	Settings        Settings
@@ -191,7 +192,8 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 	info.Epoch, info.Sealed = q.fence.epoch, q.fence.sealed
 	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	if q.stream != nil {
-		// A stream has no message ids. Its next offset serves as the count of all messages that it has got.
+		// Info.Published counts the queue's messages by their last id. A stream has no message ids, so its next offset
+		// takes that place.
 		info.Last = entry.MessageID(q.stream.Next)
 	}
 	q.describeDelayed(&info)

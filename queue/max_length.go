@@ -95,6 +95,7 @@ func (rm *remover) dropHeads() {
 		if dq.overLength {
 			kept = append(kept, dq)
 		} else if dq.state.expires() {
+			// The removals may have put another message at the head, with another expiry time.
 			rm.scheduleExpiry(dq)
 		}
 	}
@@ -139,7 +140,8 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 		if queues[dq.state.id] != dq {
 			continue // The queue was deleted.
 		}
-		// The machine will have these totals once all proposed reports are applied.
+		// "known" is the machine's totals plus the reports that are proposed but not applied yet (dq.proposed).
+		// "actual" covers all messages that have an owner, that is, all that are not ready.
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
 		actual := totals{uint64(dq.owners.live), dq.unackedBytes}
 		// A report holds the difference. A negative one wraps around, and the conversion to int64 restores it.
@@ -158,7 +160,8 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 	return dst
 }
 
-// reportsApplied subtracts applied reports from the queues' proposed totals.
+// reportsApplied subtracts the reports that an entry has applied from dispatchQueue.proposed. The machine's own totals
+// include those reports from then on, so they would otherwise count twice.
 func (d *Dispatcher) reportsApplied(fx *Effects) {
 	for _, a := range fx.Unacked {
 		if dq := d.find(a.Queue); dq != nil {

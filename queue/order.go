@@ -9,13 +9,14 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 //     until each of the key's messages that it got has been returned or has left the queue. An ack
 //     frees the key only when it is applied, since a message whose ack is lost is delivered again.
 //  2. A key's messages go only to its holder, if it has one.
-//  3. A message waits while an earlier message of its key is on its way back to the queue.
+//  3. A message waits while an earlier message of its key is requeuing, or pauses for a retry.
 //  4. A consumer gets the first message that these rules allow.
 //
-// The dispatcher scans the queue only as far as it must to find a message for a consumer. It puts each scanned
-// message into the line of its key, which lists that key's messages in order (see order_lines.go), so no message is
-// scanned twice. The messages in the lines remain ready. So expiry, length limits, purges and counts need not know
-// about keys. A new leader rebuilds the lines from the machine and from the gateways' reports.
+// The dispatcher scans the queue only as far as it must to find a message for a consumer. It puts each scanned message
+// into the line of its key, which lists that key's messages in order, so no message is scanned twice. The lines
+// together are the queue's index of keys (dispatchQueue.order: see order_lines.go). The messages in the lines remain
+// ready. So expiry, length limits, purges and counts need not know about keys. A new leader rebuilds the lines from the
+// machine and from the gateways' reports.
 
 // startOrder creates the index of a queue that is ordered by key.
 func (dq *dispatchQueue) startOrder() {
@@ -68,8 +69,9 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 	// Try each consumer once. dq.order.turn is the position at which the previous search has stopped.
 	for range dq.consumers {
 		dq.order.turn %= len(dq.consumers)
-		// The consumer must hold a key with a ready message. It must also be able to receive, which means that it
-		// is listed, but not among the consumers that wait for their channel's prefetch.
+		// The consumer must hold a key with a ready message (c.lines), and must be able to receive. c.list is nil while
+		// the consumer's own limits allow no delivery, and is channel.waiting while it waits for its channel's
+		// prefetch.
 		c = dq.consumers[dq.order.turn]
 		if len(c.lines) > 0 && c.list != nil && c.list != &c.channel.waiting {
 			if id, r, ok = d.nextFor(dq, c); ok {
@@ -128,9 +130,9 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	return 0, false
 }
 
-// scan puts the first unscanned message of a level into its line. It returns false if the message
-// lies above the high-water mark. The scan then goes on after an entry has raised the mark, so a long scan doesn't
-// stall the group.
+// scan puts the first unscanned message of a level into its line. If the message lies above the high-water mark, scan
+// returns false instead, and the scan goes on after a later entry has raised the mark. That splits a long scan into
+// portions, so that it doesn't stall the group.
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
 	// The scan can't pass the high-water mark, and the leader computes the next mark from l.delivered. So l.delivered

@@ -101,9 +101,9 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 // full reports whether the queue refuses a message with the given body size. The rule is the same
 // as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
-// q.capacity is how many more messages the consumers could receive, as the leader last reported it. The ready
-// messages that fit into that capacity are about to be delivered, so they don't count towards the limit. Those
-// messages are assumed to be of average size.
+// The ready messages are all messages minus the unacked ones (q.unacked). q.capacity is how many more messages the
+// consumers could receive, as the leader last reported it. The ready messages that fit into that capacity are about to
+// be delivered, so they don't count towards the limit. Those messages are assumed to be of average size.
 //
 // Delayed messages count as ready, because the queue can't refuse them when they are due.
 func (q *queueState) full(size uint32) bool {
@@ -119,7 +119,9 @@ func (q *queueState) full(size uint32) bool {
 	return q.settings.exceededBy(ready.messages+delayed.messages+1, ready.bytes+delayed.bytes+uint64(size))
 }
 
-// subtractUnacked removes settled or requeued messages from the unacked count.
+// subtractUnacked removes settled or requeued messages from the unacked totals. Deliveries are not in the log, so the
+// machine learns of them only from the leader's reports. But it sees the ops that end a delivery, so it subtracts those
+// messages without a report.
 func (q *queueState) subtractUnacked(messages, bytes uint64) {
 	q.unacked = q.unacked.minus(messages, bytes)
 }
@@ -182,6 +184,8 @@ func (m *Machine) refuses(op *Op) bool {
 		if q == nil || !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)) {
 			continue
 		}
+		// A duplicate is recognized by its deduplication key, by the queue's record of tracked publishes, or by its
+		// producer's sequence number.
 		if !m.keys.isDuplicate(q, op) && !q.hasTracked(op) && !m.producers.hasPublish(q, op) {
 			return true
 		}

@@ -6,8 +6,9 @@ import (
 )
 
 // ownership records the owner of each message that is not ready, in the table dispatchQueue.owners. An owner is a
-// number. Numbers below firstSlot stand for the states "requeuing", "pausing" and "settling". Each number from
-// firstSlot on is a slot, which stands for a consumer. A pointer to the consumer would take twice the memory.
+// number. Numbers below firstSlot stand for the states "requeuing", "pausing" and "settling". The state "settling" has
+// one number for each reason of removal, from firstSettling on. Each number from firstSlot on is a slot, which stands
+// for a consumer. Storing a pointer to the consumer instead would take twice the memory.
 type ownership struct {
 	scheduler *scheduler
 	reports   *unackedReports
@@ -19,7 +20,7 @@ type ownership struct {
 // consumerAt returns the consumer with a slot. REQUIRES: slot >= firstSlot.
 func (ow *ownership) consumerAt(slot uint32) *consumer { return ow.slots[slot-firstSlot] }
 
-// addConsumer gives a new consumer a place in ownership.slots.
+// addConsumer gives a new consumer a slot, and adds it to the lists of its channel and its queue.
 func (ow *ownership) addConsumer(c *consumer) {
 	if n := len(ow.freeSlots); n > 0 {
 		c.slot = ow.freeSlots[n-1]

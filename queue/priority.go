@@ -135,9 +135,9 @@ func (i *Info) Published() uint64 {
 	return n % (1 << generationShift)
 }
 
-// purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused
-// ids below that id. The purge must spare those ranges, because future messages will get their ids
-// from them.
+// purgeable returns the arguments of an op Purge that removes all present messages: the highest id, and the ranges
+// below that id that the op must spare. Those ranges are the unused ids at the end of each level. A message that is
+// enqueued before the op is applied gets such an id, and must stay.
 func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	upto = q.Last
 	for i := range q.lower {
@@ -150,7 +150,7 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 // ReadyByPriority returns the number of ready messages for each priority, and omits the priorities without ready
 // messages. It returns nil for a queue that has only one level.
 //
-// It visits each chunk of the queue, which holds up to 256 messages. A counter for each level would
+// It visits each chunk of the table of messages, and a chunk holds up to 256. A counter for each level would
 // be faster to read, but every publish and every delivery would pay for it.
 func (d *Dispatcher) ReadyByPriority(q entry.QueueID) map[uint8]uint64 {
 	s, dq := d.machine.queues.find(q), d.find(q)
@@ -172,20 +172,23 @@ func (d *Dispatcher) ReadyByPriority(q entry.QueueID) map[uint8]uint64 {
 
 // dispatchLevel is one priority of a dispatchQueue.
 type dispatchLevel struct {
-	ids           *Level
+	ids           *Level // the replicated state of the level
 	base          uint64 // the id just before the level's first id
 	cursor        uint64 // the search for ready messages resumes at this id: see firstReady
 	delivered     uint64 // the highest id that was delivered or, with order by key, scanned: see Dispatcher.scan
 	scanned       uint64 // with order by key, the scan has not reached this id or higher ones: see order.go
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
 
+	// These fields decide when and how far the high-water mark is raised: see high_water.go.
 	reserved uint64 // the high-water mark, including the Reserve ops that are only proposed
-	margin   uint64 // how far the high-water mark should run ahead of deliveries
-	grownAt  uint64 // the value of dispatchLevel.reserved when the margin last grew
+	margin   uint64 // how many ids the mark should lie above the last delivery
+	grownAt  uint64 // "reserved" when a waiting delivery last doubled the margin, which happens once for each mark
 	raisedAt int64  // the dispatcher's time at the last Reserve op
-	low      bool   // the level is listed in highWaterMarks.lowLevels
+	low      bool   // the mark must be raised, so the level is listed in highWaterMarks.lowLevels
 
-	checked uint64 // messages up to this id have had the one chance of delivery that a TTL of 0 gives
+	// A message with a TTL of 0 expires unless a consumer takes it before the next call of Removable. That is its one
+	// chance of delivery. The messages up to the id "checked" have had their chance.
+	checked uint64
 }
 
 func newDispatchLevel(level *Level, base uint64) dispatchLevel {
@@ -207,7 +210,7 @@ func (dq *dispatchQueue) levelOf(id uint64) *dispatchLevel {
 	return dq.levelAt(int(id >> rankShift))
 }
 
-// levelAt returns the level of a rank.
+// levelAt returns the level of a rank. dq.top is rank 0, which is not the highest priority in a quorum queue.
 func (dq *dispatchQueue) levelAt(rank int) *dispatchLevel {
 	if rank == 0 {
 		return &dq.top
@@ -241,7 +244,7 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 			if id > dq.owners.maxKey() {
 				return id, r, true
 			}
-			if _, owned := dq.owners.get(id); !owned { // RestoreUnacked may give owners to messages ahead of the cursor.
+			if _, owned := dq.owners.get(id); !owned { // RestoreUnacked may give owners to messages above the cursor.
 				return id, r, true
 			}
 			l.cursor = id + 1

@@ -28,25 +28,28 @@ type producers struct {
 	sessions *sessionTable
 
 	byKey              map[string]*producer
-	withoutUser        int       // how many producers in byKey have no user
+	withoutUser        int       // how many producers in byKey have no user, such as those from version 0.1.0
 	oldest, newest     *producer // the ends of a list of producers, ordered by their last publish
-	bytes              int
+	bytes              int       // the estimated memory of all producers
 	maxCount, maxBytes int       // limits on the number of producers and on their memory
 	last               *producer // the producer that was looked up last
 	snapshots          uint64    // the number of snapshots taken so far
 }
 
-// producer is the deduplication state of one producer.
+// producer is the deduplication state of one producer. A window records which of the producer's last ProducerWindow
+// sequence numbers were enqueued. Most producers have only one window. producer_epochs.go and producer_queues.go
+// explain the additional ones.
 type producer struct {
 	key     string // its encoded vhost, name and user: see splitProducer
 	hasUser bool
 	seen    int64         // batch time of its last publish
 	window  dedupWindow   // the enqueued sequence numbers, except those in the field "later"
-	later   []epochWindow // separate windows for publishes to relocated queues or to single queues
-	// targets has one bit (queueBit) set for each queue that may have got a publish. A relocated queue takes along
-	// only the producers that have its bit. The field is not part of the replicated state.
+	later   []epochWindow // additional windows, for publishes to relocated queues or to single queues
+	// targets has one bit (queueBit) set for each queue that may have got a publish from this producer. A relocated
+	// queue takes along only the producers in which that queue's bit is set. The field is not part of the replicated
+	// state.
 	targets     uint64
-	snapshots   uint64 // producers.snapshots when the windows were made or copied; a later snapshot shares them
+	snapshots   uint64 // the value of producers.snapshots when the windows were made or last copied: see remember
 	prev, next  *producer
 	countedSize int // its share of producers.bytes
 }
@@ -88,12 +91,13 @@ func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	isFirst := p == nil
 	if isFirst {
-		hasUser := op.withoutUser != nil // Only a key with a user has a second form without it.
+		hasUser := op.withoutUser != nil // This copy of the key without its user is nil if the key names no user.
 		p = &producer{key: string(op.producer), hasUser: hasUser, snapshots: ps.snapshots}
 		ps.add(p)
 		ps.last = p
 	}
-	// A snapshot shares the windows, so copy them before they change.
+	// A snapshot doesn't copy the windows, but shares their memory. So if a snapshot was taken since the windows were
+	// made or last copied, copy them before they change.
 	if p.snapshots != ps.snapshots {
 		p.window.unshare()
 		p.later = cloneWindows(p.later)
@@ -191,8 +195,9 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	switch {
 	case p == nil:
 		return true
-	case p.below(op.Sequence):
+	case p.below(op.Sequence): // The number is below the window, so the group can't tell whether it was enqueued.
 		p.refuse(ordinal, op, fx)
+		// A gateway that repeats the submission must learn of the refusal again, so the session records it too.
 		ps.sessions.rememberRefusal(ordinal) // The producer may be forgotten before the submission is repeated.
 	default:
 		fx.Duplicates++

@@ -23,8 +23,9 @@ import (
 //
 // So a retry reaches exactly the queues that lack the message, wherever they have moved.
 
-// epochWindow holds the sequence numbers of a producer's publishes with one epoch above 0. producer.later lists
-// these windows, and producer.window is the window of epoch 0.
+// epochWindow is one of a producer's additional windows, which producer.later lists. It holds the sequence numbers of
+// the publishes with one epoch above 0, or else of the publishes to one single queue (see producer_queues.go). The
+// window for all other publishes, those with the epoch 0, is producer.window.
 type epochWindow struct {
 	epoch uint64
 	queue entry.QueueID // 0, unless an op ForEachQueue made the window for this one queue; the epoch is then 0
@@ -66,7 +67,8 @@ func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 	if ps.find(op.producer).queueHas(q.id, op) {
 		return true
 	}
-	// With epoch 0, all target queues have the same arrival epoch, so producers.isNew has already covered q.
+	// If the publish's epoch is 0, so is the arrival epoch of each target queue. producers.isNew has then already
+	// searched the windows that apply to q, and has not found the publish.
 	if op.epoch == 0 {
 		return false
 	}
@@ -176,7 +178,8 @@ func (p *producer) restoreWindows(in *blockReader, version uint64) {
 	}
 }
 
-// forTakeOver returns the windows that may hold a publish to q, for the op TakeOver. O(n log n) for n producers.
+// forTakeOver returns the windows that may hold a publish to q. The op TakeOver brings them to q's next group, so that
+// q recognizes a retry there. It takes O(n log n) time for n producers.
 func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 	add := func(key string, w dedupWindow, idle int64) {
 		if w.highest != 0 && idle < int64(producerMemory) {
@@ -199,8 +202,8 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 			}
 		}
 	}
-	// Pass on the windows that q has brought along. Their producers had been idle for p.idle when q arrived at
-	// a.since.
+	// Pass on the windows that q has brought along from its former groups. q arrived at the time a.since, and each
+	// producer had then been idle for p.idle.
 	if a := q.arrival; a != nil {
 		for _, p := range a.producers {
 			add(p.key, p.window, ps.current.now-a.since+p.idle)
@@ -212,8 +215,9 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 	return list
 }
 
-// limitFormer keeps the producers that the group's queues have brought along within the same number
-// of bytes as the group's own. It forgets the least recently active ones. O(n log n) for n such producers.
+// limitFormer bounds the memory of the producers that relocated queues have brought along from their former groups.
+// Together they may take as many bytes as the group's own producers (ps.maxBytes). Above that limit, the least recently
+// active ones are forgotten. It takes O(n log n) time for n such producers.
 func (ps *producers) limitFormer() {
 	type use struct {
 		seen  int64

@@ -49,8 +49,8 @@ func quorumPriority(rank int) uint8 {
 	return uint8(highestQuorumPriority - rank)
 }
 
-// addQuorumLevels adds the levels to each target queue of an enqueue that has QuorumPriorities and
-// still has only one level.
+// addQuorumLevels is called before an enqueue whose priority is not the default. It adds the levels to each target
+// queue that has QuorumPriorities and still has only one level.
 func (qs *queueSet) addQuorumLevels(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := qs.find(op.QueueAt(i))
@@ -81,9 +81,9 @@ func (d *Dispatcher) addQuorumLevels(fx *Effects) {
 		}
 		dq.addLowerLevels()
 		for i := range dq.lower {
-			// A message with a TTL of 0 gets its one chance of delivery only if its id is above "checked".
-			// addLowerLevels has set that field to the level's newest id. But all messages of the level came with this
-			// entry, and have not had their chance.
+			// A message with a TTL of 0 gets one chance of delivery before it expires, and "checked" is the id up to
+			// which the messages have had that chance. addLowerLevels has set the field to the level's newest id. But
+			// all messages of the level came with this entry, and have not had their chance.
 			dq.lower[i].checked = dq.lower[i].base
 		}
 	}

@@ -117,8 +117,8 @@ func (rs *receipts) count(q *queueState, sign int) {
 	}
 }
 
-// sweep forgets old streams once per receiptSweep. The argument "before" is the time of the
-// previous batch.
+// sweep forgets the streams that are older than streamMemory. It does so only at the first batch of each hour
+// (receiptSweep). The argument "before" is the time of the previous batch.
 func (rs *receipts) sweep(before int64) {
 	for from := range origins {
 		if rs.runs[from] > 0 && rs.current.now/int64(receiptSweep) != before/int64(receiptSweep) {
@@ -173,7 +173,8 @@ func (r *received) has(id Death) bool {
 	return s.has(id.Sequence)
 }
 
-// prolong keeps a stream from being forgotten for another streamMemory. REQUIRES: the stream exists.
+// prolong keeps a stream from being forgotten for another streamMemory. A source may repeat a dead letter for days
+// while another target queue is full, and this queue must recognize it for all that time. REQUIRES: the stream exists.
 func (r *received) prolong(id uint64, now int64) {
 	s := r.streams[id]
 	s.latest = max(s.latest, now)

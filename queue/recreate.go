@@ -11,15 +11,18 @@ import (
 // After a crash, the topology may still register a queue that its group no longer has. This file builds the op that
 // creates the queue again.
 
-// The message ids of a recreated queue start at generation << generationShift. The generation is
-// between 1 and the constant "generations". The bits below the generation count the messages.
+// The message ids of a recreated queue start at generation << generationShift. The generation is between 1 and the
+// constant "generations" (1,023). The bits below the generation count the messages.
+//
+// The generation takes the bits between that count and the rank (see rankShift), except the highest of them. That bit
+// stays 0, because restoreArrival, which decodes the op, accepts only ids in the lower half of a level's range.
 const (
 	generationShift = 43
 	generations     = 1<<(rankShift-1-generationShift) - 1
 )
 
-// AppendRecreate is AppendRecreateIn with the time in seconds as the epoch. Two different times may select the same
-// generation, and the queue then repeats its ids. So prefer AppendRecreateIn with a counter.
+// AppendRecreate is AppendRecreateIn with the time in seconds as the argument "epoch". Two different times may select
+// the same generation, and the queue then repeats its ids. So prefer AppendRecreateIn with a counter.
 func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
 	return AppendRecreateIn(dst, id, s, uint64(now.Unix()))
 }
@@ -31,14 +34,19 @@ func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []b
 // priority level goes on (arrival.limits). Here the arrival is marked as complete, so the queue waits for no
 // messages.
 //
-// The same queue may be recreated again, and then needs new ids again. So the caller passes another epoch each time,
-// and the epoch selects the generation. Two epochs give the same ids only if they differ by a multiple of 1,023.
+// The same queue may be recreated again, and then needs new ids again. So the caller passes another epoch each time.
+// That number selects the generation, and is unrelated to the epochs of relocations. Two epochs give the same ids only
+// if they differ by a multiple of 1,023.
 func AppendRecreateIn(dst []byte, id entry.QueueID, s Settings, epoch uint64) []byte {
+	// This temporary queue only serves to list the priority levels that the settings ask for.
 	q := &queueState{settings: s}
 	q.addLowerLevels()
 	last := (epoch%generations + 1) << generationShift
 	a := &arrival{complete: true}
 	q.eachLevel(func(_ *Level, base uint64) { a.limits = append(a.limits, entry.MessageID(base+last)) })
+	// Checkpoints hold arrivals too, so the encoder of an arrival writes to a blockWriter. It appends to the scratch
+	// buffer out.buf, empties that buffer into b whenever it is nearly full, and returns the bytes that remain.
+	// out.write adds those to b.
 	var b bytes.Buffer
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
 	out.write(a.append(out, out.buf))

@@ -17,8 +17,9 @@ type PublishOp struct {
 	producer   int    // how many bytes at the start of head hold the producer and the sequence
 }
 
-// DropProducer makes Append omit the producer and the sequence, so that the publish never counts as a duplicate.
-// That is needed if one group may get the publish twice, for different queues: it would drop the second op.
+// DropProducer makes Append omit the producer and the sequence, so that the publish never counts as a duplicate. That
+// is needed if one group may get the publish twice, in two ops for different queues. If both ops had the same sequence,
+// the group would drop the second one.
 func (p *PublishOp) DropProducer() { p.head, p.producer = p.head[p.producer:], 0 }
 
 // Append appends the op with only the given queues.

@@ -50,7 +50,7 @@ func (m *Machine) References() *References {
 	return r
 }
 
-// Weight estimates the bytes of a checkpoint from the numbers of messages and queues. O(1).
+// Weight estimates the bytes of a checkpoint: about 8 for each message of each queue, and 100 for each queue. O(1).
 func (m *Machine) Weight() int64 {
 	return 8*int64(m.entries.references) + 100*int64(len(m.queues.byID))
 }
@@ -106,7 +106,7 @@ func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.R
 	first, last := indexes[0], indexes[len(indexes)-1]
 	add := func(one record) {
 		if index := one.index(); first <= index && index <= last && wanted[index] != nil {
-			wanted[index] = append(wanted[index], one.message(0).Ref)
+			wanted[index] = append(wanted[index], one.message(0).Ref) // A Ref doesn't depend on the message's id.
 		}
 	}
 	for _, one := range pairs(r.ready) {
@@ -141,6 +141,7 @@ func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
 		}
 		head = d.Head
 	}
+	// The short head is a batch that is cut off after its first session. Its time is not needed, and is 0.
 	shortHead := binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(head)))
 	return entry.Thin(payload, shortHead, keep)
 }

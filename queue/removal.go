@@ -110,7 +110,8 @@ func (rm *remover) removeByDeliveryCount(dq *dispatchQueue, in entry.Range) {
 		if !ok {
 			return true
 		}
-		// A message without an owner is ready. It now gets the state "settling" as its owner.
+		// A message without an owner is ready. Take it out of dq.requeued, the set of the messages that are ready
+		// again, and give it the state "settling" as its owner.
 		if _, owned := dq.owners.get(id); !owned {
 			dq.requeued.delete(id)
 			rm.owners.set(dq, id, settlingAs(why.Removal()))
@@ -132,8 +133,9 @@ func (d *Dispatcher) openInherited() {
 		if q.keys != nil {
 			d.timers.scheduleSweep(id)
 		}
-		// An empty queue has nothing to remove, so skip it, unless it has a length limit. The log may then still hold
-		// the capacity of the earlier leader's consumers, which this leader must correct: see max_length.go.
+		// An empty queue has nothing to remove, so skip it, unless it has a length limit. A limit that refuses
+		// publishes ignores as many ready messages as the consumers could receive (their capacity). The log may still
+		// hold the capacity of the earlier leader's consumers, so this leader must report its own: see max_length.go.
 		if q.length() == 0 && !q.settings.limited() {
 			continue
 		}
@@ -149,6 +151,8 @@ func (d *Dispatcher) openInherited() {
 		d.owners.holdPaused(dq, entry.Range{First: 0, Last: math.MaxUint64})
 		d.reports.noteChange(dq)
 		d.remover.checkLength(dq)
+		// The queue may hold messages that are above the delivery limit or marked as dropped. removeInherited will
+		// search for them.
 		if s := &dq.state.settings; s.LimitsDeliveries || s.dropsMessages() || dq.state.dropped {
 			d.inherited = append(d.inherited, dq)
 		}
@@ -158,8 +162,9 @@ func (d *Dispatcher) openInherited() {
 	}
 }
 
-// removeInherited finishes the removals of an earlier leader. It is called by the first
-// dispatch, Get or Removable: by then all gateways have reported their unacked messages.
+// removeInherited finishes the removals of an earlier leader. It removes only ready messages, so this leader must first
+// know which messages the channels hold. That is why the first dispatch, Get or Removable calls it: by then the
+// gateways have reported their unacked messages.
 //
 // It costs O(messages) for each queue that has had a dropped message, or a message above its delivery limit, since
 // the queue was last empty.

@@ -65,6 +65,8 @@ func (m *Machine) restore(in *blockReader) {
 		m.receipts.count(q, 1)
 		previous = id
 	}
+	// Read the times of the log entries, from which a queue's TTL counts. Each of those entries must still hold a
+	// message (m.Live).
 	readTable(in, &m.entries.times, m.Live, in.time)
 	m.producers.restore(in, version)
 	if string(in.take(uint64(len(checkpointEnd)))) != checkpointEnd {
@@ -74,6 +76,8 @@ func (m *Machine) restore(in *blockReader) {
 
 // restoreQueue reads a queue. After an error it returns the partly read queue.
 func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64) *queueState {
+	// Add the queue before its settings are read, so that there is a queue to return after an error. The priority
+	// levels and a stream's state depend on the settings, so they are created below.
 	q := m.queues.add(id, Settings{})
 	settings, err := parseSettings(in.take(in.atMost(maxSettings)))
 	if err != nil {
@@ -149,7 +153,8 @@ func (q *queueState) has(id uint64) bool {
 	return ok
 }
 
-// restoreBodySizes reads the body sizes, and the count of unacked messages that the leader reported.
+// restoreBodySizes reads the state of a queue's length limit: the body sizes, the totals of the unacked messages, and
+// how many more messages the consumers could receive (their capacity).
 func (q *queueState) restoreBodySizes(in *blockReader) {
 	t := table[uint32]{pool: &q.pools.counts}
 	readTable(in, &t, q.has, func() uint32 {
@@ -222,6 +227,7 @@ func (w *dedupWindow) restore(in *blockReader) {
 		w.highest = in.uvarint()
 	}
 	w.first = w.highest - in.uvarint()
+	// The window is a bitmap in words of 64 bits. It may begin in the middle of a word, and then takes one more.
 	for range in.atMost(ProducerWindow/64 + 1) {
 		w.words = append(w.words, in.uint64())
 	}
@@ -234,7 +240,7 @@ func (w *dedupWindow) restore(in *blockReader) {
 func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 	r := in.next()
 	rest, start := r.Rest(), r.Offset()
-	// The first name is the vhost.
+	// Skip the vhost, and check the producer's name that follows it.
 	if _, name := readName(r), readName(r); len(name) == 0 {
 		r.Fail("producer's name")
 	}
@@ -281,6 +287,8 @@ type blockReader struct {
 // ends sooner. Slices that the decoder returns are valid until this method is called again.
 func (in *blockReader) next() *varint.Reader {
 	if in.source != nil && in.fields.Len() < maxField && !in.failed() {
+		// The current block is a view of the source's buffer, which Peek has not consumed. Consume the bytes that are
+		// decoded, and peek at a full buffer again. The new block then begins with the rest of the old one.
 		used, _ := in.source.Discard(in.fields.Offset()) // This cannot fail: these bytes are buffered.
 		block, err := in.source.Peek(in.source.Size())
 		in.fields, in.start = varint.NewReader(block), in.start+int64(used)

@@ -6,8 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file enqueues messages that were in a queue before, and bring their delivery state along. They come from a
-// backup, or from another broker in a migration.
+// This file enqueues messages that were in a queue before, and that bring their delivery state along. They come from a
+// backup, or from another broker in a migration. The messages of a relocated queue carry the same state, so they pass
+// through here too, on their way to arrival.go.
 
 // restoredFields holds a message's delivery state from a backup.
 type restoredFields struct {
@@ -34,7 +35,7 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 
 // enqueueRestored puts a message from a backup into its queues.
 func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
-	// Only a message of a relocated queue has an id from a former group.
+	// op.Former is the message's id in its queue's former group. It is 0 unless the queue was relocated.
 	if op.Former > 0 {
 		m.enqueueRelocated(op, fx)
 		return
@@ -56,9 +57,10 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered && op.Delay.For == 0 {
-			// A message has no redelivered flag of its own: all messages of a level up to RedeliverTo count as
-			// redelivered. A backup lists a level's delivered messages first. So if the queue was empty before the
-			// restore, the mark covers exactly those. A delayed message is in no level yet.
+			// A message has no redelivered flag of its own: all messages of a level up to the id RedeliverTo count as
+			// redelivered. So raise that mark to this message. That also marks the level's earlier messages, but a
+			// backup lists the redelivered messages first. So if the queue was empty before the restore, the mark
+			// covers exactly those. A delayed message is in no level yet.
 			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}

@@ -17,7 +17,8 @@ import (
 // Retry holds the settings of delayed retry. The zero value turns delayed retry off.
 type Retry struct {
 	// AfterFailure makes a message pause after a basic.reject or the closing of its channel (the Reason Failed).
-	// AfterReturn covers only two other kinds of return: a nack and a consumer timeout (Nacked and TimedOut).
+	// AfterReturn makes it pause after a nack or a consumer timeout (Nacked and TimedOut). Despite its name,
+	// AfterReturn doesn't cover the other returns.
 	AfterFailure, AfterReturn bool
 	// Min and Max bound the pause. They are whole numbers of milliseconds, at most maxTTL.
 	Min, Max time.Duration
@@ -29,8 +30,9 @@ type Retry struct {
 // Enabled reports whether some returned messages pause.
 func (r *Retry) Enabled() bool { return r.AfterFailure || r.AfterReturn }
 
-// pause returns how long a message waits. The argument "acquired" counts all returns of the message,
-// and "failures" is its delivery count, which only the Reason Failed raises. Both include the present return.
+// pause returns how long a message waits. The argument "acquired" counts all returns of the message, and is named after
+// the header x-acquired-count. "failures" is its delivery count, which only the Reason Failed raises. Both include the
+// present return.
 func (r *Retry) pause(failures, acquired uint32) time.Duration {
 	// times multiplies without overflow, and returns at most r.Max.
 	times := func(d time.Duration, factor uint32) time.Duration {

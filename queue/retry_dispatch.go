@@ -14,12 +14,13 @@ func (ow *ownership) holdPaused(dq *dispatchQueue, in entry.Range) {
 	if dq.state.retries == nil || dq.state.departed {
 		return
 	}
+	// retries.ends is the machine's table of the paused messages.
 	dq.state.retries.ends.each(uint64(in.First), func(id uint64, _ int64) bool {
 		if id > uint64(in.Last) {
 			return false
 		}
 		if _, owned := dq.owners.get(id); !owned {
-			dq.requeued.delete(id)
+			dq.requeued.delete(id) // That set holds only ready messages.
 			ow.set(dq, id, pausing)
 			dq.paused++
 		}

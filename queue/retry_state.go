@@ -10,6 +10,10 @@ import (
 
 // This file is the replicated part of delayed retry, in which a message that returns to its queue pauses before its
 // next delivery. "Delayed retry" in doc.go has the rules.
+//
+// A queue that refuses publishes when it is full counts only its ready messages. To do so, it keeps the totals of its
+// unacked messages (queueState.unacked: see overflow.go). A paused message is not ready, so it stays in those totals
+// until its pause ends.
 
 // retries is a queue's state for returned messages. A returned message costs 8 bytes, and 28 more
 // while it pauses.
@@ -126,8 +130,9 @@ func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 	rt.current.touch(q, fx)
 }
 
-// returnOne counts the return of a message, and reports whether the message begins a pause. If the
-// message already pauses, the return is a repetition and changes nothing.
+// returnOne counts the return of a message, and reports whether the message begins a pause. If the message already
+// pauses, the return is a repetition and changes nothing. A message that is marked as dropped (droppedCount) doesn't
+// change either, because it is never delivered again.
 func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (pauses bool) {
 	if r.deliveries() == droppedCount || q.isPaused(id) {
 		return false

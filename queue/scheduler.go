@@ -1,7 +1,8 @@
 package queue
 
-// scheduler owns the list of queues that the next dispatch visits. It lists a queue when one of its consumers can
-// receive again, so a dispatch never has to look at idle queues.
+// scheduler owns the list of queues that the next dispatch visits. A queue is listed when it may be able to deliver
+// again, for example because it has new messages or one of its consumers can receive more. So a dispatch never has to
+// look at idle queues.
 type scheduler struct {
 	reports *unackedReports
 
@@ -46,8 +47,8 @@ func (sc *scheduler) wake(ch *channel) {
 	sc.joinServiceQueue(c)
 }
 
-// wakeNext ends a dispatch. If a woken consumer did not use its channel's free prefetch, wakeNext
-// wakes the channel's next waiting consumer.
+// wakeNext is called at the end of a queue's dispatch. If a woken consumer of that queue did not use its channel's free
+// prefetch, wakeNext wakes the channel's next waiting consumer.
 func (sc *scheduler) wakeNext(dq *dispatchQueue) {
 	for i := 0; i < len(dq.woken); i++ { // wake may append to dq.woken
 		if c := dq.woken[i]; c.woken {

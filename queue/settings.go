@@ -49,8 +49,8 @@ type Settings struct {
 	// Deduplication makes the queue ignore a message whose key it has seen.
 	Deduplication Deduplication
 
-	// GroupHeader makes the queue ordered by key, and names the header that holds a message's key. Messages with
-	// the same key go to one consumer at a time, in order. The name is unrelated to queue groups.
+	// GroupHeader makes the queue ordered by key, and names the header that holds a message's key. Messages with the
+	// same key go to one consumer at a time, in order. "Group" here has nothing to do with queue groups.
 	GroupHeader string
 
 	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum.
@@ -58,17 +58,17 @@ type Settings struct {
 
 	// The remaining fields need format level 6.
 
-	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is false for an
-	// in-memory queue, which the broker deletes by other means. HadConsumer records that a queue with AutoDelete
-	// has had a consumer, so that a new leader knows it too: see auto_delete.go.
+	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is always false for
+	// an in-memory queue: only the topology knows whether such a queue is auto-delete. HadConsumer records that a queue
+	// with AutoDelete has had a consumer, so that a new leader knows it too: see auto_delete.go.
 	AutoDelete, HadConsumer bool
 }
 
 // maxSettings is the maximum size of a queue's encoded settings, in bytes.
 const maxSettings = 16 << 10
 
-// These constants are the tags of the fields. Never reuse a tag. From tagTTL through tagSingle,
-// each value is a varint.
+// These constants are the tags of the fields. Never reuse a tag. A field is its tag, the size of its value, and the
+// value. The value is a varint for the tags from tagTTL through tagSingle, for tagQuorumPriority and for tagAutoDelete.
 const (
 	tagVhost         = 1
 	tagName          = 2

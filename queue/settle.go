@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// This file ends deliveries on the leader: by an ack, a requeue, a rejection or the closing of a channel. doc.go
-// has a diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner: a
-// state such as "requeuing", or, from firstSlot on, the consumer that holds the message.
+// This file ends deliveries on the leader: by an ack, a requeue, a rejection or the closing of a channel. doc.go has a
+// diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner: a state such as
+// "requeuing", or, from firstSlot on, the consumer that holds the message. The set dispatchQueue.requeued holds the
+// messages that are ready again, and that the search for ready messages has passed.
 
 // Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.
 // It returns how many of the messages the channel held. Those messages stop counting towards the
@@ -116,11 +117,15 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 //   - Consumers of deleted queues are detached and returned, so that the caller can notify their
 //     clients. The consumers are ordered by queue, as in fx.Deleted, and then by id. The next call
 //     reuses the returned slice.
+//   - The dispatcher's other parts learn of their changes: new settings, the timers for delays, pauses and
+//     deduplication keys, applied reports of unacked messages, and messages that have overflowed, arrived from
+//     another group or begun a pause.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	// The entry may have given a quorum queue more priority levels, which the steps below need.
 	d.addQuorumLevels(fx)
-	// The order of the next four loops doesn't matter: a removed message is deleted from both
-	// dq.owners and dq.requeued, and only a message with an owner can become requeued.
+	// One entry may both requeue and remove a message, and fx doesn't say which came first. Either order of the next
+	// four loops gives the same result: a removal deletes the message from both dq.owners and dq.requeued, and a
+	// requeue ignores a message without an owner.
 	for _, c := range fx.Requeued {
 		if dq := d.find(c.Queue); dq != nil {
 			d.makeReady(dq, c.Ranges)
@@ -231,10 +236,10 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.owners.forget(dq, entry.Range{First: 0, Last: math.MaxUint64}, nil)
 	d.pendingUse.count(dq)
-	dq.active = nil // No other consumer takes over.
+	dq.active = nil // Otherwise Detach would make another consumer the single active one.
 	first := len(d.cancelled)
 	for _, c := range slices.Clone(dq.consumers) { // Clone, because the loop removes consumers from the slice.
-		if c.forGet {
+		if c.forGet { // This placeholder only held the answers to Get, so there is no consumer to cancel.
 			d.owners.removeConsumer(c)
 		} else {
 			d.cancelled = append(d.cancelled, c.Consumer)

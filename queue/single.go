@@ -20,10 +20,13 @@ import (
 //  3. Under a new leader, the consumer with activeFlag and the highest number is active. If no
 //     consumer has the flag, the lowest number wins. Several consumers may have the flag: a leader
 //     may have replaced an active consumer that seemed lost, and that consumer may then reattach to
-//     the next leader. That is why the latest activation wins. The same rule applies while a queue
-//     is being relocated to this group: see arrival.go.
+//     the next leader. That is why the latest activation wins. This rule also chooses among the consumers
+//     that reattach in this group after their queue was relocated here: see arrival.go.
 //  4. If an active consumer reattaches only after Dispatcher.Recovered was called, it has lost its
 //     precedence and gets a new number. That call ends the time in which a new leader waits for the gateways.
+//
+// Consumers reattach in any order, so the choice by rule 3 is provisional at first. It becomes final ("confirmed") at
+// the call of Recovered. In a relocated queue, it also stays provisional for as long as the queue is arriving.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -31,7 +34,8 @@ const activeFlag = 1 << 63
 // IsActive reports whether a precedence belongs to a consumer that has become active.
 func IsActive(precedence uint64) bool { return precedence&activeFlag != 0 }
 
-// precedes reports whether a consumer with precedence a becomes active before one with precedence b.
+// precedes reports whether a consumer with precedence a becomes active before one with precedence b, by rule 3.
+// activeFlag is the highest bit, so a precedence with the flag is greater than any without it.
 func precedes(a, b uint64) bool {
 	if (a|b)&activeFlag != 0 {
 		return a > b
@@ -89,9 +93,10 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 		c.Consumer.Precedence = 0
 		return
 	}
-	// The shift leaves room for 65,536 numbers for each log index.
+	// New numbers must lie above this leader's own, above the one that c brings along, and above all that earlier
+	// leaders gave out. The log index ensures the last of these. The shift leaves 65,536 numbers for each index.
 	ac.lastPrecedence = max(ac.lastPrecedence, c.Consumer.Precedence&^activeFlag, ac.current.index<<16)
-	choiceIsFinal := ac.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
+	choiceIsFinal := ac.recovered && !dq.state.arriving()
 	// A new consumer gets the next number. So does a formerly active one that comes too late.
 	if c.Consumer.Precedence == 0 || (choiceIsFinal && IsActive(c.Consumer.Precedence)) {
 		ac.lastPrecedence++
@@ -133,16 +138,16 @@ func (ac *activeConsumers) replace(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if ac.recovered && !dq.state.arriving() { // While this condition is false, an older consumer may still reattach.
+	if ac.recovered && !dq.state.arriving() { // Otherwise the choice is still provisional.
 		ac.activate(dq.active)
 	}
 	ac.newlyActive = append(ac.newlyActive, dq.active.ID)
 	ac.scheduler.joinServiceQueue(dq.active)
 }
 
-// confirm gives each active consumer a new precedence after a change of leader. Later leaders
-// then prefer that consumer to any consumer that was active earlier and that this leader considers
-// lost. The method takes O(queues) time.
+// confirm ends a new leader's recovery, and makes its provisional choices final. It gives each active consumer a new
+// precedence. Later leaders then prefer that consumer to any consumer that was active earlier and that this leader
+// considers lost. The method takes O(queues) time.
 func (ac *activeConsumers) confirm(queues map[entry.QueueID]*dispatchQueue) {
 	ac.recovered = true
 	var single []*dispatchQueue

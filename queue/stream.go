@@ -24,8 +24,14 @@ import (
 // and decides in which segment the chunk lies. The caller of Apply gets the chunk in Effects.Streams, and writes
 // it. The machine keeps only the list of segments, and no reference to the log entry.
 //
-// A message may have a filter value, by which readers select messages. A chunk's filter is a summary of the
-// values in that chunk, so a reader can skip the chunks that have nothing for it.
+// A message may have a filter value, by which readers select messages. A chunk's filter is a summary of the values in
+// that chunk, so a reader can skip the chunks that have nothing for it. For the messages of an op AppendClaimed, the
+// chunk also stores the values themselves.
+//
+// A stream also remembers numbers under names that its clients choose: the offsets that readers have stored, and each
+// producer's highest message id. Two more kinds of number keep a client that was replaced from disturbing its
+// successor. A claim identifies the one client that may use a producer's name, and a turn is the time in which one
+// single active consumer reads. stream_epochs.go explains both.
 
 const (
 	// maxChunkBytes keeps a chunk within the frames that the stream protocol's clients accept.
@@ -74,9 +80,9 @@ type namedNumber struct {
 	used  uint64 // the index of the log entry that set the value
 }
 
-// set stores a name's number. If there is no room, it first forgets the least recently set tenth of the names, and
-// returns them. That costs O(names × log names). A search for only the oldest name would let a client with many
-// names stall the group.
+// set stores a name's number. If the map is full, it first forgets the least recently set tenth of the names, and
+// returns them. That costs O(names × log names), but happens rarely. If it forgot only the oldest name, each new name
+// would cost a search of all names, and a client with many names could stall the group.
 func (n namedNumbers) set(name []byte, number namedNumber) (forgotten []string) {
 	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
 		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
@@ -117,7 +123,8 @@ type streamWriter struct {
 	trimDue  int64         // no segment expires before this time; not part of the replicated state
 }
 
-// builder returns the open chunk of a stream, with room for about this many bytes.
+// builder returns the open chunk of a stream. If about this many more bytes don't fit into that chunk, builder first
+// seals it, and returns an empty one.
 func (sw *streamWriter) builder(q *queueState, bytes int, fx *Effects) *chunks.Builder {
 	if !q.stream.open.Fits(bytes, int(min(maxChunkBytes, q.settings.Stream.SegmentBytes))) {
 		sw.seal(q, fx)
@@ -307,8 +314,9 @@ func (sw *streamWriter) trimAll(fx *Effects) {
 	}
 }
 
-// ForgetSegments removes a stream's n oldest segments without an op. It is only for the last replica of a group,
-// because other replicas would differ afterwards. REQUIRES: the stream has that many segments.
+// ForgetSegments removes a stream's n oldest segments without an op. Its caller has found that the files of those
+// segments are gone. It is only for the last replica of a group, because other replicas would differ afterwards.
+// REQUIRES: the stream has that many segments.
 func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
 	s := m.queues.byID[id].stream
 	for _, g := range s.Segments[:n] {
@@ -344,8 +352,8 @@ type StreamInfo struct {
 	// Offset is the offset that is stored under the name. Sequence is the highest id of the producer with the name.
 	Offset, Sequence       uint64
 	HasOffset, HasSequence bool
-	// Turn is the epoch of the latest turn of the single active consumers with the name: the log index at which
-	// that turn began. It is 0 if there was no turn.
+	// Turn is the log index at which the latest turn of the single active consumers with the name began, or 0 if there
+	// was no turn. The op StoreInTurn calls this number the turn's epoch.
 	Turn uint64
 }
 
