@@ -11,7 +11,8 @@ import (
 // Control bytes are output that the protocol has encoded already. The queue is a list of segments. Each segment is a
 // run of control bytes, a run of deliveries, a large body, or a function that the writer calls.
 type Outbox[D, B any] struct {
-	Monitor
+	Monitor // holds the lock, and the condition variable "room" on which all goroutines but the writer wait
+
 	started time.Time  // of the connection
 	spare   *sync.Pool // see Init
 
@@ -53,7 +54,8 @@ func (o *Outbox[D, B]) SendIf(condition func() bool, encode func([]byte) []byte)
 	return holds
 }
 
-// SendAfter queues control bytes that the writer can take only after f has returned. f must not call the outbox.
+// SendAfter queues control bytes, and then calls f under the same lock. So the client can't see the bytes before f has
+// returned. f must not call the outbox.
 func (o *Outbox[D, B]) SendAfter(encode func([]byte) []byte, f func()) {
 	o.Lock()
 	defer o.Unlock()
@@ -71,7 +73,7 @@ func (o *Outbox[D, B]) SendIfIdle(encode func([]byte) []byte) {
 }
 
 // SendClose is like SendIf, for the connection's close. The condition isFirst reports whether no close was sent
-// before. Even if isFirst returns false, the reader waits for nothing from now on.
+// before. In either case the connection then counts as closing, so its reader doesn't pause for back-pressure.
 func (o *Outbox[D, B]) SendClose(isFirst func() bool, encode func([]byte) []byte) (sent bool) {
 	o.Lock()
 	defer o.Unlock()
@@ -89,7 +91,8 @@ func (o *Outbox[D, B]) SendClose(isFirst func() bool, encode func([]byte) []byte
 // REQUIRES: the lock is held.
 func (o *Outbox[D, B]) IsClosed() bool { return o.closing }
 
-// SendInOrder queues a function that the writer calls in its turn. The size gives the bytes that it keeps in memory.
+// SendInOrder is like Send, but encode runs later: the writer calls it after it has handled the earlier output. The
+// size gives the bytes that encode keeps in memory until then.
 func (o *Outbox[D, B]) SendInOrder(size int, encode func([]byte) []byte) {
 	o.Lock()
 	defer o.Unlock()
@@ -111,7 +114,8 @@ func (o *Outbox[D, B]) putSegment(s Segment[B], size int) {
 		return
 	}
 	o.next.Segments = append(o.next.Segments, s)
-	// Count the segment as unread output, in units of endBytes. The reader pauses if there is too much of it.
+	// The segment's memory must count toward MaxControlBytes, at which the reader pauses. Despite its name, the field
+	// "ends" counts all such memory besides the control bytes, in units of endBytes.
 	o.next.ends += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()
@@ -157,7 +161,9 @@ func (o *Outbox[D, B]) PutDelivery(d D) {
 	o.signal()
 }
 
-// PutEnd is like PutDelivery, for the end of a consumer. It counts as endBytes of unread output. REQUIRES: the lock is held.
+// PutEnd is like PutDelivery, for the notice that a consumer has ended, such as the answer to its cancel. A consumer's
+// credit limits its deliveries, but not the number of such notices. So each notice counts as endBytes toward
+// MaxControlBytes. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) PutEnd(d D) {
 	if o.dead || o.ending {
 		return

@@ -2,6 +2,9 @@ package outbox
 
 import "sync/atomic"
 
+// The reader is the goroutine that handles the client's requests. To save a lock for each request, it calls
+// AwaitReadable only while the flag checkRead is set. So each event that may require a pause sets that flag.
+
 // maxUnreadConsumers is how many calls of CountUnreadConsumer pause the reader.
 const maxUnreadConsumers = 8
 
@@ -23,12 +26,13 @@ func (o *Outbox[D, B]) AwaitReadable() (left bool) {
 		o.room.Wait()
 	}
 	left = o.client == clientLeft
-	o.checkRead.Store(left) // While this flag is set, the reader calls AwaitReadable before each request.
+	o.checkRead.Store(left) // Clear the flag, unless the caller must come back.
 	return left
 }
 
 // mustNotRead reports whether reading must pause: see AwaitReadable. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) mustNotRead() bool {
+	// The sum is all pending output but the deliveries: the part that is queued, and the part that is being written.
 	isBehind := o.next.uncredited()+o.writer.unwritten > MaxControlBytes || o.reader.unreadConsumers >= maxUnreadConsumers
 	return o.reader.isBlocked || isBehind
 }
@@ -59,9 +63,9 @@ func (o *Outbox[D, B]) Unread() int {
 	return o.next.uncredited() + o.writer.unwritten
 }
 
-// CountUnreadConsumer keeps a client that doesn't read from adding ever more consumers, whose deliveries would take
-// memory. It counts a new consumer if the writer is still writing a batch. At maxUnreadConsumers, the reader pauses
-// until that batch is written.
+// CountUnreadConsumer limits the new consumers of a client that doesn't read its socket. Each consumer has its own
+// credit, so ever more consumers would fill the memory with deliveries. The method counts a new consumer if the writer
+// is still writing a batch. At maxUnreadConsumers, the reader pauses until that batch is written.
 func (o *Outbox[D, B]) CountUnreadConsumer() {
 	o.Lock()
 	defer o.Unlock()

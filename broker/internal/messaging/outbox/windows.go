@@ -34,8 +34,8 @@ func (w *Windows) ReserveFor(to *GroupWindow, size int) {
 	place := &budget.Waiter{Wake: w.Monitor.Wake}
 	w.Monitor.Lock()
 	for !to.fits(size) && !w.Monitor.MustNotWait() {
-		// A waiter that has just joined the line checks again before it sleeps, because it may have missed its
-		// wakeup.
+		// Enlist returns true if it has just added this goroutine to the shared window's waiters. Space that was freed
+		// a moment earlier causes no wakeup, so the loop then checks again before it sleeps.
 		if !to.Shared.Enlist(place) {
 			w.Monitor.room.Wait()
 		}

@@ -16,7 +16,7 @@ type writerState struct {
 	takes        uint64 // the number of batches that Take has returned
 	writing      bool   // the latest of those batches is being written
 	unwritten    int    // the bytes of that batch, without its deliveries
-	recheckStale bool   // see PutRecheck
+	recheckStale bool   // the writer must retry the deliveries that it has held back: see RecheckStale
 	rests        bool   // the writer has no goroutine. Invariant: no output waits, and neither End nor Kill was called
 }
 
@@ -46,8 +46,8 @@ func (o *Outbox[D, B]) mayRest() bool {
 // Take waits for something to write and returns it. It returns false when the writer's goroutine must end. The
 // argument "last" is the previous batch: it has been written, and its memory is reused.
 //
-// Take first calls the callback "written" under the lock, so that the writer can report its counts without locking
-// again. The argument isIdle says that there is nothing to write now.
+// Take first calls the callback "written" under the lock, so that the writer can update the statistics for the previous
+// batch without locking again. The argument isIdle says that there is nothing to write now.
 func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[D, B], bool) {
 	last.reset()
 	o.Lock()
@@ -103,8 +103,9 @@ func (o *Outbox[D, B]) PutRecheck() {
 // then stop reading.
 const WrittenTime = time.Second
 
-// AwaitWritten waits until the writer has written its current batch and reported it to the groups. Unlike
-// AwaitQueued, it doesn't wait for output that the writer has not taken.
+// AwaitWritten waits until the writer has finished its current batch. By then, the writer has also told the queues'
+// groups which deliveries it wrote. Unlike AwaitQueued, AwaitWritten doesn't wait for output that the writer has not
+// taken.
 func (o *Outbox[D, B]) AwaitWritten() {
 	until := time.Now().Add(WrittenTime)
 	defer time.AfterFunc(WrittenTime, o.Wake).Stop()

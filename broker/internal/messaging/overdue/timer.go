@@ -10,7 +10,8 @@ import (
 )
 
 // The time between two checks is the shortest timeout divided by checksPerTimeout, within the two
-// bounds. A timeout takes effect at most two checks late, and never early.
+// bounds. A timeout takes effect at most two checks late, and never early: a delivery's age begins only
+// at the first check that sees it (see Stamp), and it takes another check to notice the timeout.
 const (
 	checksPerTimeout            = 20
 	shortestCheck, longestCheck = 50 * time.Millisecond, 30 * time.Second
@@ -24,8 +25,8 @@ type Connection[S comparable] interface {
 	AfterFunc(d time.Duration, f func()) (stop func() bool)
 	// Running reports whether the connection is open. No check is scheduled while it is not.
 	Running() bool
-	// Ages returns the age of the oldest unacked delivery from each source: see Stamp. The age is 0 if
-	// the source has no such delivery, but may get one.
+	// Ages returns the age of the oldest unacked delivery from each source: see Stamp. A source that
+	// has no such delivery, but may get one, must be listed with the age 0, so that the checks go on.
 	Ages() map[S]time.Duration
 	// Timeout returns a source's current timeout, or 0 if there is none.
 	Timeout(S) time.Duration

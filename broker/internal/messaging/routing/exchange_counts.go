@@ -24,7 +24,7 @@ type exchangeKey struct{ vhost, name string }
 const fewExchanges = 1000
 
 // countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
-// to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
+// to the counts. A change of the topology may cause many routes to be rebuilt, so the lookup must be cheap.
 // A lookup takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
 type countedExchanges struct {
 	counts    sync.Map     // *ExchangeCounts, by unique.Handle[exchangeKey]

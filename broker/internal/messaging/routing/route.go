@@ -16,7 +16,8 @@ type Route struct {
 	Movable       int    // the number of queues that can be relocated: those on disk
 	// Varies says that each message needs a route of its own, for example because of its headers. Targets is then empty.
 	Varies bool
-	// Deduplicated is the op that precedes each enqueue, if the route passes deduplicating exchanges.
+	// Deduplicated is an encoded op, or nil if the route passes no deduplicating exchange. The queues behind such an
+	// exchange detect the duplicates for it, so this op precedes each enqueue and names those exchanges.
 	Deduplicated []byte
 
 	Relocations uint64 // the value of Metadata.Relocations before the route was computed or last checked
@@ -28,8 +29,9 @@ type Route struct {
 	basis       topology.Basis // the parts of the topology that the route depends on
 	isOfMessage bool           // the route was computed for one message, and is not cached
 	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
-	// group still accepts publishes for it. The connection's own exclusive queues don't count, because their client
-	// never means a later queue of the same name.
+	// group still accepts publishes for it. A publish by an outdated route would then reach the old queue without an
+	// error. The connection's own exclusive queues don't count, because their client never means a later queue of the
+	// same name.
 	mayOutliveName bool
 }
 
@@ -40,12 +42,14 @@ type Target struct {
 	Quorum replicate.Quorum // the strongest ack quorum among the queues
 	Early  bool             // all the queues let a publish take effect before its fsync
 	// Arrival keeps a group from dropping an idempotent producer's retry that one of its queues still needs. Suppose
-	// that group A has stored a publish, group B has not, and B's queue is then relocated to A. A would take the retry
-	// for a duplicate. So in a publish to several queues, the producer's name includes this number, which changes with
-	// such a relocation.
+	// that group A has stored a publish, group B has not, and B's queue is then relocated to A. A knows the producer's
+	// name and sequence number, and would drop the retry as a duplicate. So in a publish to several queues, the
+	// producer's name includes this number, which changes with such a relocation. A then sees the retry under a new
+	// name, and accepts it.
 	//
-	// Only relocations below the format level topology.HoldEpochLevel count, because from that level on the group knows
-	// which of its queues have a publish. For a queue without such a relocation, the number is 0.
+	// The number counts only the relocations that were made while the format level was below topology.HoldEpochLevel.
+	// From that level on, a group knows which of its queues have a publish. For a queue without such an old
+	// relocation, the number is 0.
 	Arrival uint64 // the highest value among the queues
 }
 

@@ -55,7 +55,8 @@ type Submitter interface {
 
 // Find returns the route of a publish, or the error that the publish causes.
 func (rt *Router) Find(exchange, key []byte) (*Route, error) {
-	// The change may be a step of a relocation, which waits until the publishes with older routes are submitted.
+	// If the topology has changed, a queue's relocation may have taken a step. The relocation then waits until this
+	// connection has submitted the publishes that it routed before that step.
 	if version := rt.Broker.Metadata.Version(); version != rt.version {
 		rt.Submitter.AdoptRelocations()
 		rt.version = version
@@ -134,7 +135,8 @@ func (rt *Router) Forget() {
 	rt.counted = 0
 }
 
-// ofMessage returns the route of one message that has more than one key, or whose route varies. The result is not cached.
+// ofMessage returns the route of one message for which the cached route r is not enough: either r.Varies is set, or the
+// message has more routing keys in its CC and BCC headers. The result is not cached.
 func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperties, o *queueargs.PublishOptions) (*Route, error) {
 	m := topology.Message{Key: r.Key, More: more, Properties: properties, Chance: chanceOf(o), IsLocal: rt.Broker.Leads}
 	m.Headers = func() amqp.Table {
@@ -181,6 +183,7 @@ func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 	rt.passed = nil
 	m.Deduplicated = &rt.passed // RouteMessage fills it.
 	var routeErr error
+	// FirstRefusal runs its arguments in order, under the topology's lock. So the second one also computes the route.
 	err := rt.Access.FirstRefusal(rt.Access.Needs(users.Write, topology.ExchangeKind, name), func(s *topology.State) *amqp.Error {
 		x := s.Exchange(rt.Vhost, name)
 		if x == nil {
@@ -255,7 +258,7 @@ func (rt *Router) Follow(r *Route) *Route {
 				q := rt.Broker.CurrentRecord(&topology.Queue{ID: id, Group: group})
 				allStay = allStay && q.Group == group && q.Next == 0
 				if rt.addQueue(&next, q) != nil {
-					return r // This broker can't reach the group. That error is reported elsewhere.
+					return r // This broker can't reach the queue's group, so the route stays as it was.
 				}
 			}
 		}

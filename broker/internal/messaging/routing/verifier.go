@@ -27,7 +27,8 @@ type Verifier struct {
 
 // Reader is the goroutine that reads a connection's input.
 type Reader interface {
-	// Await submits the connection's buffered ops, and calls w.Run without holding a CPU slot.
+	// Await submits the connection's buffered ops, and calls w.Run. Meanwhile the reader gives up its permit to use a
+	// CPU (see package slots).
 	Await(w Wait)
 }
 
@@ -65,8 +66,8 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 // Complete gives a publish its final route. If the route must be verified, Complete either leaves the check for
 // later, in Publish.Unproved, or waits for a proof or a refresh.
 //
-// The argument "more" has the routing keys of the publish's headers. isAnswered says that its channel has confirms
-// or transactions.
+// The argument "more" has the routing keys in the publish's CC and BCC headers. isAnswered says that its channel has
+// confirms or transactions.
 func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
 	r := in.Route
 	hasMoreKeys := len(more) > 0
@@ -76,7 +77,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 		return v.routeByHeaders(in, more, properties)
 	case len(r.Exchange) == 0 && r.Fanout == 1 && !r.mayOutliveName && !hasMoreKeys:
 		// The publish names an existing queue, so no new binding can matter. If the queue is deleted, its group
-		// reports that. The exception is mayOutliveName: the topology may delete such a queue without its group.
+		// reports that. The exception is mayOutliveName: the topology may delete such a queue without asking its
+		// group, which would then report nothing.
 		in.Unproved = UnprovedRoute{route: r}
 		return nil
 	case len(r.Exchange) == 0:
@@ -97,9 +99,10 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 			}
 		}
 	}
-	// During a network partition, most publishes stop waiting soon, and are then unrefreshed. That gains nothing for a
-	// publish to a durable queue, which needs a majority anyway. So such a publish keeps waiting if giving up would
-	// make it fail, and its client would have to repeat it.
+	// During a network partition, the wait can't succeed. So it normally ends early, and the publish is unrefreshed.
+	// But an unrefreshed publish fails if it expects an answer or has a sequence number, and its client must repeat it.
+	// If it goes to a durable queue, the repetition would have to wait for a majority too. Failing early then gains
+	// nothing, so such a publish keeps waiting.
 	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys // Movable counts the queues on disk.
 	mayBeRepeated := isAnswered || in.Options.Sequence > 0
 	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)

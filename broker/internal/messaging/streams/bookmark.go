@@ -55,10 +55,12 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 }
 
 // Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve.
-// A reader that reconnects normally keeps its own start. Any other reader begins after the name's stored offset.
+// A reconnecting reader keeps its own start, unless the name has a stored offset and a later epoch than the reader
+// knows. Any other reader begins after the name's stored offset.
 //
-// If the name is new, Begin stores the reader's start at once. Without that, a reader that begins at "next" could skip
-// its first message: after a failure at that message, it would restart at a later "next".
+// If the name has no stored offset, a reader that doesn't reconnect begins at its own start, and Begin stores that at
+// once. Without that, a reader that begins at "next" could skip its first message: if it failed before it acked that
+// message, it would restart at a later "next".
 func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil
@@ -67,7 +69,7 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	if err != nil {
 		return err
 	}
-	// Own makes the stream ignore all of this reader's offsets once the name has a later epoch.
+	// With the flag Own, the stream ignores all of this reader's offsets once the name has a later epoch.
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
 	// The marks tell the client the epoch, and the client sends it back in x-stream-reconnect.
 	marks.turn = new(int64(info.Turn))
@@ -93,7 +95,7 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	*start = queueargs.StreamStart{Kind: queueargs.StartOffset, Offset: offset}
 	// The start is a fixed offset now. If retention has removed that message, a mark must report the gap.
 	marks.fromFirst = false
-	// Only a new name stores its start. If ctx has ended, locate may have given up with too early an offset.
+	// Only a new name stores its start, and not if ctx has ended: locate may then have returned too early an offset.
 	if info.HasOffset || ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -77,7 +77,8 @@ func (at *Cursor) Size() int {
 
 // detach returns a cursor with the same batch, which does not keep this cursor's memory. A batch may wait for its
 // client for any time, and must not keep a large run in memory meanwhile. So the new cursor has copies of the small
-// messages, and only a weak pointer to the large ones.
+// messages, and only a weak pointer to the large ones. If the garbage collector frees a large message before it is
+// written, the connection's writer reads it again with Source.Reread.
 func (at *Cursor) detach() *Cursor {
 	detached := &Cursor{
 		buffer: make([]byte, 0, at.smallBytes),

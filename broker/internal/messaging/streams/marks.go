@@ -20,7 +20,7 @@ import (
 type Marks struct {
 	fromFirst bool   // the consumer asked for the oldest message, so it has not missed older ones
 	end       uint64 // the stream's next offset when the consumer started
-	located   bool   // the pump's offset is known; a start at a time knows it only with the first chunk
+	located   bool   // the pump's offset is known; after a start by timestamp, only the first chunk tells it
 	removed   uint64 // the missed messages since the last mark
 	due       bool   // a mark is due, whatever the offset is
 	ended     bool   // a mark has reported the end

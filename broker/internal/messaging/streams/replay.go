@@ -11,8 +11,8 @@ import (
 )
 
 // A replay reads the messages that a stream had when the consumer began. Nothing but the processors limits its
-// speed. Go's scheduler has no priorities, so each step of a queue's confirm would wait behind it for milliseconds.
-// Therefore a broker's replays share Replays.Rate while its queues get messages.
+// speed. Go's scheduler has no priorities, so a publish to a queue would wait behind the replay for milliseconds, at
+// each step on the way to its confirm. Therefore a broker's replays share Replays.Rate while its queues get messages.
 //
 // Each replay pauses only for its own work, at its share of that rate. One token bucket for all replays would be
 // unfair: readers that take one batch and leave would run up a debt, and the others would stand still until it is paid.
@@ -66,7 +66,8 @@ func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) 
 	if r.end == 0 {
 		r.from, r.end = offset, end
 	}
-	published := max(end, r.end) - r.end // Another broker's replica may know an earlier end.
+	// The end may seem to go back, if the last read came from another broker's replica that lags.
+	published := max(end, r.end) - r.end
 	readsOld := offset < r.end
 	isFastEnough := readsOld && offset-r.from >= ReplayLead*published
 	r.limited = isFastEnough && all.queuesBusy()

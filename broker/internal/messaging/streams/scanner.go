@@ -51,9 +51,11 @@ func (s *Scanner) Await(ctx context.Context) error {
 	return nil
 }
 
+// needsRun reports whether Next must read from the stream: no run is partly scanned, and no mark is due.
 func (s *Scanner) needsRun() bool { return !s.partial && !s.Marks.IsDue(s.Offset) }
 
 // Next returns a cursor with up to n items, or nil if there are none. The batch is valid until the next call.
+// limitNow returns how much memory the batch may keep.
 func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cursor, error) {
 	at := s.kept.Value()
 	if at == nil {
@@ -76,7 +78,7 @@ func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cu
 			s.End.Store(s.Reader.End())
 		}
 	}
-	clear(at.Stored) // Unpacked messages would stay alive behind a shorter batch.
+	clear(at.Stored) // If the new batch is shorter, the slice's tail would keep old messages from being collected.
 	at.Values, at.valueBytes = nil, 0
 	at.Stored, at.Items, at.smallBytes = at.Stored[:0], at.Items[:0], 0
 	limit := limitNow() // Other batches may have taken memory during the read.

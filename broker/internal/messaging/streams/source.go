@@ -40,7 +40,7 @@ type Reader interface {
 	Rewind(offset uint64)
 }
 
-// Resolve turns a start such as "next" or "last" into an offset. For a start at a time, the leader may know only an
+// Resolve turns a start such as "next" or "last" into an offset. For a start by timestamp, the leader may know only an
 // earlier offset. The result then keeps the kind StartTime: a Reader begins at its Offset, and skips the chunks that
 // are older than its Time. Resolve asks the leader, because this broker's replica may lag.
 func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
@@ -64,7 +64,8 @@ func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queue
 // locateTime bounds the search for a time, because a Reader would wait for a deleted stream for ever.
 const locateTime = 10 * time.Second
 
-// locate returns the offset of a start at a time. If it can't read that chunk, it returns an earlier offset.
+// locate returns the exact offset of a start by timestamp, by reading the first chunk that is not older than the
+// timestamp. If it can't read that chunk, it returns an earlier offset.
 func (s Source) locate(ctx context.Context, start queueargs.StreamStart, info queue.StreamInfo) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, locateTime)
 	defer cancel()
