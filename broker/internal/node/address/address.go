@@ -68,10 +68,12 @@ func CheckJoin(listens string, join []string) error {
 	return nil
 }
 
-// MayLeadTo takes the configured address of a founder, which is one of the cluster's initial brokers.
-// It reports whether connections to that address may still arrive at the founder's listener, through
-// DNS or through NAT from another network. A broker that joined later needs no such check, because it
-// registered the address on which it actually listens.
+// MayLeadTo reports whether connections to an address may arrive at this broker's listener, directly or through DNS
+// or NAT.
+//
+// A restarted founder, which is one of the cluster's initial brokers, uses it to decide whether to keep its address.
+// An operator chose that address, so it may be right although it differs from the listener's. A broker that joined
+// later needs no such check, because it registered the address on which it actually listens.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {
@@ -85,8 +87,9 @@ func MayLeadTo(address, listens string) bool {
 	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
-// Current returns the address at which other brokers reach a restarted member. A member that
-// listens on a wildcard address keeps its former host, unless the others cannot reach it there.
+// Current returns the address at which other brokers reach this broker after a restart. The argument "former" is its
+// address before the restart, and "others" has addresses of the cluster's brokers. A broker that listens on a wildcard
+// address keeps its former host, unless the others cannot reach it there.
 func Current(listens, former string, others []string) string {
 	host, port, _ := net.SplitHostPort(listens) // The address was validated earlier.
 	if !isWildcardHost(host) {

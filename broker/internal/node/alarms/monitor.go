@@ -34,7 +34,8 @@ const (
 
 const freeSpaceInterval = 5 * time.Second
 
-// holdersTimeout bounds how long the log line of an alarm, and so the next check, waits for the groups.
+// The log line of an alarm names the queues that hold the most memory or disk space, so the monitor must ask their
+// groups. holdersTimeout bounds the wait for the answers, which delays the next check.
 const holdersTimeout = time.Second
 
 // Config holds a Monitor's limits and dependencies.
@@ -59,13 +60,13 @@ type Config struct {
 // Monitor measures memory and free disk space.
 type Monitor struct {
 	Config
-	memory, disk               atomic.Bool
-	delaysReserve              atomic.Bool
-	usedMemory, freeDisk       atomic.Int64
+	memory, disk               atomic.Bool        // whether each alarm is on
+	delaysReserve              atomic.Bool        // see DelayReserve
+	usedMemory, freeDisk       atomic.Int64       // in bytes, at the last check
 	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
 	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
 	// Only the goroutine that runs Watch uses the fields below.
-	freedAt     time.Time
+	freedAt     time.Time // when Config.FreeSpace was last called
 	memoryCheck memoryCheck
 }
 
@@ -104,7 +105,8 @@ func (m *Monitor) CheckNow(ctx context.Context) error {
 	}
 }
 
-// CheckIfDue is like CheckNow, but checks only if an alarm may have become due. Otherwise it takes a few microseconds.
+// CheckIfDue measures memory and disk, and calls CheckNow if one of them is beyond its limit while its alarm is still
+// off. Otherwise it takes a few microseconds.
 func (m *Monitor) CheckIfDue(ctx context.Context) {
 	limit := m.memoryLimit.Load()
 	isMemoryDue := limit > 0 && !m.memory.Load() && memoryInUse() > limit
@@ -158,7 +160,7 @@ const clearFraction, withinChecks = 20, 20
 // two minutes, and an alarm that a short burst has raised could last that long.
 type memoryCheck struct {
 	lasted int // the number of checks for which the alarm has been on
-	within int // the number of the latest of these checks that were within the limit
+	within int // how many checks in a row, up to the latest, have found the use within the limit
 }
 
 // check returns the memory use that measure reports, and whether the alarm is on. It collects garbage

@@ -14,8 +14,8 @@ import (
 // For another broker, the operator's address comes first. It is ignored in two cases:
 //
 //  1. b has moved away from that address.
-//  2. The address belongs to a removed founder that had the same name as b. The founders have the lowest broker
-//     numbers, so b's higher number reveals this case.
+//  2. The address belongs to a removed founder that had the same name as b. The founders are the cluster's initial
+//     brokers, and have the lowest broker numbers, so b's higher number reveals this case.
 //
 // Case 1 does not apply if the local broker has itself returned to a former address. The other brokers may then
 // have returned to their former addresses too. They can't announce their return while the brokers can't reach each

@@ -9,8 +9,9 @@ import (
 )
 
 // catchUps sends the messages with which brokers pace a catch-up: the transfer of data to a mirror that has fallen
-// behind. A catch-up competes with the clients' traffic, so its senders alternate between sending and resting, and
-// all rest at the same time. catchUps implements snapshot.Leaders.
+// behind. A catch-up competes with the clients' traffic. So its senders alternate between sending and short rests, and
+// all rest at the same time. During the rests, each leader measures the normal latency of its confirms. If confirms
+// take much longer outside the rests, the leader complains to the senders. catchUps implements snapshot.Leaders.
 type catchUps struct {
 	peers *peers.Table
 	lanes *lanes.Lanes

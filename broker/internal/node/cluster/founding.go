@@ -20,9 +20,10 @@ import (
 // new, or whether it has lost its data. If two of three brokers lost their disks and voted at once, they would
 // found a second, empty cluster. These steps prevent that:
 //
-//  1. A founding broker ignores raft and the electors.
+//  1. A founding broker ignores raft and election messages.
 //  2. Each broker stores the first data directory that it meets under each name, and accepts no other.
-//  3. A broker sends peermsg.Applied only to brokers that it has accepted. Older releases do the same.
+//  3. A broker sends its progress report, peermsg.Applied, only to brokers that it has accepted. So that message
+//     proves the acceptance. Older releases do the same.
 //  4. The founding broker votes once the others have sent it that message.
 //
 // A founder is one of the listed brokers. If every founder waits for all others, then any broker that has log
@@ -98,7 +99,7 @@ func (f *Founding) wake() {
 }
 
 // Expects reports whether a broker with the given list of founders and data directory is a founder of
-// this cluster, as far as this broker knows.
+// this cluster, as far as this broker knows. The argument identity is the id of that data directory.
 func (f *Founding) Expects(name string, founders []string, identity uint64) bool {
 	members := f.layout.Members()
 	b := members.Named(name)

@@ -33,7 +33,7 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	case class == backbone.Replication:
 		err = c.Elections.ReceiveRaft(from, payload, received)
 	case class == backbone.Transfer:
-		err = c.transfers.Receive(from, payload)
+		err = c.transfers.Receive(from, payload) // It consumes the message by its size, and so needs no "received".
 	case payload[0] == gateway.ToLeader:
 		err = c.receiveForLeader(from, payload[1:], received)
 	case peermsg.Is(payload[1:]): // Messages that concern no group have the same first byte as those for a gateway.

@@ -8,7 +8,8 @@ import (
 // This file handles the backbone's events about peers and lanes. Together with messages.go it
 // implements backbone.Handler.
 
-// PeerUp is called when a broker becomes reachable.
+// PeerUp is called when a broker becomes reachable. The broker is trusted, and may take part, if it has the incarnation
+// that this broker expects. At the first contact, any broker but a replacement is trusted.
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
 	defer c.Peers.NoteChange()
@@ -44,8 +45,8 @@ func (c *Cluster) welcome(name string) {
 	}
 }
 
-// PeerDown is called when a broker becomes unreachable. Its consumers' unacked deliveries are
-// requeued, and the groups that it led elect new leaders.
+// PeerDown is called when a broker becomes unreachable. The groups that it led elect new leaders. Its consumers'
+// unacked deliveries are requeued, unless other brokers still reach it.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
 	defer c.Lanes.NoteRoom() // Wake the senders that wait for room on a lane to the peer.
@@ -63,7 +64,8 @@ func (c *Cluster) PeerDown(name string) {
 	c.Statuses.ApplyAlarms()
 	c.Elections.PeerDown(name)
 	if c.Routes.Lives(name) { // Other brokers still reach the peer, so only the route is broken.
-		c.suspendSessions(name) // Leadership will be transferred, and the peer's clients keep their deliveries.
+		// This broker's groups will get leaders that reach the peer, so the peer's clients can keep their deliveries.
+		c.suspendSessions(name)
 	} else {
 		for _, t := range c.Servers.All() {
 			t.OnLoop(func() { t.BrokerLost(name) })
