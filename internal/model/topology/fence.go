@@ -21,7 +21,8 @@ var ErrFenced = errors.New("another broker has taken over")
 //   - a raft term
 //   - one assignment of a link to a broker
 //   - the time between two repairs of half-created or half-deleted queues
-//   - the time in which a vhost keeps the same queues on disk
+//   - the time in which a vhost keeps the same queues on disk; a vhost's deletion uses this kind, so that it
+//     misses no queue that was declared meanwhile
 //
 // A fence has this encoding:
 //
@@ -169,8 +170,10 @@ func (nextRepairEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but raises the epoch only by one. When a repair recreates a
-// queue, the epoch chooses one of a limited number of generations of message ids. Consecutive epochs choose different
-// generations, whereas two arbitrary log indexes could choose the same one, so that the queue would reuse ids.
+// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but raises the epoch only by one.
+//
+// A repair undoes a deletion by recreating the queue, and the new queue must not reuse the old one's message ids. So
+// the ids are divided into a limited number of ranges, and the epoch chooses the range in which the new queue starts.
+// Consecutive epochs choose different ranges, whereas two arbitrary log indexes could choose the same one.
 // REQUIRES: the cluster has reached CountedRepairsLevel.
 func AppendNextRepairEpoch(dst []byte) []byte { return append(dst, byte(opNextRepairEpoch)) }

@@ -109,8 +109,11 @@ func (r *recorder) shelfOf(e *Event) (journal.Shelf, bool) {
 	return journal.SettingsShelf, true
 }
 
-// record enters an event into the journal. It returns true if it has recorded a changed setting or a removal. Such
-// an entry describes the author's request, whereas a declaration may be a mere side effect.
+// record enters an event into the journal, unless the journal leaves such events out.
+//
+// The result becomes OpResult.Journaled, which tells the HTTP API that it need not add an entry of its own for the
+// request. So the result is true only for a recorded change of a setting, or a recorded removal. A declaration doesn't
+// count, because it may be a mere side effect of the request.
 func (r *recorder) record(e *Event, now int64, fx *Effects) bool {
 	shelf, kept := r.shelfOf(e)
 	if kept {

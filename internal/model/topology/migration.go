@@ -12,7 +12,7 @@ import (
 
 // Migration owns the progress of a live migration from another broker, such as RabbitMQ. A migration has three
 // parts:
-//   - Its record defines it, and is stored as a parameter. The record's owner is the user whose rights it has.
+//   - Its record defines it, and is stored as a parameter. The migration runs with the rights of the record's owner.
 //   - Its values are named texts that hold its progress, such as the counts of moved messages.
 //   - Its fence is a random id. Each op names the fence, so a late op of one migration can't change the next one.
 type Migration struct {

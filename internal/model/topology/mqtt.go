@@ -16,7 +16,7 @@ import (
 // A session's holder is an id, normally of the connection that owns the session. Each change of a session names the
 // holder that it expects (IfHolder), so a late change from a replaced connection fails.
 type MQTT struct {
-	byVhost   map[string]*mqttstate.State // Invariant: it has exactly the keys of vhosts.
+	byVhost   map[string]*mqttstate.State // Invariant: it has an entry for each vhost, and no others.
 	topicKeys TopicKeys
 	vhosts    vhosts // only read, for the sessions' queues and bindings
 }
@@ -75,7 +75,7 @@ func parseMQTTOp(code opCode, r *varint.Reader) op {
 		o.change = func(d *mqttstate.State, fx *Effects) bool {
 			applied := d.Apply(&c)
 			// If the change was applied, c.IfHolder was the session's holder. Report that holder if it has lost the
-			// session.
+			// session, so that its broker closes its connection.
 			after := d.Session(c.Client)
 			wasHeld := applied && c.IfHolder != 0
 			if wasHeld && (after == nil || after.Holder.ID != c.IfHolder) {
@@ -128,7 +128,8 @@ func AppendExpireRetained(dst []byte, vhost string, now int64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opExpireRetained)), vhost), uint64(now))
 }
 
-// mqttSnapshot holds a vhost's sessions and retained messages, which are immutable, for a checkpoint.
+// mqttSnapshot holds a vhost's sessions and retained messages for a checkpoint. They can be far larger than the rest
+// of the state, so they are encoded later, while the State goes on changing. They are immutable, so pointers suffice.
 type mqttSnapshot struct {
 	vhost    string
 	sessions []*mqttstate.Session

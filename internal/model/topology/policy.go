@@ -104,7 +104,9 @@ func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 	if err := h.policies.Put(o.policy); err != nil {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
-	s.hadPolicies = true // From now on, Effects.QueuesConfigured also lists each new or relocated queue.
+	// A queue that is declared or relocated while a policy changes may get outdated settings in its group. So once a
+	// policy has existed, those ops also list their queue in Effects.QueuesConfigured.
+	s.hadPolicies = true
 	base.Put(&s.changedPolicies, h.Name, true)
 	return OpResult{}
 }
@@ -166,8 +168,9 @@ func (s *State) ExchangePolicies(vhost, name string) *policies.Applied {
 	return nil
 }
 
-// WithPolicies attaches the matching policies to a queue that is not declared yet. It changes q, but must not change
-// the State. So it calls Peek, and not Of, which would cache its result in the State.
+// WithPolicies attaches the matching policies to a queue that is not declared yet, so that the caller can see which
+// settings the queue would get. It changes q, but must not change the State. So it calls Peek, and not Of, which
+// would cache its result in the State.
 func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && h.policies.Len() > 0 {
 		var applied *policies.Applied

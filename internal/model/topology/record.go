@@ -22,9 +22,11 @@ func (o swapRecord) apply(s *State, fx *Effects) OpResult {
 	return s.storeParameter(&o.old, stored)
 }
 
-// AppendSwapRecord replaces the value of a record or of a trace's parameter, or deletes it if value is "". A link
-// restarts when its parameter gets a new revision number. This op keeps the parameter's owner and revision, so the
-// link keeps running. The result is Missing if the parameter no longer has the value old.Value.
+// AppendSwapRecord replaces the value of a record or of a trace's parameter, or deletes it if value is "". The result
+// is Missing if the parameter no longer has the value old.Value.
+//
+// A record may also define a link, as the record of a move does, and a link restarts when its parameter gets a new
+// revision number. This op keeps the parameter's owner and revision, so a link can save its progress and keep running.
 func AppendSwapRecord(dst []byte, old parameters.Parameter, value string) []byte {
 	return varint.AppendBytes(appendParameter(dst, opSwapRecord, &old), value)
 }

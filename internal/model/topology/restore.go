@@ -63,8 +63,8 @@ func Restore(from io.Reader) (*State, error) {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
 	// s.applied must be 0 until here, or the restore would sign all users out of the web page. A user's cookies are
-	// valid only with that user's session epoch, which the checkpoint stores in a record after the user's. The op
-	// putUser sets the epoch to s.applied, and that later record can only raise it.
+	// valid only with that user's session epoch, so the restore must reproduce that number exactly. The user's record
+	// sets the epoch to s.applied, and the next record raises it to the stored value. That record can't lower it.
 	s.applied = applied
 	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil

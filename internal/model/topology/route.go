@@ -22,7 +22,8 @@ type Message struct {
 	Chance uint64
 	// IsLocal reports whether this broker leads a queue. A nil function means that no queue is local.
 	IsLocal func(*Queue) bool
-	// Deduplicated, if not nil, gets the queues that the message reaches only through deduplicating exchanges.
+	// Deduplicated, if not nil, gets the queues that the message reaches only through deduplicating exchanges. Such
+	// an exchange drops no duplicates itself: these queues must do that for it.
 	Deduplicated *[]Deduplicated
 	// Basis, if not nil, records what the route depends on, for a caller that caches the route.
 	Basis *Basis
@@ -110,8 +111,9 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 		w.seen = make(map[*leaf]bool)
 	}
 	w.push(x)
-	// A visit may add further exchanges to w.exchanges, which this loop then visits too. If the caller asks which
-	// queues the message reaches only through deduplicating exchanges, those exchanges are visited last.
+	// A visit may add further exchanges to w.exchanges, which this loop then visits too. If the caller has set
+	// m.Deduplicated, the loop postpones the deduplicating exchanges. It thus finds all queues that the message
+	// reaches without them, and any further queue that they add afterwards belongs in m.Deduplicated.
 	var deduplicating []*exchange
 	for i := 0; i < w.exchanges.Len(); i++ {
 		if x := w.exchanges.At(i); x.deduplication != nil && m.Deduplicated != nil {

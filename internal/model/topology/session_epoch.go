@@ -26,9 +26,10 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 
 // AppendRaiseSessionEpoch appends an op that ends the user's web sessions that have a lower epoch.
 //
-// A change of the user sets the epoch to the index of its log entry, and ends the sessions only if that index is a
-// new epoch. So this op must never take the epoch above the index of its own entry. REQUIRES: the given epoch is at
-// most the user's current epoch plus one.
+// Changing a user, for example the password, must end the sessions too. That op sets the epoch to the index of its
+// log entry. If the epoch already had that value, the cookies would stay valid. So the epoch must not run ahead of the
+// log's index, and callers raise it only by one.
+// REQUIRES: the given epoch is at most the user's current epoch plus one.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

@@ -47,7 +47,7 @@ type State struct {
 	access          uint64          // invalidates cached checks of permissions; see AccessVersion
 	linkDefinitions uint64          // rises when a link's definition may have changed; see LinksVersion
 	stamp           *stamp          // invalidates all cached routes; see basis.go
-	hadPolicies     bool            // set once any policy has existed; until then, no queue can have missed one
+	hadPolicies     bool            // set once any policy has existed; putPolicy says why that matters
 	changedPolicies map[string]bool // the vhosts whose policies have changed since followPolicies last ran
 }
 
@@ -162,10 +162,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	fx.Results = append(fx.Results, result)
 }
 
-// carryOut applies one op. It sorts the objects that the op has deleted, so that all replicas report them in the
-// same order. Without sorting, the order would differ: maps are iterated in random order, and a restore from a
-// checkpoint reorders lists. After a series of ops that may change policies, the caller must call followPolicies,
-// which applies the policies to the queues and exchanges.
+// carryOut applies one op, and then does the work that most ops share: it invalidates cached routes, removes deleted
+// queues from the registry, and sets fx.Changed. After a series of ops that may change policies, the caller must call
+// followPolicies, which applies the policies to the queues and exchanges.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	switch o.(type) {
 	case addToJournal, setAdmission: // These ops change no route, so cached routes must stay valid.
@@ -181,6 +180,8 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	if !stampsItsChanges(o) {
 		s.stamp.Add(1)
 	}
+	// Sort the deleted objects, so that all replicas report them in the same order. Without sorting, the order would
+	// differ: maps are iterated in random order, and a restore from a checkpoint reorders lists.
 	slices.SortFunc(fx.QueuesDeleted[deletedQueuesFrom:], compareOrdinals)
 	slices.SortFunc(fx.ExchangesDeleted[deletedExchangesFrom:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[deletedQueuesFrom:] {

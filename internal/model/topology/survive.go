@@ -19,8 +19,8 @@ func (s *State) Survive(members *memberlist.Members) {
 	if !members.LinksStopped {
 		s.parameters.Disown(func(string) bool { return true })
 	}
-	s.links.Clear() // Forget which broker ran each link.
-	clear(s.admissions)
+	s.links.Clear()     // Forget which broker ran each link.
+	clear(s.admissions) // Changes must not wait for the brokers that the old cluster had admitted.
 	s.members = members
 	s.formatLevel = max(s.formatLevel, LowestLevel) // This release writes no lower level.
 }

@@ -74,7 +74,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 		}
 	}
 	s.mqtt.topicKeys = TopicKeys(o)
-	s.access++ // Topic permissions follow the form, so cached checks of permissions are now invalid.
+	s.access++ // Checks of topic permissions depend on the form, so invalidate the cached checks.
 	fx.MQTTChanged = true
 	return OpResult{}
 }
