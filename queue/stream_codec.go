@@ -15,7 +15,7 @@ import (
 
 // This file encodes and decodes the ops, the settings and the checkpoint section of streams. doc.go has the
 // layouts. An "entry" here is not a log entry, but a unit of the stream protocol: one message, or a client's batch
-// of messages.
+// of messages. An entry may have a filter value, by which readers select messages.
 
 // MaxStreamName is the maximum size of the name of a stored offset or of a stream's producer, in bytes.
 const MaxStreamName = 255
@@ -53,8 +53,9 @@ func AppendTrim(dst []byte) []byte { return appendOp(dst, Trim, 0) }
 
 // readStreamOp reads the fields of an op that begins with a name.
 func (o *Op) readStreamOp(r *varint.Reader) {
-	// o.Number gets the offset in StoreOffset and StoreInTurn. In ClaimProducer and AppendClaimed, it gets the
-	// client's claim to the producer's name. BeginTurn and DeleteOffset have only the name.
+	// o.Number gets the offset in StoreOffset and StoreInTurn. In ClaimProducer and AppendClaimed, it gets the claim:
+	// the number that identifies the one client that may use the producer's name. BeginTurn and DeleteOffset have
+	// only the name.
 	o.name = r.Take(r.AtMost(MaxStreamName))
 	switch o.Kind {
 	case StoreOffset, ClaimProducer:

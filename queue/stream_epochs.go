@@ -29,8 +29,9 @@ func AppendClaimProducer(dst []byte, q entry.QueueID, producer string, claim uin
 // its own. Without that check, the old producer's message ids would make the stream drop the successor's messages
 // as duplicates.
 //
-// Unlike the op Append, this op also stores the value by which readers can filter each message. So a producer
-// without a name uses it too, and needs no claim.
+// The op has a second purpose. A message may have a filter value, by which readers select messages. The op Append
+// only adds that value to a summary for the whole chunk, while this op also stores the value itself in the chunk. To
+// get its values stored, a producer without a name uses this op too. It needs no claim.
 func AppendClaimedToStream(dst []byte, q entry.QueueID, producer string, claim uint64, entries []chunks.Published) []byte {
 	dst = varint.AppendBytes(appendOp(dst, AppendClaimed, q), producer)
 	return appendPublished(binary.AppendUvarint(dst, claim), entries)

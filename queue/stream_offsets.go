@@ -29,7 +29,8 @@ func (s *streamState) names() (all []chunks.Named) {
 	return all
 }
 
-// ForgottenOffsets names the offsets that a stream has dropped at its limit of names, least recently stored first.
+// ForgottenOffsets names the offsets that a stream has dropped, least recently stored first. A stream stores offsets
+// under at most maxStreamNames names, and drops the oldest ones when a new name would exceed that limit.
 type ForgottenOffsets struct {
 	Queue entry.QueueID
 	Names []string

@@ -32,7 +32,8 @@ func AppendWallClock(dst []byte, skew time.Duration) []byte {
 // isStep reports whether a change of the skew, in milliseconds, is a step.
 func isStep(change int64) bool { return max(change, -change) >= ClockStep.Milliseconds() }
 
-// skewOf returns the skew of a stream's next chunk.
+// skewOf returns the skew of a stream's next chunk. sw.skew is the skew of the log entry that is being applied. The
+// chunk keeps the last segment's skew unless the two differ by a step.
 func (sw *streamWriter) skewOf(s *streamState) int64 {
 	if n := len(s.Segments); n > 0 && !isStep(sw.skew-s.Segments[n-1].Skew) {
 		return s.Segments[n-1].Skew
@@ -74,12 +75,14 @@ func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint6
 		back := g.Skew - later.Skew
 		if isStep(back) {
 			isForward := back < 0 // A step forward cancels out steps back.
-			// A real step back makes the two segments' times overlap. The skew also falls when a restart advances the
-			// group's clock, but without an overlap.
+			// The skew can also fall while the wall clock runs normally: after a restart of all brokers, the group's
+			// clock may jump forward to the wall clock. That must not count. So a step back counts only if the two
+			// segments' times overlap, which such a restart doesn't cause.
 			if isForward || g.Newest > later.Oldest {
 				undone += back
 			}
 		}
+		// "wanted" is "since" as the wall clock of g's time would have shown it. The oldest segment that matches wins.
 		if wanted := since + max(undone, 0); g.Newest >= wanted {
 			offset, chunkTime = g.First, wanted
 		}

@@ -17,9 +17,9 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 		}
 		ch.suspended = true
 		for _, c := range ch.consumers {
-			// The consumer stops waiting for messages, so the queue's consumers can receive fewer. A length limit that
-			// refuses publishes ignores as many ready messages as they can receive (their capacity). So the leader must
-			// report the new capacity in the log.
+			// leaveList takes the consumer out of the list in which it waits for messages. That lowers the queue's
+			// capacity, the number of messages that its consumers could still receive. A length limit that refuses
+			// publishes ignores that many ready messages, so noteChange has the leader log the new capacity.
 			c.leaveList()
 			d.reports.noteChange(c.queue)
 		}
@@ -33,8 +33,9 @@ func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
 		d.reports.noteChange(c.queue)
-		// The channel may just have woken c to use prefetch that became free. That prefetch is not lost: after the next
-		// dispatch of c's queue, scheduler.wakeNext wakes the channel's next waiting consumer.
+		// When a channel's shared prefetch allows one more delivery, the channel wakes only one of its waiting
+		// consumers. If that was c, the others still get their chance: after the next dispatch of c's queue,
+		// scheduler.wakeNext sees that c received nothing, and wakes the next one.
 		c.leaveList()
 	}
 }

@@ -19,7 +19,9 @@ import (
 // further on). For ids out of order, these methods are O(log keys). Adding or removing a chunk in the
 // middle shifts the rest of the spine, which has 8 bytes per 256 keys.
 //
-// The zero value of V marks deleted slots and can't be stored.
+// The zero value of V marks deleted slots and can't be stored. A deleted slot keeps its key, and the other slots are
+// called live. In a chunk c, c.first is the first live slot, and c.end() is the key of the last slot, live or not. A
+// chunk's class gives its capacity, which doubles with each class from minChunk slots (class 0) to maxChunk.
 type table[V comparable] struct {
 	pool   *pool[V]
 	chunks []*chunk[V] // the spine. Invariant: the chunks are sorted by base, and their key ranges don't overlap
@@ -253,6 +255,7 @@ func (t *table[V]) insert(key uint64, v V) {
 	}
 	followsDenseChunk := cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2
 	if followsDenseChunk {
+		// c is the last chunk, or the next one is over 32 bits away, as the ids of another message priority are.
 		isLastNearby := i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)
 		if isLastNearby {
 			// Keys are being added in order, in the whole table or within one message priority. So the new chunk is

@@ -12,7 +12,8 @@ import (
 // publishes" in doc.go.
 //
 // The queue uses the same kind of record as for dead letters (see received.go). That is why a publish is described
-// by a Death here, and why the number that identifies its producer is called a stream.
+// by a Death here, and why the number that identifies its producer is called a stream. The constant "publishers"
+// selects the queue's record of tracked publishes, rather than its record of dead letters.
 
 // AppendTracked makes a publish a tracked one. Call it before AppendProducerSequence. The argument "stream"
 // identifies the producer. The producer will never again need to enqueue a sequence number up to "settled". Brokers
@@ -40,7 +41,7 @@ func (q *queueState) hasTracked(op *Op) bool {
 func (rs *receipts) track(q *queueState, op *Op) {
 	if op.tracked {
 		rs.receive(q, publishers, Death{op.Death.Stream, op.Sequence, rs.current.now}, op.settled)
-		rs.limit(publishers)
+		rs.limit(publishers) // If the group's records have grown too large, forget the older half.
 	}
 }
 
