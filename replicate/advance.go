@@ -35,8 +35,9 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	// while raft may have new work (dirty), or Install has left a Ready unhandled (readies).
 	for {
 		for n.dirty || len(n.readies) > 0 {
-			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early in
-			// that case: Propose must know about raft's entry to predict the index of the next entry.
+			// Stop after MaxApply bytes, except during a membership change with AutoLeave. raft ends such a change by
+			// appending an entry of its own, which the Node sees only in the next Ready. If the owner called Propose
+			// before that Ready is handled, Propose would overlook the entry and return an index that is too low.
 			if n.appliedBytes >= n.config.MaxApply && !n.storage.members.AutoLeave && n.raft.HasReady() {
 				n.send()
 				return true, nil
@@ -56,7 +57,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 		}
 		n.started = true
 		// In the first Advance, a group's only member elects itself, unless it lacks entries that it once
-		// acknowledged.
+		// acknowledged (see Config.Promised).
 		if n.storage.members.sole(n.config.ID) && !n.LacksPromised() {
 			n.dirty = true
 			if err := n.raft.Campaign(); err != nil {

@@ -51,7 +51,9 @@ func (n *Node) appendNothing(after entry.Position, commit uint64) {
 	_ = n.raft.Step(box.message()) // raft refuses only responses and local messages.
 }
 
-// StoreCommit hands the commit index to the log now, instead of with the next entries.
+// StoreCommit hands the commit index to the log now, instead of with the next entries. When a checkpoint replaces the
+// log, the entries above the stored commit index are discarded. A standby calls StoreCommit first to keep the entries
+// that it has applied.
 func (n *Node) StoreCommit() {
 	// If the log lacks the current hard state, append a write that has this state and no entries.
 	if state := n.stateToLog(); n.err == nil && state != n.loggedState {

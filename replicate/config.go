@@ -12,11 +12,13 @@ import (
 )
 
 const (
+	// A tick lasts 50 ms.
 	heartbeatTick = 1
 	electionTick  = 20 // A fallback: package elect detects a lost leader sooner.
-	// leaseTicks is how long a mirror's response counts towards the leader lease: 150 to 200 ms. The
-	// lease thus ends at least two heartbeats before the LeaderTimeout of package elect (300 ms). After
-	// that timeout the mirror may vote for another member.
+	// leaseTicks is how long after a mirror's response the leader assumes that the mirror has not voted for another
+	// member (see Node.HoldsLease). That is 150 to 200 ms, depending on when in a tick the response arrives. A mirror
+	// may vote once it has not heard from its leader for the LeaderTimeout of package elect (300 ms), so the
+	// assumption ends at least two heartbeats earlier.
 	leaseTicks = 4
 
 	defaultRecent            = 16 << 20

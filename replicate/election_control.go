@@ -10,7 +10,9 @@ import (
 // The package elect uses these methods, through the Node's owner, to control elections. The methods don't
 // change raft's rules. They only decide when an election begins and which leaders a member listens to.
 //
-// A member's fence is a term. The member refuses the leaders of all lower terms: see Fence.
+// A member's fence is a term. The member refuses the leaders of all lower terms: see Fence. Groups with an ack quorum
+// below the majority need fences. Their members compare log positions before an election, to find one that has all
+// confirmed entries. Without fences, the old leader could append and confirm more entries after that comparison.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may call Campaign repeatedly until a leader is known.
@@ -130,9 +132,9 @@ func (n *Node) ReportUnreachable(id uint64) {
 // below the given term. It never lowers an earlier fence.
 //
 // Once Fenced returns the given term, no leader of an earlier term can append to this log any more,
-// not even after a restart. So other members can rely on Status.Last. To ensure this, the log stores
-// the fence as this member's own term, without a vote. A member that restarts with that term ignores
-// all lower terms. Fence costs an fsync.
+// not even after a restart. So the log's end (Status.Last) can then be compared with those of other members.
+// To make the fence survive a restart, the log stores it as this member's own term, without a vote. A member that
+// restarts with that term ignores all lower terms. Fence costs an fsync.
 //
 // REQUIRES: Advance was called since the last Step.
 func (n *Node) Fence(term uint64) {

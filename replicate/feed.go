@@ -19,12 +19,13 @@ import (
 // sent. Until then Storage returns errNotYet. On that error, raft concludes that the mirror needs a
 // snapshot. It finds no snapshot, and retries later with its state unchanged.
 //
-// This is called pacing. Even a commit that needs the ack of a paced mirror does not wait long, for
-// two reasons. First, only entries that are already committed are paced. Second, pacing holds entries
-// back only to protect the traffic of publishers, and there is no such traffic while nothing commits.
+// This is called pacing. Only entries that are already committed are paced. But a mirror gets its entries in order,
+// so a commit that needs a paced mirror's ack must wait until that mirror has caught up. Pacing exists only to
+// protect the traffic of publishers, so the Feeder lifts its limit when nothing has committed for a while.
 
 const (
-	// feedNear is the size of the log's tail, which is never paced because commits may wait for it.
+	// feedNear is how many bytes at the log's end are sent from the Ring without pacing, because commits may wait for
+	// them.
 	feedNear = 4 << 20
 	// feedPiece bounds the size of one paced message, because an urgent append for all mirrors may be
 	// queued behind that message. An entry that is larger than this is still sent whole.

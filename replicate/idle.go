@@ -5,9 +5,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// An idle group needs no ticks. The Node's owner stops ticking once Idle returns true. The leader lease is measured in
-// ticks, so it doesn't expire during that time, although the other members may elect a new leader. So the owner calls
-// InvalidateLease before it ticks again.
+// An idle group needs no ticks. The Node's owner stops ticking once Idle returns true.
+//
+// That endangers the leader lease, the time in which recent responses prove that no other leader exists. The lease is
+// measured in ticks, so it doesn't expire while the group is idle, although the other members may elect a new leader.
+// So the owner calls InvalidateLease before it ticks again.
 
 // Idle reports whether this member has nothing to write, send or apply. A leader is idle only if, in
 // addition, all other members respond and have all entries and the commit index.
@@ -36,8 +38,7 @@ func (n *Node) allHave(index uint64) bool {
 	return all
 }
 
-// InvalidateLease ends the leader lease, the time in which recent responses prove that no other leader exists.
-// HoldsLease is then false until a majority has responded again.
+// InvalidateLease ends the leader lease. HoldsLease is then false until a majority has responded again.
 func (n *Node) InvalidateLease() {
 	for id := range n.contacts {
 		n.PeerDown(id) // The member's last response no longer counts for the lease.
@@ -48,8 +49,8 @@ func (n *Node) InvalidateLease() {
 // prove that its sender still follows this leader.
 const unsolicitedContext = "?"
 
-// AskLeader sends an unsolicited heartbeat response. An idle leader sends no heartbeats, so this
-// response is what prompts the leader to check which entries this member lacks.
+// AskLeader lets a follower that is behind ask an idle leader for the missing entries. raft resends entries when a
+// heartbeat response arrives, but an idle leader sends no heartbeats. So AskLeader sends an unsolicited response.
 func (n *Node) AskLeader() {
 	if n.err != nil || n.role != Follower || n.leader == raft.None {
 		return

@@ -24,8 +24,9 @@ import (
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
 	lazyBytes = 32 << 10
-	// suspendTicks is how long lazy appends are off after ExpectQuorum. It is also how long a single
-	// mirror cannot be lazy after a call of SendCommits, which shows that its broker has consumers.
+	// suspendTicks (one second) is how long lazy appends are off after ExpectQuorum. It is also how long a single
+	// mirror cannot be lazy after the owner has called SendCommits for it. Such a call shows that the mirror's broker
+	// has consumers, which wait for the entries.
 	suspendTicks = 20
 	// suspendSlowTicks is how long lazy appends are off if the other (non-lazy) mirrors have failed
 	// to commit the delayed entries in time.

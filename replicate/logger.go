@@ -7,7 +7,8 @@ import (
 )
 
 // raftLogger passes raft's log lines to slog. The raft library logs every election step at level info.
-// raftLogger lowers these lines to level debug, since operators can see the roles in Status.
+// raftLogger lowers these lines to level debug, since operators can see the roles in Status. It also lowers raft's
+// warnings to level info, and drops raft's debug lines.
 type raftLogger struct{ to *slog.Logger }
 
 // contradiction is the panic value when raft finds that a message contradicts the local log.

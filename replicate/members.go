@@ -110,11 +110,13 @@ func (n *Node) MemberChanges() int { return n.memberChanges }
 // as this leader knows.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
-// MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest
-// membership change is committed. A member writes the commit index to disk only together with a
-// later entry. Until then a removed member may still be needed: if all members crashed, they would
-// restart with the old configuration and need the removed member's vote again. An applied entry above
-// membersChangedAt is such a later entry, and a majority has stored it.
+// MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest membership change is
+// committed. Until then a removed member may still be needed: if all members crashed, they would restart with the old
+// configuration and need the removed member's vote again.
+//
+// A member writes its commit index to disk only together with new entries. An entry above membersChangedAt was
+// proposed after the change was committed, so it takes that commit index along. Once this leader has applied such an
+// entry, a majority has stored both.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // mayLoseSecondVoter reports whether the group has two voters, and this leader may have an unapplied change of the
@@ -152,7 +154,8 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 	}
 	n.proposed++
 	// Record the change when it is proposed, and not only when it is applied here. Other members may apply it first, so
-	// this leader can't rely on its own list of members from this point on.
+	// this leader's list of members may be outdated from this point on. Optimizations that depend on that list, such
+	// as a confirm before the commit, check membersChangedAt and stay off meanwhile.
 	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed)
 	return nil
 }

@@ -123,9 +123,9 @@ func (n *Node) Match(count int) uint64 {
 	return n.matches[len(n.matches)-count]
 }
 
-// collectMatch collects a voter's match index. For this member it uses the durable index instead,
-// because raft counts a new leader's whole log as matched, even if the leader won the election before
-// its own fsync finished.
+// collectMatch appends a voter's match index to n.matches. Match calls it through n.collect, which saves an
+// allocation. For this member it uses the durable index instead, because raft counts a new leader's whole log as
+// matched, even if the leader won the election before its own fsync finished.
 func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progress) {
 	if kind != raft.ProgressTypePeer {
 		return
