@@ -10,19 +10,20 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue's dead letters can wait for days. Either memory or disk space is short, which package room calls a lack of
-// room. Or the queue already has maxKept kept messages, which their targets have refused (kept.go). The jobs that
-// can't start meanwhile are "held back". Such a long wait has two dangers.
+// A queue's dead letters can wait for days, for one of two reasons. The first is a lack of "room", which is package
+// room's word for memory and disk space. The second is that the queue already has maxKept kept messages: dead messages
+// that stay in the queue, usually because their targets have refused them (kept.go). The jobs that can't start
+// meanwhile are "held back". Such a long wait has two dangers.
 //
-// First, a client's rejection is normally answered when its job has finished, and a connection stops reading while
-// too many of its rejections have no answer. Its acks would then wait too, although those acks may free the room that
-// the dead letters need. So the leader logs the deaths of rejected messages at once, even if their job is held back,
-// and answers after that commit. The early answer is safe, because no later leader delivers a message whose death is
-// in the log.
+// The first danger is a deadlock. A client's rejection is normally answered when its job has finished, and a
+// connection stops reading while too many of its rejections have no answer. Its acks would then wait too, although
+// those acks may free the room that the dead letters need. So the leader logs the deaths of rejected messages at once,
+// even if their job is held back, and answers after that commit. The early answer is safe, because no later leader
+// delivers a message whose death is in the log.
 //
-// Second, each job costs some hundred bytes, although it may have only one message. So the leader merges the jobs
-// that it holds back. Deaths other than rejections are logged only when their job starts. Until then, they cost only
-// their id ranges.
+// The second danger is that the waiting jobs fill the memory. Each job costs some hundred bytes, although it may have
+// only one message. So the leader merges the jobs that it holds back. Deaths other than rejections are logged only
+// when their job starts. Until then, they cost only their id ranges.
 
 // Once a queue has maxKept kept messages, it starts no jobs other than retries. A kept message costs 52 bytes more
 // than before its death, so a long backlog would otherwise fill the memory.
@@ -127,7 +128,9 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	for _, j := range waiting {
 		if j.Cause == queue.Rejected {
 			ops = l.appendDeaths(ops, j)
-			j.channel = 0 // A later leader finds these deaths in the log, so the channel need not reject again.
+			// HasRejections treats a job with a channel as one whose messages a later leader might deliver again. That
+			// can't happen once the deaths are in the log, so clear the channel.
+			j.channel = 0
 		}
 		// The job may be merged away, so collect its callbacks of AfterJobs. They are attached again below.
 		after, j.after = append(after, j.after...), nil
@@ -140,9 +143,9 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	return ops
 }
 
-// attachAfter hands callbacks of Tracker.AfterJobs to the last job, so that they run once all jobs have finished. If
-// the queue has reached maxKept, the callbacks wait only for the started jobs. A callback may delete the queue, and
-// kept messages must never hold up that deletion.
+// attachAfter hands callbacks of Tracker.AfterJobs to the last job, so that they run once all jobs have finished. One
+// such callback deletes the queue. If the queue has reached maxKept, its waiting jobs may never start, and that
+// deletion would wait forever. In that case the callbacks wait only for the started jobs.
 func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	awaited := l.jobs
 	if l.hasMaxKept() {
@@ -158,9 +161,10 @@ func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	last.after = append(last.after, callbacks...)
 }
 
-// rank orders the jobs that are held back. Retries come first, because only they can bring the queue below maxKept,
-// so that other jobs may start. The logged jobs follow, because jobs must finish in the order of their deaths'
-// numbers. A rejection counts as logged, because holdBack is about to log it.
+// rank orders the jobs that are held back. Retries come first, because only they can bring the queue below maxKept, so
+// that other jobs may start. The logged jobs follow. Each death gets a sequence number when it is logged, and jobs
+// must finish in the order of those numbers, so a job that will be logged later has to come last. A rejection counts
+// as logged, because holdBack is about to log it.
 func (j *deadLetterJob) rank() int {
 	switch {
 	case j.isRetry:
@@ -191,8 +195,8 @@ func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
 	return room.Source{Group: d.replica.ID, Queue: q}
 }
 
-// Lacks returns the resource that a queue's messages wait for on their way to other queues: memory, disk space, or
-// room in a full target queue.
+// Lacks returns the resource that a queue's messages wait for on their way to other queues: memory, disk space, or a
+// free place in a full target queue.
 func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 	lacks := d.Room.Lacks(d.sourceOf(q))
 	// The leader warns once when a full target refuses a dead letter, and notes that in kept.warned. The flag stays
@@ -206,7 +210,7 @@ func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 // OnWait is called when a queue has begun or has ceased to wait for room. Safe from any goroutine.
 func (d *Tracker) OnWait(q entry.QueueID) {
 	d.replica.Loop.Call(func() {
-		d.recorder.Changes.Note(q)
+		d.recorder.Changes.Note(q) // Lacks has a new result, so the brokers must sample the queue's statistics again.
 		d.reconsider(q)
 	})
 }

@@ -26,7 +26,7 @@ type Bodies interface {
 	Retain(live func(index uint64) bool)
 }
 
-// LogBodies are the bodies of a durable group: the ring of its recent entries, and the log.
+// LogBodies are the bodies of a durable group: a ring buffer with its recent entries in memory, and the log on disk.
 type LogBodies struct {
 	Log   *log.Log
 	Group entry.GroupID
@@ -66,4 +66,5 @@ func (b MemoryBodies) ReadPart(ref entry.Ref, buffer []byte) (part, grown []byte
 
 func (b MemoryBodies) Release(indexes []uint64) { b.Log.Release(indexes) }
 
+// Retain does nothing, because an in-memory group never restores its state after a restart or from a checkpoint.
 func (b MemoryBodies) Retain(func(uint64) bool) {}

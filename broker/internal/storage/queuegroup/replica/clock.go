@@ -10,8 +10,9 @@ import "time"
 // clock from the leader's entries, to be ready to take over.
 //
 // A broker that has just started doesn't know how much time has passed since the last entry in its log. It learns the
-// group's time from the first fresh entry of a running leader. If it becomes the leader before that, usually because
-// all brokers were stopped, it takes the time from its wall clock. But it never sets the group's time back.
+// group's time from the first "fresh" entry, which is an entry that is still the leader's newest when the mirror
+// applies it. If the broker becomes the leader before that, usually because all brokers were stopped, it takes the
+// time from its wall clock. But it never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
@@ -37,7 +38,7 @@ func (c *clock) now(last int64) int64 {
 	elapsed := c.sinceStart()
 	// The group's time must never go back. So if the clock is behind the last entry, move it forward to that entry's
 	// time. Returning max(last, clock) would not do: the group's time would stand still until the clock caught up,
-	// while the mirrors' clocks would run on and get ahead of it.
+	// while the mirrors' clocks would run on and pass it.
 	c.ahead = max(c.ahead, last-elapsed)
 	return c.ahead + elapsed
 }
@@ -50,10 +51,10 @@ func (c *clock) set(now int64) {
 	}
 }
 
-// follow is like set, but first forgets an estimate from an earlier term. A new leader's clock is a little behind
-// the former leader's, because it was set from entries that arrived late. A mirror that kept the former leader's
-// time would be ahead. If it became the leader, the group's time would jump, and delayed messages would be released
-// early.
+// follow is like set, but first forgets an estimate from an earlier term. A new leader's clock is a little behind the
+// former leader's, because it was set from entries that arrived late. Since set keeps the largest offset, a mirror
+// would stay on the former leader's time. If that mirror became the leader, the group's time would jump forward, and
+// delayed messages would be released early.
 func (c *clock) follow(term uint64, now int64) {
 	if term != c.term {
 		c.term, c.known = term, false
