@@ -16,8 +16,9 @@ type Members struct {
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
 	// Founders holds the sorted names of the brokers that created the cluster. A founder's position in this list is
-	// its slot, the small number that addresses it in the backbone. The length of the list enters the ids of channels
-	// and consumers.
+	// its slot, the small number that addresses it in the backbone. The list keeps its length even if a founder
+	// leaves, because the founders interleave the ids of their channels and consumers: of three founders, the first
+	// uses 0, 3, 6 and so on.
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`

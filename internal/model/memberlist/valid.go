@@ -30,9 +30,9 @@ func (m *Members) Valid() bool {
 	return hasNumbers && hasLists && !slices.ContainsFunc(m.Groups, func(p Placement) bool { return !m.validPlacement(p) })
 }
 
-// validPlacement checks one group. Its present brokers, and those from before a rebalance, must be neither removed
-// nor standbys (Serves). p.Founders, the raft ids of the group's first members, must belong to listed brokers. No
-// list may have a duplicate.
+// validPlacement checks one group. Its present brokers, and those from before a rebalance, must be neither removed nor
+// standbys, which Member.Serves tests. p.Founders, the raft ids of the group's first members, must belong to listed
+// brokers. No list may have a duplicate.
 func (m *Members) validPlacement(p Placement) bool {
 	for _, numbers := range [][]uint64{p.Brokers, p.Before} {
 		for i, number := range numbers {

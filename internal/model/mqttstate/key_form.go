@@ -86,12 +86,12 @@ func convertNamespace(dst, text []byte, dot, newDot string, separator byte) (_, 
 
 func isNumber(b []byte) bool { return len(b) > 0 && len(bytes.TrimLeft(b, "0123456789")) == 0 }
 
-// Rekey returns a vhost's retained messages in the same order, with their keys converted to this form. A message
-// whose key stays is returned as the same pointer. Rekey fails if a new key is too long, or if two topics would share
-// a key. It then returns no messages, and names the topic as the obstacle.
+// Rekey returns a vhost's retained messages in the same order, with their keys converted to this form. A message whose
+// key stays is returned as the same pointer. Rekey fails if a new key is too long, or if two topics would share a key.
+// It then returns no messages, and obstacle is a topic that caused the failure.
 func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 	rekeyed = slices.Clone(all)
-	moved := map[string]*Retained{}
+	moved := map[string]*Retained{} // the messages whose keys change, by new key
 	for i, m := range all {
 		topic := m.Topic()
 		if strings.Contains(topic, ".") && f.Key(topic) != m.Key {
@@ -99,6 +99,7 @@ func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 			moved[rekeyed[i].Key] = rekeyed[i]
 		}
 	}
+	// A new key is shared if any message other than its entry in the map has that key too.
 	for _, m := range rekeyed {
 		if owner := moved[m.Key]; owner != nil && (owner != m || len(m.Key) > MaxKey) {
 			return nil, owner.Topic()

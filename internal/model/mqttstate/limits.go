@@ -34,7 +34,8 @@ func (u Usage) BytesOf(persistent bool) int64 {
 
 // SessionGrowth reports whether the session is persistent after a change, and by how many bytes the change would grow
 // the total of the sessions of that kind, persistent or clean. A session that changes its kind counts with its whole
-// size. Session.Flights is left out, so that no limit keeps an exchange of QoS 2 from ending once it has begun.
+// size. Session.Flights, the state of the unfinished QoS 2 handshakes, is left out. Otherwise a limit could refuse a
+// step of a handshake that has begun, and that handshake could not end.
 func (s *State) SessionGrowth(c *Change) (persistent bool, growth int64) {
 	old := s.sessions[c.Client]
 	next, applies := c.resultOn(old)

@@ -44,7 +44,7 @@ type Session struct {
 	Will          []byte
 	WillDelay     uint32 // in seconds
 	Subscriptions []byte
-	Flights       []byte // the unfinished exchanges of QoS 2
+	Flights       []byte // the state of the unfinished QoS 2 handshakes
 	Login
 	// Departure says why the latest connection has ended, if that is known. Size leaves it out, so that a memory
 	// limit never refuses the change that records the end of a connection.
@@ -238,6 +238,7 @@ func (c *Change) resultOn(old *Session) (result *Session, applies bool) {
 	} else if next.Left == 0 { // The client is connected, so an earlier reason for leaving is outdated.
 		next.Departure = ""
 	}
+	// A change without parts deletes the session, and no session exists without a holder.
 	if c.Parts == 0 || next.ID == 0 {
 		return nil, true
 	}
@@ -269,8 +270,10 @@ func (s *State) Apply(c *Change) (applied bool) {
 // RetainedAt returns the retained message of a key, or nil.
 func (s *State) RetainedAt(key string) *Retained { return s.retained.get(key) }
 
-// Retained returns the retained messages whose keys a pattern matches, in the order of those keys' words. The
-// result is a snapshot, which any goroutine may read while the state changes. Taking it costs O(messages/64).
+// Retained returns the retained messages whose keys a pattern matches. Dots separate the words of a key, and the keys
+// are sorted word by word. In the pattern, "*" stands for one word, and a final "#" for any number. The result is a
+// snapshot, which any goroutine may read while the state changes. Taking it copies at most one slice header for each
+// page of the list, and a page holds up to 128 messages.
 func (s *State) Retained(pattern string) iter.Seq[*Retained] {
 	words := strings.Split(pattern, ".")
 	snapshot := s.retained.snapshot(words)
@@ -296,6 +299,7 @@ func (m *Retained) HasExpired(now int64) bool { return m.Expires != 0 && m.Expir
 // Expire deletes the retained messages that have expired by the given time. O(retained messages).
 func (s *State) Expire(now int64) {
 	hasExpired := func(m *Retained) bool { return m.HasExpired(now) }
+	// The list is split into pages, which snapshots share. So replace a page instead of changing it.
 	for i, page := range s.retained {
 		if !slices.ContainsFunc(page, hasExpired) {
 			continue

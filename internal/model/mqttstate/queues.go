@@ -102,8 +102,9 @@ func (s *Session) SharedQueues() (names []string) {
 	return names
 }
 
-// queueIndex tells whether a queue belongs to a session if the queue's name doesn't contain the exact client id, so
-// that the session can't be looked up. That concerns shared subscriptions, and client ids with CR or LF.
+// queueIndex tells whether a queue belongs to a session. Most queues need no index, because their names contain the
+// client id, by which the session can be looked up. The index covers the others: the queues of shared subscriptions,
+// and the queues of client ids with CR or LF.
 type queueIndex struct {
 	sessions   map[string]int      // how many sessions have each queue
 	lookalikes map[string][]string // see State.Lookalikes

@@ -6,19 +6,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// Tickets makes the queues get the retained messages of one topic in the order in which they were stored. A writer,
-// normally an MQTT connection, first stores a retained message in this state, and then routes it to the queues. Two
-// writers could do those two steps in different orders. So each routing key has a line of tickets, and a writer goes
-// through these steps:
+// Tickets ensures that the retained messages of one topic reach the queues in the order in which they were stored. A
+// writer, normally an MQTT connection, first stores a retained message in this state, and then routes it to the
+// queues. Writer A could store before writer B, but route after it. Subscribers would then get A's message last,
+// although B's is retained. So each routing key has a line of tickets, and a writer goes through these steps:
 //
 //  1. It begins a ticket (Begin).
 //  2. It stores its messages, which puts the ticket in the line of each message's key (Join).
 //  3. It waits until no other writer's ticket is before its own in any of those lines (MustWait).
 //  4. It routes the messages, and ends the ticket (End).
 //
-// All lines follow the log's order, so no two writers wait for each other. A writer may begin further tickets before
-// the queues have the first one's messages. It routes them in order, so it doesn't wait for its own tickets. The
-// methods identify a writer as "holder": the Holder.ID of its session.
+// All lines follow the log's order, so two writers can't deadlock by waiting for each other. A writer may begin
+// further tickets before the queues have the first one's messages. It routes them in order, so it doesn't wait for its
+// own tickets. The methods identify a writer as "holder": the Holder.ID of its session.
 //
 // A writer waits only for a limited time, and then routes its messages anyway. When it ends its ticket, the tickets
 // still before it count as overtaken, and nobody waits for them again. Otherwise one stalled writer would delay each
@@ -36,7 +36,7 @@ const MaxTickets = 100
 type ticket struct {
 	holder      uint64
 	number      uint64
-	replaced    map[string]*Retained // by key: the message before the ticket, or nil
+	replaced    map[string]*Retained // for each key whose line the ticket has joined: the key's former message, or nil
 	isOvertaken bool
 }
 
@@ -51,9 +51,9 @@ func (t *Tickets) Begin(holder, number uint64) {
 	base.Put(&t.byHolder, holder, append(t.byHolder[holder], &ticket{holder: holder, number: number}))
 }
 
-// End ends a ticket, and its holder's earlier ones. Any tickets before them in a line are marked as overtaken. Those
-// stay in line, because their writers may still be refused, and then need the messages that they have replaced: see
-// Withdraw.
+// End ends a ticket, and its holder's earlier ones. Any tickets before them in a line are marked as overtaken.
+// Overtaken tickets stay in line, because they remember the messages that their writers have replaced. If such a
+// writer's publish is refused later, it must put the replaced message back: see Withdraw.
 func (t *Tickets) End(holder, number uint64) {
 	for _, mine := range t.upTo(holder, number) {
 		for key := range mine.replaced {
@@ -162,9 +162,9 @@ func (t *Tickets) Replaced(holder, number uint64, key string) (m *Retained, know
 	return m, known
 }
 
-// Withdraw undoes the storing of a retained message whose publish was then refused. isRefused recognizes that
-// message, and former is the message that it replaced. If the key still has the refused message, Withdraw puts former
-// back.
+// Withdraw undoes the storing of a retained message whose publish was then refused. isRefused recognizes that message,
+// and former is the message that it replaced, or has an empty Message if the key had none. If the key still has the
+// refused message, Withdraw puts former back.
 //
 // A later writer may already have replaced the refused message, which its ticket then remembers. If that writer were
 // refused too, it would put the refused message back. So Withdraw makes such a ticket remember former instead.

@@ -51,7 +51,8 @@ type policyKey struct {
 func (p *Policy) key() policyKey { return policyKey{p.Operator, p.Name} }
 
 func newPolicy(p Policy) (*policy, error) {
-	// Set no limit on the pattern's complexity: a stored policy must always compile. Check limits new ones.
+	// Set no limit on the pattern's complexity, because a stored policy must always compile. The function Check
+	// refuses a new policy whose pattern is too complex.
 	matcher, err := pattern.NewMatcher(p.Pattern, math.MaxInt32)
 	if err != nil {
 		return nil, err

@@ -51,9 +51,9 @@ func (p *Policy) HasFormerRules() bool {
 	return false
 }
 
-// Revise gives the new rules to a policy that a user has just written. It sets the flag Revised only if the policy
-// has a setting whose rules differ. For other policies the flag would change nothing, and would only keep release
-// 0.3.0 from reading a backup.
+// Revise gives the new rules to a policy that a user has just written. It sets the flag Revised only if the policy has
+// a setting whose rules differ. For other policies the flag would change nothing. But release 0.3.0 doesn't know the
+// flag, and can't read a backup in which it is set.
 func (p *Policy) Revise() {
 	p.Revised = p.Revised || p.HasFormerRules()
 }
