@@ -9,10 +9,11 @@ import (
 )
 
 // A broker with an outdated topology could miss a new binding when it routes a publish. Asking the leader before each
-// publish would be slow, so the rare change of the topology waits instead. It waits for the "admitted" brokers, each
-// of which an op in the log has admitted. The client that asked for a change gets its answer only once every admitted
-// broker has applied it, or has lost its admission. An admitted broker therefore knows every answered change, and may
-// route at once. This file stores the admissions, and package freshness has the protocol.
+// publish would be slow. Changes of the topology are much rarer than publishes, so each change waits for the brokers
+// instead. It waits only for the "admitted" brokers, and an op in the log admits a broker. The client that asked for a
+// change gets its answer only once every admitted broker has applied it, or has lost its admission. An admitted broker
+// therefore knows every answered change, and may route at once. This file stores the admissions, and package freshness
+// has the protocol.
 
 // setAdmission replaces a broker's admission. The token 0 ends it.
 type setAdmission struct {
@@ -45,8 +46,9 @@ func (s *State) Admission(broker string) uint64 { return s.admissions[broker] }
 // Admitted returns the admitted brokers, sorted. Some may no longer be members.
 func (s *State) Admitted() []string { return slices.Sorted(maps.Keys(s.admissions)) }
 
-// ChangesAdmissions reports whether an entry begins or ends an admission. It reads only the code of each
-// submission's first op.
+// ChangesAdmissions reports whether an entry begins or ends an admission. Such an entry is a landmark, which the
+// topology's group must recognize without applying it. So the function reads only the code of each submission's first
+// op.
 func ChangesAdmissions(payload []byte) bool {
 	r := varint.NewReader(payload)
 	r.Byte()   // the version

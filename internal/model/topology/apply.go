@@ -8,7 +8,7 @@ import (
 )
 
 // This file applies the ops that create and delete vhosts, exchanges, queues and bindings. Each type is one decoded
-// op; ops.go encodes and describes them.
+// op; ops.go encodes and describes them. The variable h is a vhost, x an exchange, and fx collects the op's Effects.
 //
 // Publishers cache routes: the queues that a routing key leads to. An op keeps these counters up to date:
 //
@@ -135,15 +135,15 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	q.policies = newPolicies(policiesOf(q, &h.policies))
 	h.federated.noteQueue(q, q.Policies()) // If a policy federates the queue, list it as federated.
 	h.queues[q.Name] = q
-	h.ownQueues += boolInt(q.IsInternal())
+	h.ownQueues += boolInt(q.IsInternal()) // Internal queues are counted, so that the queue limit can exempt them.
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
 	fx.noteIfTraceStream(q) // A trace's stream sets fx.TracesChanged.
-	// The declaring broker has already given the queue's settings to the queue's group. But that broker may not
-	// have seen all policies, or the current format level, which may affect a quorum queue's defaults. So list the
-	// queue in QueuesConfigured, which makes its group compute the settings again. s.hadPolicies is true once any
-	// policy has existed.
+	// The declaring broker has already given the queue's settings to the queue's group. But that broker may not have
+	// seen all policies, or the current format level, which may affect a quorum queue's defaults. So list the queue in
+	// QueuesConfigured, which makes its group compute the settings again. If no policy has ever existed (s.hadPolicies
+	// is false), only quorum queues need this step.
 	if s.hadPolicies || q.Type == "quorum" {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
@@ -244,7 +244,7 @@ func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
 	return s.vhosts.removeQueues(maps.Values(s.registry.owned[o.owner]), fx)
 }
 
-// deleteTransient deletes all exchanges that are not durable.
+// deleteTransient deletes all exchanges that are not durable, as RabbitMQ does when the whole cluster restarts.
 type deleteTransient struct{}
 
 func (deleteTransient) apply(s *State, fx *Effects) OpResult {

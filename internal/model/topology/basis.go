@@ -18,8 +18,9 @@ import "sync/atomic"
 type stamp = atomic.Uint64
 
 // stampsItsChanges reports whether an op itself raises the stamps of all that it changes. These are the ops that
-// clients send all the time. For the other ops, State.carryOut raises State.stamp, which invalidates all routes and
-// is always safe. It omits that only for the ops that can't change a route, such as those on MQTT's sessions.
+// clients send all the time. For the other ops, State.carryOut raises State.stamp, which invalidates all routes and is
+// always safe. The only exceptions are a few ops that can't change a route, such as those on MQTT's sessions, which
+// raise no stamp at all.
 func stampsItsChanges(o op) bool {
 	switch o.(type) {
 	case declareQueue, deleteQueue, deleteOwned, bind, unbind, declareExchange, deleteExchange:
@@ -29,8 +30,9 @@ func stampsItsChanges(o op) bool {
 }
 
 // Basis records the parts of the topology from which a route was computed. The publisher passes it in Message.Basis,
-// and routing fills it. Every route depends on State.stamp. So a Basis also notices a change of the queues' groups
-// and policies, the user's rights, the members or the format level. One goroutine owns it.
+// and routing fills it. Every route depends on State.stamp, which rises with each change of the queues' groups and
+// policies, the users' rights, the members or the format level. So a Basis notices those changes too. One goroutine
+// owns a Basis.
 type Basis struct {
 	readings []reading // nil until a route is recorded; such a Basis never holds
 	version  uint64    // the last version at which the readings were current

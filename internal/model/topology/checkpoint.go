@@ -128,7 +128,7 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 		// argument plus one. It also deletes the non-durable exchanges, but Restore has created none at this point.
 		w.record(AppendForgetTransient(w.op, s.restarts-1))
 	}
-	if s.repairEpoch > 0 {
+	if s.repairEpoch > 0 { // This counter rises when a leader undoes a half-finished change of a queue.
 		w.record(raiseRepairEpoch{s.repairEpoch}.append(w.op))
 	}
 	if s.members != nil {

@@ -105,17 +105,17 @@ func deduplicationOf(e *Exchange) *Deduplication {
 	return nil
 }
 
-// Deduplicated lists the queues that a message reaches only through deduplicating exchanges. If
-// there are several such exchanges on the way to a queue, the first one counts.
+// Deduplicated lists the queues that a message reaches only through deduplicating exchanges. If there are several such
+// exchanges on the way to a queue, the queue is listed under the first one, and only that exchange's settings apply.
 type Deduplicated struct {
 	Exchange string
 	Deduplication
 	Queues []*Queue
 }
 
-// visitDeduplicating finishes routing a message. RouteMessage has skipped the given deduplicating exchanges, so
-// w.dst, the queues found so far, holds just those that the message reaches without deduplication. The result lists
-// the further queues that each skipped exchange adds.
+// visitDeduplicating finishes routing a message. The walk w is the state of that routing, and w.dst holds the queues
+// found so far. RouteMessage has skipped the given deduplicating exchanges, so the message reaches those queues
+// without deduplication. The result lists the further queues that each skipped exchange adds.
 func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Deduplicated) {
 	reached := make(map[*Queue]bool)
 	for _, q := range w.dst {

@@ -54,9 +54,10 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
-	// Journaled tells the sender that the journal, the history of changes, now says what the sender's request has
-	// done. It is set if this op was recorded as a changed setting or as a removal. A recorded declaration doesn't
-	// count, because it may be a mere side effect of the request.
+	// Journaled is set if the journal, the history of changes, has recorded this op as a changed setting or as a
+	// removal. The HTTP API adds a journal entry of its own for a request that changes something, and omits that entry
+	// if this flag is set. A recorded declaration doesn't set the flag, because it may be a mere side effect of the
+	// request.
 	Journaled bool
 	// Name is usually the name of the object that caused the failure. For the code Full, it is the error text. If a
 	// result is sent to another broker, only Code and Name travel.

@@ -9,10 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// IgnoredArguments returns the arguments that a redeclaration tries in vain to add or change, so that the caller can
-// warn of them. It looks only at catalogue.WarnedOf: arguments such as x-consumer-timeout, which the checks below
-// don't compare. If one of these differs, the redeclaration succeeds, and the queue or exchange keeps its old value.
-// An error would break programs that work with RabbitMQ or with release 0.2.0.
+// IgnoredArguments returns the arguments whose new values a redeclaration ignores, so that the caller can warn of
+// them. The checks below don't compare some arguments, such as x-consumer-timeout, because an error would break
+// programs that work with RabbitMQ or with release 0.2.0. If a redeclaration adds or changes such an argument, it
+// succeeds, but the queue or exchange keeps its old value. catalogue.WarnedOf lists the arguments that get the
+// warning.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {
 	for _, a := range catalogue.WarnedOf() {
 		if v := wanted[a.Name]; v != nil && !fieldvalue.SameArgument(existing[a.Name], v) {

@@ -76,14 +76,15 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		r.Journaled = s.recorder.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, s.now, fx)
 		recordsEach = false
 	}
-	// record returns true for a changed setting or a removal. r.Journaled then tells the sender that the journal
-	// says what its request has done.
+	// record returns true for a changed setting or a removal. r.Journaled then tells the sender that it need not add a
+	// journal entry of its own for the request.
 	for _, e := range append(deleted, events...) {
 		e.By = sub.author
 		if recordsEach && s.recorder.record(&e, s.now, fx) {
 			r.Journaled = true
 		}
-		if fx.isWatching && e.Kind != bindingDeleted { // Effects.unbound has already added that event.
+		// While the op was applied, Effects.unbound added an event for each deleted binding. Don't add it twice.
+		if fx.isWatching && e.Kind != bindingDeleted {
 			fx.Events = append(fx.Events, e)
 		}
 	}

@@ -31,8 +31,9 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	}
 	var queues []*Queue
 	for _, q := range s.registry.All() {
-		// A history queue is wanted if its exchange is extracted, which is not known yet. So keep all history
-		// queues here. Below, the declaration of each one whose exchange is missing fails.
+		// A history queue holds the latest messages of an x-recent-history exchange, and belongs in the copy if that
+		// exchange does. The exchanges are chosen below, so keep all history queues here. That is harmless, because
+		// declaring a history queue fails if its exchange was not copied.
 		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() {
 			continue
 		}
@@ -129,7 +130,8 @@ func (s *State) ExtractQueues(queues []*Queue) *State {
 	return to
 }
 
-// withoutPlace returns a copy of q without its groups, its broker and its bindings.
+// withoutPlace returns a copy of q without its place in this cluster: its group, the next and the former group of a
+// relocation, and its broker with that broker's boot. The copy has no bindings either.
 func (q *Queue) withoutPlace() *Queue {
 	kept := *q
 	kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil

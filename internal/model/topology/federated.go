@@ -12,7 +12,7 @@ import (
 type federated struct {
 	exchanges map[string]*Exchange
 	queues    map[string]*Queue
-	changes   *uint64 // raises State.LinksVersion, which makes the brokers plan their links again
+	changes   *uint64 // points to a counter in State.LinksVersion; a rise makes the brokers plan links again
 }
 
 // noteExchange records an exchange's new policies. They are nil for a deleted exchange.
