@@ -9,6 +9,10 @@ import (
 
 // A broker that has lost its data is called "wiped". It becomes a "replacement" when it restarts with
 // a new raft id. Package cluster lists the steps that replace a wiped broker.
+//
+// The table recognizes a wiped broker by a known name with another incarnation (the id of a data directory). A new
+// broker that has joined under a former member's name looks the same. So it too counts as wiped, until this broker
+// learns of the join (see Admit).
 
 const (
 	// notifyInterval is how often a broker is told that it has lost its data.
@@ -24,8 +28,8 @@ func hasNewID(p *peer) bool { return placement.IsReplacement(p.incarnation) || p
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the sender is trusted,
 // that is, reachable and not wiped. It is also the case for a wiped sender with a new raft id. While this broker was
-// down, that sender may have become a member, and even the topology's leader. This broker would then have to learn of
-// that from the sender's own messages.
+// down, that sender may have become a member, and even the topology's leader. The log entry that makes it a member
+// then comes from the sender itself, so refusing its messages would keep this broker from ever trusting it.
 func (t *Table) AcceptsRaft(from string) bool {
 	p := t.get(from)
 	return p.state == peerTrusted || (p.state == peerWiped && hasNewID(&p))
@@ -38,8 +42,8 @@ func (t *Table) MayReceiveRaft(name string) bool {
 	return p.state != peerWiped || hasNewID(&p)
 }
 
-// ToNotify returns the brokers that need a peermsg.Wiped now, as a map from name to incarnation (the id of
-// the data directory). These are the wiped brokers that still have their initial raft id.
+// ToNotify returns the brokers that need a peermsg.Wiped now, as a map from name to incarnation.
+// These are the wiped brokers that still have their initial raft id.
 func (t *Table) ToNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)
 	t.mu.Lock()

@@ -10,7 +10,7 @@ import (
 )
 
 // maxAnnounced is how many announced addresses are stored for each member, in Member.Announced, oldest first. This
-// history lets other brokers recognize an outdated address in their flags.
+// history lets another broker notice that its command line names an address that the member has left.
 const maxAnnounced = 8
 
 // WithAddress returns a copy of the member list in which the broker with the given raft id has a
@@ -59,8 +59,8 @@ func WithBackbone(m *memberlist.Members, address string, replicas, groups int) (
 	if groups > 0 {
 		next.GroupsBy = memberlist.ByOperator
 	}
-	// Add the missing groups; the only broker is reachable. If WithGroups adds any, it also raises the list's
-	// version.
+	// Add the missing groups. The callback calls every broker reachable, because this broker is the only one. If
+	// WithGroups adds any group, it also raises the list's version.
 	if more := WithGroups(&next, cmp.Or(groups, max(have, leastGroups)), func(uint64) bool { return true }); more != nil {
 		return more, nil
 	}

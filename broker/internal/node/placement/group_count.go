@@ -53,6 +53,7 @@ func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memb
 		return nil
 	}
 	brokers, queueGroups := len(m.Groups[0].Brokers), len(m.Groups)-1 // The topology is on all brokers.
+	// No group is missing if each broker has one to lead.
 	if queueGroups >= brokers {
 		return nil
 	}

@@ -58,8 +58,9 @@ func Join(m *memberlist.Members, name, address string, identity uint64) (*member
 	return next, nil
 }
 
-// BackboneSlot returns a broker's slot, the number that identifies it in the backbone. A broker that
-// has the name of one of the cluster's founders gets that founder's slot.
+// BackboneSlot returns the number that identifies a broker in the backbone. That is normally the slot of its broker
+// number. But a broker that has the name of one of the cluster's founders gets that founder's slot, even if it has
+// joined later under a new number.
 func BackboneSlot(m *memberlist.Members, b *memberlist.Member) uint8 {
 	if i, founder := slices.BinarySearch(m.Founders, b.Name); founder {
 		return uint8(i)

@@ -217,7 +217,8 @@ func (m *Layout) Names() []string { return m.at.Load().names }
 // Replicas is how many brokers have a replica of each queue group.
 func (m *Layout) Replicas() int { return int(m.Members().Replicas) }
 
-// PresentReplicas returns the number of replicas that ack quorums are based on: see Members.PresentReplicas.
+// PresentReplicas returns Replicas, capped at the number of brokers that are neither joining nor standbys. A queue's
+// ack quorum is computed from this number. CountedReplicas gives the number for a single group.
 func (m *Layout) PresentReplicas() int { return m.Members().PresentReplicas() }
 
 // Groups is the number of queue groups.
@@ -267,8 +268,9 @@ func (m *Layout) WantedIDs(g entry.GroupID) map[string]uint64 {
 	return wanted
 }
 
-// CountedReplicas returns the number of replicas that a group's ack quorums are based on. While the
-// group is gaining replicas, the old number applies. It returns 0 before format level 1.
+// CountedReplicas returns the number of replicas on which one group's raft node bases its ack quorums: the brokers in
+// the group's placement, without the joining ones. While the group is gaining replicas, the old number applies. It
+// returns 0 before format level 1.
 func (m *Layout) CountedReplicas(g entry.GroupID) (replicas int) {
 	members := m.Members()
 	if members.Version == 0 || int(g) >= len(members.Groups) {

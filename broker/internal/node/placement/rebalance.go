@@ -128,7 +128,7 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 		rebalancing = true
 		if shouldReverse(m, p, lost) {
 			next := m.NextVersion()
-			// Before stays set: the group counts as moving until its leader reports that the members match again.
+			// Before stays set: the group counts as moving until its leader reports that raft's members match Brokers.
 			next.Groups[g].Brokers = p.Before
 			return next
 		}
@@ -164,8 +164,8 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 }
 
 // withReplicasSpread moves one replica from the broker with the most replicas to the reachable broker with the
-// fewest. Zones may forbid that, so a cluster with zones also tries the other pairs of brokers. It returns
-// the new member list, or nil if no move helps.
+// fewest. It returns the new member list, or nil if no move helps. A move must not spread a group worse over the
+// zones, which may rule out that pair of brokers. So a cluster with zones also tries the other pairs.
 func withReplicasSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	sources := slices.Clone(active)
 	base.SortStable(sources, func(a, b *share) int { return byReplicas(b, a) })

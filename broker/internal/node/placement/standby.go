@@ -32,8 +32,8 @@ func (m *Layout) WantsReplica(g entry.GroupID) bool {
 }
 
 // LearnerIDs returns the raft ids that a group should have without a vote. These are the standbys. During a
-// planned switch of sites, they also include every staying broker outside the group's placement. Such a broker is
-// about to get a vote or to become a standby, and needs the replica in both cases.
+// planned switch of sites, they also include every broker outside the group's placement, unless it is leaving the
+// cluster. Such a broker is about to get a vote or to become a standby, and needs the replica in both cases.
 func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
 	members := m.Members()
 	isSwitching := members.IsSwitching()
@@ -48,7 +48,8 @@ func (m *Layout) LearnerIDs(g entry.GroupID) (ids []uint64) {
 	return ids
 }
 
-// DistantIDs returns the learners that are standbys.
+// DistantIDs returns the learners that are standbys. Package replicate calls such members distant, because they are
+// behind a slow connection.
 func (m *Layout) DistantIDs(raft replicate.Members) []uint64 {
 	return slices.DeleteFunc(slices.Clone(raft.Learners), func(id uint64) bool { return !m.IsStandby(m.Name(id)) })
 }

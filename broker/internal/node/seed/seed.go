@@ -30,7 +30,7 @@ type Config struct {
 	User       *users.User // nil for none
 	Permission users.Permission
 	// KeepGuest keeps the user guest, because a definitions file that the broker imports at its start defines that
-	// user. KeepRoot keeps the vhost "/".
+	// user. KeepRoot keeps the vhost "/". Seed also keeps that vhost if it is in use, or if Permission names it.
 	KeepGuest, KeepRoot bool
 }
 
@@ -50,7 +50,7 @@ func (sd *Seeder) Seed(ctx context.Context, s Config) (made bool, err error) {
 		// topology.New returns the initial topology, whose guest has the default password hash.
 		untouched = len(all) == 1 && all[0].SameHash(topology.New().Users().Named(users.Guest))
 		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
-			untouched = false // An earlier start has imported definitions, so guest comes from them.
+			untouched = false // An earlier start has imported definitions. They have set guest, whatever its hash is.
 		}
 		_, hasVhost = t.Vhost(vhost)
 		s.KeepRoot = s.KeepRoot || vhost == "/" || rootIsUsed(t)

@@ -44,8 +44,10 @@ const (
 // cutRequest is a standby's request for a cut.
 type cutRequest struct {
 	// Version is the version of the standby's member list. If the leader has a newer list, the answer includes it.
-	// Otherwise a new group would stop the standby for good: the standby applies the topology's entry about that
-	// group only once it has a complete cut, but every later cut also needs the new group's log.
+	//
+	// Without that list, a new group would stop the standby for good. The standby would learn of the group only by
+	// applying a cut that includes the topology's entry about it. But such a cut also needs the new group's log, and
+	// the standby has no replica of a group that it doesn't know.
 	Version uint64 `json:"version"`
 }
 

@@ -66,7 +66,7 @@ func (s *Site) askForCuts(ctx context.Context) {
 		round := s.mu.round
 		s.mu.Unlock()
 		a, err := s.ask(ctx, s.leaderOf(entry.Topology), question{Cut: &cutRequest{Version: s.Layout.Members().Version}})
-		if a.Members != nil {
+		if a.Members != nil { // Use the newer member list before the topology's log brings it: see cutRequest.
 			s.metadata.AnticipateMembers(a.Members)
 		}
 		if a.Cut != nil {
@@ -139,7 +139,8 @@ func (s *Site) advance(ctx context.Context) {
 		// Only the cut's time has changed, so update the record in memory alone.
 		s.record.Store(&Record{Cut: cut})
 	case s.store(Record{Cut: cut}) == nil:
-		// The new cut is on disk, so the groups may apply it. If store fails instead, it stops the broker.
+		// The new cut is on disk, so the groups may apply it. If store fails instead, it stops the broker. The new
+		// record needs no saved states: the cut was requested after the last catch-up, so no group is beyond it.
 		s.applyUpTo(cut)
 		wasCatchingUp := former.Cut == nil || len(former.Saved) > 0
 		if wasCatchingUp {

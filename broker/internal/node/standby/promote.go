@@ -19,7 +19,7 @@ type NewRole string
 
 func (why NewRole) Error() string { return string(why) }
 
-// Unwrap returns cluster.ErrDataLost, but only because the program restarts a broker that ends with that error.
+// Unwrap returns cluster.ErrDataLost, because the program restarts a broker that ends with that error. No data is lost.
 func (NewRole) Unwrap() error { return cluster.ErrDataLost }
 
 // Superseded is the error of a broker whose site a promoted standby has replaced.
@@ -157,6 +157,7 @@ func (s *Site) OnTakeover(successor *memberlist.Members) {
 			rejoin.At = append(rejoin.At, b.Backbone)
 		}
 	}
-	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} }) // This write may fail too.
+	// As above, an error can be ignored: the broker ends anyway, and its next start asks the other brokers again.
+	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} })
 	s.Life.Fail(NewRole("the standby " + takeover.Broker + " was promoted, and this broker joins it"))
 }

@@ -72,9 +72,10 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 		v = *last
 	}
 	v.Name, v.Running = name, isSelf || s.cluster.Trusted(name)
-	// Only an active broker points out a standby that may need an upgrade.
+	// The cluster's format level can't rise while a standby is unreachable or runs an older release. HoldsBackLevel
+	// warns of that if both the cluster and the standby are below this release's level, topology.FormatLevel. An
+	// unreachable standby counts as level 0. Only a broker of the active site gives the warning.
 	isActive := !s.Layout.StandsBy()
-	// There is no such need once the cluster or the standby has this release's highest format level.
 	v.HoldsBackLevel = isActive && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
 	if !v.CompleteUpTo.IsZero() {
 		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()

@@ -171,7 +171,7 @@ func countLater(remnants []remnant, known *topology.State, head *backupfile.Head
 			if m.Delayed || m.Retry.Pause > 0 {
 				head.Delayed++
 			}
-			// Acquired counts how often the message was requeued.
+			// Acquired counts how often the message was requeued. Returned counts such messages, not basic.return.
 			if m.Retry.Acquired > 0 {
 				head.Returned++
 			}
@@ -192,7 +192,9 @@ func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error
 		if err != nil {
 			return err
 		}
-		m.Redelivered = true // The promoted site may have had the message in another place, or got it again from its publisher.
+		// A consumer at the promoted site may have seen the message already. At the cut, it may have been in another
+		// queue, from which it was moved or dead-lettered later. Or its publisher may have sent it again.
+		m.Redelivered = true
 		// A backup lists one Copy for each queue that has the content. Here each queue's message is written alone.
 		copies := []backupfile.Copy{bodies.CopyOf(m, time.Unix(0, r.state.Now()))}
 		encoded = backupfile.AppendMessage(encoded[:0], &backupfile.Message{Content: content, Copies: copies})

@@ -146,7 +146,8 @@ func (s *Survivor) Begin(backbone string) error {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
 	}
-	// No other broker relies on this broker's earlier acks any more. Forget them, and any record of a standby site.
+	// A promise records how far a dropped replica had acknowledged its log. The new cluster relies on no such ack, so
+	// void the promises. Also erase any record of a standby site.
 	if err := errors.Join(s.promises.Void(), standby.Record{}.Write(datadir.RealDirectory(s.data))); err != nil {
 		return err
 	}
@@ -190,7 +191,8 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		// promise). A replica doesn't lead while its log is behind its promise, so the new log starts there.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
-		// Apply the ops as a made-up entry. Queues ignore the term, and session 0 needs no sequence number.
+		// Apply the ops as a made-up entry: a batch with one submission. The entry's term is 0, because queues ignore
+		// it. The submission's two zeros are a gateway's session and a sequence number, which session 0 doesn't need.
 		if err := apply(0, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
 		}
