@@ -11,9 +11,10 @@ import (
 )
 
 // During an alarm, a connection's reader stops at the client's next PUBLISH. The client may hang up and reconnect
-// meanwhile. If its unread messages and its will waited for the alarm's end, its new messages could overtake them. So
-// the broker accepts them despite the alarm, up to a budget of bytes that all clients share. PassAlarm charges that
-// budget, and reports whether the bytes fit. Unread messages are accepted in two cases:
+// meanwhile. If the old connection's unread messages and its will waited for the alarm's end, the new connection's
+// messages could then overtake them. So the broker accepts unread messages and wills despite the alarm. Each of the
+// two kinds has a budget of bytes that all clients share. PassAlarm charges a budget, and reports whether the bytes
+// fit. Unread messages are accepted in two cases:
 //
 //   - The client has hung up, and has left only a little unread input (afterLeaving).
 //   - The client has reconnected, and its new connection has taken the session (dropsAsReplaced).
@@ -25,10 +26,14 @@ import (
 // It is longer than the usual leaveTime, because a blocked connection looks at its socket only once a second.
 const blockedLeaveTime = 1500 * time.Millisecond
 
+// errTooManyWills refuses a CONNECT during an alarm if its will doesn't fit the budget for wills.
 var errTooManyWills = mqtt.Errorf(mqtt.Unavailable, "an alarm blocks publishers, and the broker takes no more wills until it ends")
 
 // afterLeaving runs if the client hangs up while some of its input is still unread. If that input is small and fits
 // the budget, afterLeaving lets the reader handle it at once, even during an alarm.
+//
+// It also deletes the will at once if that input holds a clean DISCONNECT. The client may reconnect before the reader
+// gets to that packet, and the new CONNECT would then publish the will by mistake.
 func (c *connection) afterLeaving(ctx context.Context) {
 	rest, isAll := c.Rest()
 	c.cancelWillEarly(ctx, rest)
@@ -41,10 +46,10 @@ func (c *connection) afterLeaving(ctx context.Context) {
 
 // dropsAsReplaced reports whether a message must be dropped, because another connection has taken the session.
 //
-// A message with RETAIN is always dropped then. Its commit would fail and end the connection, and the messages behind
-// it would be lost too. A message without RETAIN is dropped only during an alarm, once the budget is used up. That
-// rule matters only for QoS 0: on a closing connection, publish drops a message of QoS 1 or 2 before it calls this
-// method.
+// A message with RETAIN is always dropped then, because only the session's holder may retain one. Its commit would
+// fail and end the connection, and the messages behind it would be lost too. A message without RETAIN is dropped only
+// during an alarm, once the budget is used up. That rule matters only for QoS 0: on a closing connection, publish
+// drops a message of QoS 1 or 2 before it calls this method.
 func (c *connection) dropsAsReplaced(p *mqtt.Publish) bool {
 	if p.Retain {
 		return !c.holdsSession()

@@ -35,8 +35,9 @@ type answers struct {
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
 // appendAnswers notes that the queues have confirmed the publish with this tag (isConfirm), or have nacked it. With
-// "multiple", that holds for all earlier publishes too. It appends the answers that are no longer held up.
-// TakeInOrder passes each of them to the callback, oldest first, with the result of its own message.
+// "multiple", that holds for all earlier publishes too. An answer's turn comes once its own message and all earlier
+// ones have such a result. TakeInOrder passes those answers to the callback, oldest first, each with its own result.
+// The callback appends the answer to dst, or adds it to s.held if it must wait for a withdrawal.
 func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isConfirm bool) []byte {
 	if c.State() != messaging.Running {
 		return dst
@@ -102,7 +103,8 @@ func (s *answers) takeStored() (sequences []uint64) {
 }
 
 // refusedOf returns which of the given retained messages a queue has refused, by their numbers (answer.retained).
-// REQUIRES: the messages belong to the connection's oldest open ticket.
+// The caller withdraws those messages, and then calls appendHeld.
+// REQUIRES: the connection's earlier retained messages have been handled that way already.
 func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
 	if len(retains) == 0 {
 		return nil
@@ -110,7 +112,8 @@ func (s *answers) refusedOf(retains []pendingRetain) (refused map[uint32]bool) {
 	first, last := retains[0].number, retains[len(retains)-1].number
 	s.due.WithLock(func() {
 		for _, a := range s.held {
-			if a.needsWithdrawal() && a.retained-first <= last-first { // The numbers may wrap around.
+			// The comparison means first <= a.retained <= last, and also works if the numbers have wrapped around.
+			if a.needsWithdrawal() && a.retained-first <= last-first {
 				base.Put(&refused, a.retained, true)
 			}
 		}

@@ -11,7 +11,7 @@ type batch struct {
 	parts       mqttstate.Parts // the parts of the session that have changed
 	retained    int64           // by how many bytes the ops grow the retained messages
 	retains     []pendingRetain // in the order of their ops
-	ticket      *ticket         // nil without retained messages
+	ticket      *ticket         // orders the retained messages among their topics' writers; nil without any
 	ticketBytes int64           // the size of the new retained messages, plus those that they replace
 	subscribed  int64           // by how many bytes the new subscriptions grow the session
 	messages    uint64          // how many publishes wait for the commit
@@ -22,14 +22,15 @@ type batch struct {
 // pendingRetain is a retained message in a batch.
 type pendingRetain struct {
 	*mqttstate.Retained
-	then   int    // the length of batch.then before this message's packet
+	then   int    // the length of batch.then before this message's packet; dropRefused truncates the list to it
 	number uint32 // matches the message with its PUBACK or PUBREC: see answer.retained
 	id     uint16 // the packet id at QoS 2, and otherwise 0
 }
 
 func (b *batch) isEmpty() bool { return len(b.ops) == 0 && b.parts == 0 }
 
-// inOrder calls f now, or after the commit if anything waits for one.
+// inOrder calls f now if the batch is empty. Otherwise f runs after the commit, so that it doesn't overtake the work
+// of earlier packets.
 func (b *batch) inOrder(f func() error) error {
 	if b.isEmpty() {
 		return f()

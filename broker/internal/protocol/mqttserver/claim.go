@@ -17,7 +17,7 @@ import (
 // user's rights on the session's queues (claimCheck). Then it replaces the holder (takeover.go).
 
 // Release 0.4.0 left CR and LF out of the names of a session's queues. So a session that it has stored for the id
-// "a\n" has the queues that the id "a" needs.
+// "a\n" has the queues that the id "a" needs. errBorrowedQueues then refuses a CONNECT with the id "a".
 var errBorrowedQueues = mqtt.Errorf(mqtt.BadClientID,
 	"a session of release 0.4.0 has this id's queues, because its id differs only by CR or LF: end that session with a clean start")
 
@@ -44,7 +44,9 @@ func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanSta
 		if err != errOvertaken { // The takeover has succeeded, or has failed for good.
 			return t.held, t.continuesSession(), err
 		}
-		if c.State() != messaging.Running { // A deleted vhost refuses every change, so the loop would never end.
+		// If the vhost was deleted, no attempt can take the session, and each returns errOvertaken. The connection is
+		// closing then, so this check ends the loop.
+		if c.State() != messaging.Running {
 			return nil, false, errTakenOver
 		}
 	}
@@ -52,7 +54,7 @@ func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanSta
 
 // claimant is the connection that asks for a session.
 type claimant interface {
-	WaitFor(func())
+	WaitFor(func()) // runs a function that blocks, and lets other connections use the reader's CPU slot meanwhile
 	BlockState() messaging.BlockState
 	Access() *access.Checker
 	hasGivenUp() bool

@@ -28,7 +28,7 @@ type connection struct {
 	holder          uint64    // the connection's id as its session's holder
 	origin          uint64    // the hash of the client id, which marks the client's own messages for No Local
 	mechanism       string    // of the login: PLAIN or EXTERNAL
-	willUser        string    // the user whose rights are checked when the will is due; "" if a backend has the rights
+	willUser        string    // the user whose rights are checked when the will is due; "" if the topology lacks them
 	form            mqttstate.KeyForm
 	hasOldKeys      bool // the session's queues may hold routing keys of an earlier form
 	hasDisconnected bool // the client has sent DISCONNECT
@@ -55,7 +55,7 @@ type connection struct {
 
 	// The hub owns these two fields, as scratch space of hub.Take.
 	matched   []*subscription // the subscriptions that match the hub's current message
-	isOffered bool            // hub.offered lists this connection, so the hub's next Flush makes it send
+	isOffered bool            // the hub has given the sender messages, and its next Flush makes the sender send them
 
 	// These fields are safe for concurrent use.
 	answers  answers
@@ -102,7 +102,7 @@ func (c *connection) read(ctx context.Context) error {
 		c.Take(size)
 		c.packetSize = size
 		if size == 0 && c.isWithinPublish() {
-			c.WillPublish()
+			c.WillPublish() // Announce that a publish comes next, so that Admit blocks during an alarm.
 		}
 		if err == nil {
 			if !c.Admit(nextOf(p.Kind), size) { // The connection is closing, and must handle no further packet.
@@ -121,8 +121,8 @@ func (c *connection) read(ctx context.Context) error {
 		}
 		if err != nil {
 			// The connection is about to end. The answer to a message with RETAIN may still wait for the queues'
-			// confirms, and the client would miss it. The message's ticket is open for that time, so wait until no
-			// ticket is open.
+			// confirms, and the client would miss it. Each batch with such messages has a ticket, which stays
+			// unfinished until they are answered. So wait until 0 tickets are unfinished.
 			c.tickets.await(c.Connection, 0)
 		}
 		if err == errDisconnect {
@@ -144,7 +144,9 @@ func (c *connection) isWithinPublish() bool {
 	return len(begun) > 0 && mqtt.AnnouncedKind(begun) == mqtt.KindPublish
 }
 
-// nextOf classifies a packet for Admit, which waits while the client must not be served.
+// nextOf classifies a packet for Admit, which waits while the client must not be served. An alarm blocks a Message.
+// A Request is useless once the client has left. A Settlement, such as an ack, counts even then. That class includes
+// all other packets, and also the case that no whole packet has arrived.
 func nextOf(k mqtt.Kind) transport.Next {
 	switch k {
 	case mqtt.KindPublish:
@@ -195,7 +197,8 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 		return err
 	}
 	expiry := properties.Number(mqtt.SessionExpiry, c.expiry)
-	// With a MaxExpiry of 0 this is no error, because the broker itself may have lowered CONNECT's expiry to 0.
+	// MQTT forbids raising the expiry from 0. But if the broker's MaxExpiry is 0, the broker itself may have lowered
+	// CONNECT's expiry to 0, so the client is not at fault.
 	if c.expiry == 0 && expiry > 0 && c.server.MaxExpiry > 0 {
 		return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT can't set a session expiry after a CONNECT without one")
 	}
@@ -226,7 +229,7 @@ func (c *connection) commit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if b.ticket != nil { // The batch retains messages, so it first waits for their topics' earlier writers.
+		if b.ticket != nil { // The batch retains messages: wait for their topics' earlier writers before runWaiting.
 			err = c.routeInOrder(ctx, &b)
 		} else {
 			err = c.runWaiting(&b)

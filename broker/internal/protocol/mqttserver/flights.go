@@ -59,8 +59,8 @@ type flight struct {
 type flights struct {
 	list      []*flight // oldest first
 	active    int       // how many of them count towards the window
-	lastSpare uint16    // the packet id that freeID has last chosen from the spare ones
-	orphaned  time.Time // when orphanTime began; zero unless there may be orphans
+	lastSpare uint16    // the packet id that freeID has last chosen from the ids that belong to no queue
+	orphaned  time.Time // when the wait for the orphans' copies began; zero unless there may be orphans
 	chores    chores
 }
 
@@ -111,7 +111,8 @@ func (f *flights) end(done *flight) {
 	}
 }
 
-// settleSoon asks the reader to ack a delivery, or to reject it if "why" has the reason WasRejected.
+// settleSoon asks the reader to settle a delivery without an answer from the client. The argument "why" gives the
+// cause, for traces. The delivery is rejected if that cause has the reason WasRejected, and otherwise acked.
 // Socket.Interrupt wakes the reader for its chores. REQUIRES: mu held, here and in all methods down to noteReceived.
 func (s *sender) settleSoon(from source, why *traces.Step) {
 	if from.ch == nil { // The message comes from none of the session's queues.
@@ -159,7 +160,8 @@ func (o *outgoing) isRecognizable() bool {
 // dropCopies drops the waiting copies of a message that the client has finished with. A queue delivers a
 // message to the same connection again if it had counted this broker as lost.
 func (s *sender) dropCopies(uid uint64) {
-	// Look only at the messages that have not been admitted to the window. rejoin has handled the other copies.
+	// The first s.mu.admitted waiting messages have entered the window, and rejoin has handled any copy among them
+	// at that point. So look only at the rest.
 	kept := slices.DeleteFunc(s.mu.waiting[s.mu.admitted:], func(o outgoing) bool {
 		isCopy := o.message != nil && o.uid == uid && o.isRecognizable()
 		if isCopy {
@@ -308,6 +310,7 @@ func (s *sender) takeChores() chores {
 	return taken
 }
 
+// takeSettlements is like takeChores, but leaves the chores that depend on a save for the next commit.
 func (s *sender) takeSettlements() chores {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -345,6 +348,7 @@ func (s *sender) finish(ctx context.Context, c chores) error {
 	if len(acks.settlements) > 0 && !s.conn.AwaitStored() {
 		return mqtt.Errorf(mqtt.Unavailable, "a queue has not stored an acknowledgement of QoS 2")
 	}
+	// An ack may have had no effect. Its flight then becomes an orphan, so that the sender can drop the copy.
 	for i, ack := range acks.settlements {
 		if ack.ch.isOwnReliableQueue() && ack.ch.MayComeAgain(ctx, ack.tag, ack.handout) {
 			s.orphan(acked[i])
