@@ -40,8 +40,9 @@ func (d *directory) sizesOf(key segmentKey, g chunks.Segment) map[string]uint64 
 	return map[string]uint64{path + segmentSuffix: g.Bytes, path + indexSuffix: g.Chunks * recordSize}
 }
 
-// absent counts a stream's segments from the oldest one on, until it meets one that has a segment file or a gap
-// file.
+// absent returns how many of a stream's oldest segments seem to have been removed. It counts from the oldest segment
+// on, until it meets one that has a segment file or a gap file. A gap file shows that the segment was lost rather than
+// removed, because a removal deletes that file too.
 func (d *directory) absent(q entry.QueueID, s *chunks.Stream) int {
 	for i, g := range s.Segments {
 		if key := (segmentKey{q, g.First}); !d.isAbsent(key) || d.hasGapFile(key) {

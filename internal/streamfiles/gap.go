@@ -92,15 +92,15 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	if probeErr != nil && needsAll {
 		return chunks.Finding{}, fmt.Errorf("a replica that doesn't answer may have the chunk: %w", probeErr)
 	}
-	// Each other replica has reported a gap that begins at "at", and may have the chunks after its gap. So the common
-	// gap can't be longer than the shortest one. look never reports a gap beyond the segment's end, so pretend that
-	// the segment ends where the shortest gap does.
+	// Each replica that has answered reports a gap that begins at "at", and may have the chunks after its gap. So the
+	// common gap can't be longer than the shortest one. The call of look below adds this replica's own answer, and
+	// never reports a gap beyond the end of g. So shorten g to end where the shortest gap does.
 	for _, other := range others {
 		if to := other.Gap.To; to.Position < g.Bytes {
 			g.Next, g.Chunks, g.Bytes, g.Newest = to.Offset, to.Slot, to.Position, other.Gap.Time
 		}
 	}
-	return c.reader.look(key, g, at) // this replica's own answer
+	return c.reader.look(key, g, at)
 }
 
 // mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It asks only about the gaps,

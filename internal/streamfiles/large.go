@@ -6,7 +6,8 @@ import (
 	"weak"
 )
 
-// A chunk above largeChunk bytes gets a buffer of its own, and only maxLargeReads such reads run at a time.
+// A chunk above largeChunk bytes is read into a newly allocated buffer. To limit that memory, only maxLargeReads such
+// reads run at a time.
 const largeChunk, maxLargeReads = 512 << 10, 2
 
 // largeChunks lets readers share the large chunks that were read last. All readers of a stream wake for the same
@@ -24,8 +25,9 @@ type largeChunks struct {
 // a part of it in memory.
 type sharedChunk struct {
 	at filePlace
-	// first points to the chunk's first byte. A weak pointer to the slice itself would become nil at each garbage
-	// collection, even while readers use the bytes.
+	// first points to the chunk's first byte. A weak pointer to the slice itself would not do: readers hold their own
+	// copies of the slice's header, so that pointer would become nil at the next garbage collection, even while they
+	// use the bytes.
 	first weak.Pointer[byte]
 	size  int
 }

@@ -14,8 +14,9 @@ import (
 )
 
 // A probe is another replica's question whether this one has a chunk. If the answer is no, the asking replica may
-// finish its catch-up with a gap, and the group may then delete this replica. A good chunk that was reported as
-// missing would then be lost. So in any doubt, a probe returns an error instead of a gap.
+// finish its catch-up without that chunk, and record a gap in its place. It then counts as a full replica, so the
+// group may delete this one. A good chunk that was reported as missing would then be lost. So in any doubt, a probe
+// returns an error instead of a gap.
 
 var (
 	errNotReached = errors.New("this replica has not reached the chunk, or has removed its segment")
@@ -23,8 +24,8 @@ var (
 )
 
 // Probe returns this replica's chunks from the chunk boundary p.At on, or the gap that begins there. A replica that
-// is catching up answers too, for the segments that it is fetching. Otherwise two replicas that catch up
-// would wait for each other.
+// is catching up answers too, for the segments that it is fetching. Otherwise two replicas that catch up would wait
+// for each other, because each accepts a gap only after all other replicas have answered.
 func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	key := segmentKey{p.Queue, p.At.Segment}
 	c.mu.Lock()

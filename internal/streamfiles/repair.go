@@ -34,7 +34,7 @@ var ErrGone = errors.New("streamfiles: the segment was removed")
 
 // purpose says why a segment is filled. An ordinary repair passes the zero value; CatchUp and Complete don't.
 type purpose struct {
-	index uint64 // the index of a catch-up's checkpoint
+	index uint64 // the log index of a catch-up's checkpoint, or 0 outside a catch-up
 	// needsAll accepts a gap only if all replicas have answered that they lack its chunks. It is set if the group may
 	// delete another replica once the filling has succeeded. A replica that has not answered might be the only one
 	// with those chunks.
@@ -136,8 +136,9 @@ func (c *Copy) scrubLater() {
 	}
 }
 
-// scrub finds damage that no reader meets, while other replicas are still good. Each segment has a fixed hour
-// of the week, so the work is spread, and a restart doesn't begin it anew.
+// scrub runs every hour, and has each segment checked by a repair once a week. Damage that no reader meets is then
+// found while other replicas still have good copies. A segment's hour of the week follows from its queue's id and the
+// time of its first chunk. So the work is spread over the week, and a restart doesn't begin the week anew.
 func (c *Copy) scrub() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -83,8 +83,8 @@ func (s *segmentReader) endOfChunk(key segmentKey, g chunks.Segment, slot uint64
 // readInto says where a read puts its chunks.
 type readInto struct {
 	buffer []byte
-	// sharesLargeChunks lets the read return a large chunk that another reader has in memory. Such a read proves
-	// nothing about the file.
+	// sharesLargeChunks lets the read return a large chunk that another reader has in memory. Such a read would not
+	// notice damage in the file, so repairs, probes and Verify don't set the flag.
 	sharesLargeChunks bool
 }
 

@@ -81,9 +81,9 @@ func (d *directory) readTarget() (t target) {
 	return t
 }
 
-// DropTarget deletes the target's file durably. If a loss of power brought that file back, Open would trust the
-// catch-up's segments again. Open drops an outdated target itself. A caller of OpenAlone must call DropTarget after
-// it has stored its checkpoint.
+// DropTarget deletes the target's file durably. If a loss of power brought that file back, Open could take the
+// catch-up for unfinished, and keep chunks that the group's checkpoint doesn't list. Open itself drops a target that
+// the group's checkpoint has reached. A caller of OpenAlone must call DropTarget after it has stored its checkpoint.
 func (c *Copy) DropTarget() error { return c.dir.dropTarget() }
 
 func (d *directory) dropTarget() error {

@@ -19,8 +19,8 @@ type TopicAccess struct {
 // RefusedKey returns the first of the routing keys that the user's topic permission refuses, if there is one.
 //
 // A topic permission only narrows the user's permission for the exchange. So RefusedKey refuses nothing to a name
-// that has no topic permission, even if no such user exists, as with Operator. REQUIRES: the caller also checks the
-// permission for the exchange (Permits), which refuses a deleted user.
+// that has no topic permission, even if no such user exists. The name Operator needs that: it has all rights, but is
+// not a user. REQUIRES: the caller also checks the permission for the exchange (Permits), which refuses a deleted user.
 func (s *State) RefusedKey(a TopicAccess, key string, more ...string) (refused string, found bool) {
 	u := s.users[a.User]
 	if u == nil || len(u.topics) == 0 {
