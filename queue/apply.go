@@ -33,7 +33,8 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	before := m.current.now
 	m.current.now = max(m.current.now, b.Now)
 	// The group keeps records by which it recognizes repeated dead letters and publishes. The clock has advanced, so
-	// forget the records that have expired.
+	// forget the records that have expired. The two sweeps run only once an hour, and compare the clock with "before"
+	// to see whether a new hour has begun.
 	m.receipts.sweep(before)
 	m.producers.sweepFormer(before)
 	m.producers.forgetIdle(m.current.now)
@@ -78,7 +79,8 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 // That is allowed, because a failure does not promise that the message was never stored:
 //
 //   - TooOld: the publish's sequence number has fallen below the producer's window.
-//   - Full: the publish's result has been forgotten. Its queues may have been full, whatever limits they have now.
+//   - Full or Relocating: the publish's result has been forgotten. Its queues may have been full or sealed then,
+//     whatever their state is now.
 //   - NoQueue: all its queues have been deleted meanwhile.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions.byID[m.current.batch.Session]
@@ -92,7 +94,9 @@ func (m *Machine) repeatResults(fx *Effects) {
 		mayBeRefused := refused || !known
 		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
 			code := appendRefusal(m.queues.find(m.op.Queue), &m.op)
-			if code == OK && refused { // The stream has forgotten the other client's claim since.
+			// A stream refuses an append with the code Full if another client has claimed the producer's name. Such a
+			// refusal must be repeated even if the stream has forgotten that claim since.
+			if code == OK && refused {
 				code = Full
 			}
 			if code != OK {
@@ -238,9 +242,10 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 
 // settle removes messages for an op Settle, or for one of its variants.
 func (m *Machine) settle(q *queueState, ranges []entry.Range, fx *Effects) {
-	// These two calls change no replicated state. If this submission has enqueued the dead letters of the settled
-	// messages, the first call keeps them out of a running backup, which already has the original messages. The
-	// second call lists the discarded messages for traces.
+	// These two calls change no replicated state. The first serves a running backup, which collects newly enqueued
+	// messages from fx. This submission may have enqueued the dead letters of the messages that it settles. The backup
+	// already has the originals, so the call hides those dead letters from it. The second call lists the discarded
+	// messages for traces.
 	fx.forgetOwnDeadLetters()
 	fx.Losses.settling(q, ranges)
 	before := totals{uint64(q.messages.live), q.bodyBytes} // without delayed messages, which never count as unacked

@@ -20,8 +20,10 @@ import (
 //  2. New messages get ids above the former group's last id. They are not delivered yet.
 //  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
-//  4. The op Arrived says that all those messages have arrived. A message that is later requeued in
-//     the former group also moves to this group, and keeps its position in the queue.
+//  4. The op Arrived says that all those messages have arrived. From then on, the new messages are delivered too.
+//
+// The former group may still have unacked messages after step 4. If such a message is requeued, it also moves to this
+// group, and keeps its position in the queue.
 //
 // A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed until the
 // consumers have reattached in this group, so that the same consumer stays active. A queue that is ordered by key
@@ -55,7 +57,7 @@ type formerProducer struct {
 
 // formerProducerMemory limits which producers the op Adopt takes along: they must have published
 // within this time. The time is long enough, because a producer retries unconfirmed publishes as
-// soon as it reconnects.
+// soon as it reconnects. The new group then keeps those producers for a day: see forgetFormerProducers.
 const formerProducerMemory = 10 * time.Minute
 
 // maxFormerProducers limits how many producers the op Adopt takes along; the newest are chosen.
@@ -152,8 +154,10 @@ func (ps *producers) forAdopt(q *queueState) (producers []formerProducer) {
 }
 
 // AppendRelocated appends a message's id and delivery state from the queue's former group. The caller then appends
-// an Enqueue op that names only that queue. A message that has already arrived is ignored. A message that was
-// published to the former group after AppendAdopt goes to the end of the queue.
+// an Enqueue op that names only that queue. A message that has already arrived is ignored.
+//
+// A publish that was already on its way may reach the former group after AppendAdopt. The new group may give that
+// message's id to a new message, so the late one gets another id, at the end of the queue.
 func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(Relocated)), uint64(id))
 	return varint.AppendFlags(binary.AppendUvarint(dst, uint64(deliveries)), redelivered)
@@ -273,7 +277,7 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 		l.Last, l.RedeliverTo = a.limits[rank], entry.MessageID(base+in.uvarint())
 		rank++
 	})
-	// The records of dead letters and of tracked publishes follow, unless they were omitted as empty.
+	// The records of the two origins, dead letters and tracked publishes, follow unless they were omitted as empty.
 	for from := range origins {
 		if in.next().Len() > 0 {
 			q.received[from].restore(in)
@@ -306,8 +310,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 			l = q.levelForOp(op)
 			l.Last++
 			id = l.Last // The message was published to the former group after AppendAdopt.
-			// A delivery count above 0 marks only this message as redelivered. Raising RedeliverTo to the new id
-			// would also mark all messages before it.
+			// A delivery count above 0 marks only this message as redelivered. The other way, used below, is to raise
+			// the level's RedeliverTo to the id. With the new id, that would mark all earlier messages too.
 			if op.Restored.redelivered {
 				deliveries = max(deliveries, 1)
 			}
@@ -379,7 +383,8 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id
+// arrived tells the dispatcher about the messages that an entry has brought from former groups (fx.Relocated), and
+// about the queues that got the op Arrived (fx.Arrived). Unlike a new message, a relocated one may have a lower id
 // than messages that were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Relocated {
@@ -398,8 +403,8 @@ func (d *Dispatcher) arrived(fx *Effects) {
 			owner, _ := dq.owners.get(id)
 			d.owners.track(dq, id, owner)
 		}
-		// A new message with a TTL of 0 gets one chance of delivery, if its id is above l.checked. This message is
-		// not new, so it gets none.
+		// A new message with a TTL of 0 gets one chance of delivery before it expires. The messages up to the id
+		// l.checked have had that chance. This message is not new, so it counts among them.
 		l.checked = max(l.checked, id)
 		// The message may have been requeued too often in the former group.
 		if dq.state.settings.LimitsDeliveries {

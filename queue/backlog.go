@@ -172,8 +172,9 @@ func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {
 	default: // A gateway may hold any message up to the high-water mark.
 		m.Redelivered = b.recipients && c.id <= uint64(c.level.HighWater)
 	}
+	// A client has seen a message that it has rejected. The cases above miss that once no gateway holds deliveries.
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
-		m.Redelivered = true // A client saw the message, even if that client's session no longer gets deliveries.
+		m.Redelivered = true
 	}
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))

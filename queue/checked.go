@@ -17,11 +17,13 @@ import (
 // snapshot of its memory, as a virtual machine can: it gives used ids to new messages, which this group would drop as
 // duplicates.
 //
-// The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. The
-// source's redelivered flag doesn't tell new messages from repeats either:
+// The source can't know that it has resumed. Neither can the link, which may be part of the same snapshot. It is
+// tempting to drop only the messages that the source has flagged as redelivered, but that fails in both directions:
 //
-//   - A new message has the flag if the resumed source first delivered it to a consumer that no longer exists.
-//   - A repeat lacks the flag if it comes from a replaced link, and arrives after the successor's copy.
+//   - A new message can have the flag. The resumed source may first deliver it to a consumer that it remembers from
+//     the snapshot, and requeue it on finding that the consumer is gone.
+//   - A repeat can lack the flag. A link publishes a first delivery, and is replaced while that publish is on its way.
+//     Its successor gets the message again, and publishes it. If the older publish arrives last, it is the repeat.
 //
 // So a link's publish carries a checksum of its message, and the producer's window keeps that checksum. A publish
 // with a known number and a different checksum is new. If a repeat has a different checksum by mistake, the message
@@ -60,7 +62,8 @@ func (o *Op) readChecked(r *varint.Reader) {
 }
 
 // hasPublish reports whether a publish was enqueued. If the publish has no checksum, or the window has none for its
-// number, the number alone decides, so that a retry is recognized across an upgrade. REQUIRES: !below(op.Sequence).
+// number, the number alone decides. So a retry is recognized even if only one of the two attempts has a checksum, as
+// happens during an upgrade. REQUIRES: !below(op.Sequence).
 func (w *dedupWindow) hasPublish(op *Op) bool {
 	if !w.has(op.Sequence) {
 		return false
@@ -151,7 +154,7 @@ func (p *producer) hasChecksums() bool {
 }
 
 // linkOf splits a producer's key into vhost, name and user, but returns only the part of the name that all
-// producers of a link share. That part follows entry.LinkProducerPrefix, and ends before a slash.
+// producers of one link and source share. That part follows entry.LinkProducerPrefix, and ends before a slash.
 func linkOf(key string) (vhost, link, user []byte) {
 	vhost, name, user := splitProducer([]byte(key))
 	link, _, _ = bytes.Cut(bytes.TrimPrefix(name, []byte(entry.LinkProducerPrefix)), []byte("/"))

@@ -22,7 +22,7 @@ const (
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
 	checkpointBuffer = 64 << 10
-	// maxMessageSize is the largest encoded size of a message in a checkpoint, in bytes.
+	// maxMessageSize is the largest encoded size of a message in a checkpoint, in bytes. A message has five varints.
 	maxMessageSize = 5 * binary.MaxVarintLen64
 )
 
@@ -188,8 +188,9 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 		}
 	})
 	b = binary.AppendUvarint(b, uint64(q.count))
-	// A message's id and log index are written as differences from the previous message's. A zero record is the
-	// slot of a deleted message.
+	// A message's id and log index are written as differences from the previous message's. The difference of the
+	// indexes is signed, unless inLogOrder guarantees that it is never negative. A zero record is the slot of a
+	// deleted message.
 	var id, index uint64
 	for _, c := range q.chunks {
 		for slot := c.first; slot < len(c.keys); slot++ {
@@ -271,6 +272,7 @@ func (ps *producers) snapshot() []producerImage {
 }
 
 func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte {
+	// The key is already encoded: it holds the vhost, the name and the user, if any, each after its size.
 	b = append(out.flush(b), p.key...)
 	// From version 7 on, a producer without a user is written with an empty user.
 	if version > 6 && !p.hasUser {

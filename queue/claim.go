@@ -36,6 +36,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 			return true
 		}
 		m, l := r.message(id), dq.levelOf(id)
+		// In a queue with delayed retry, not every return raises the delivery count. acquired counts all returns.
 		return fn(Browsed{
 			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.entries.readySince(dq.state, m),
 			Redelivered: d.redelivered(l, id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),

@@ -58,7 +58,7 @@ const (
 	Restored Kind = 20
 	// An Adopt op creates a queue that is relocated to this group from another group. A Relocated op
 	// precedes the enqueue of each of the queue's messages, as a Restored op does. An Arrived op records
-	// that all messages have reached this group. See arrival.go.
+	// that all ready messages have reached this group. See arrival.go.
 	Adopt     Kind = 21
 	Relocated Kind = 22
 	Arrived   Kind = 23
@@ -71,10 +71,10 @@ const (
 	// enqueue as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
-	// Depart says that a queue was relocated to another group, and that its messages will be moved there.
+	// Depart tells a relocated queue's former group that the ready messages are about to be copied to the new group.
 	Depart Kind = 28
 	// Delayed precedes an enqueue: it carries the message's delay. Batch.NextOp returns both as one Op
-	// with the enqueue's kind. Due makes delayed messages ready. See delay.go.
+	// with the enqueue's kind. Due makes messages ready whose delay or retry pause is over. See delay.go.
 	Delayed Kind = 29
 	Due     Kind = 30
 	// Return is a Requeue with a reason. Retried precedes a Restored or a Relocated op, and carries the
@@ -99,8 +99,8 @@ const (
 	// Tracked precedes a producer's op (a ProducerSequence or a UserProducerSequence), and makes each target queue
 	// record the publish. See tracked.go.
 	Tracked Kind = 40
-	// Append adds entries of the stream protocol to a stream. StoreOffset stores a reader's offset in a
-	// stream. Trim removes the streams' segments that are too old. See stream.go.
+	// Append adds messages to a stream, in the form in which a client of the stream protocol sent them. StoreOffset
+	// stores a reader's offset in a stream. Trim removes the streams' segments that are too old. See stream.go.
 	Append      Kind = 41
 	StoreOffset Kind = 42
 	Trim        Kind = 43
@@ -114,7 +114,8 @@ const (
 	AppendClaimed Kind = 46
 	BeginTurn     Kind = 47
 	StoreInTurn   Kind = 48
-	// WallClock gives the entry's chunks the time of the leader's wall clock. See stream_time.go.
+	// WallClock says how far the leader's wall clock is from the batch's time, because the chunks of streams carry
+	// wall-clock times. See stream_time.go.
 	WallClock Kind = 49
 	// DeleteOwn removes a queue unless someone other than its creator has published to it. See delete_own.go.
 	DeleteOwn Kind = 50

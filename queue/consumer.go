@@ -26,7 +26,7 @@ type Consumer struct {
 	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
 	MaxUnwritten uint32 // limit on deliveries that are not yet written to the client, or 0 for none
 	Priority     int32  // consumers with a higher priority are served first
-	Precedence   uint64 // its rank among single active consumers under an earlier leader (see single.go), or 0
+	Precedence   uint64 // its place in line to be the single active consumer, kept across leaders (see single.go), or 0
 	// NeedsDurable is set if the consumer must not get a message before its fsync. That matters only on a standalone
 	// broker, where package queuegroup enforces it. A cluster delivers only durable messages, so brokers don't send
 	// the field to each other.
@@ -49,10 +49,10 @@ type consumer struct {
 	unwritten    uint32   // deliveries that are not yet written to the client: see Dispatcher.Credit
 	forGet       bool     // this is the placeholder consumer for Dispatcher.Get
 	detached     bool     // the consumer is gone, but its channel still holds some of its deliveries
-	woken        bool     // the consumer left channel.waiting, and has not used the free prefetch yet
+	woken        bool     // it was woken from channel.waiting to use free prefetch, and has not done so yet
 	pauses       uint32   // calls of Dispatcher.Pause that no Unpause has matched yet
-	lostAnswers  []uint64 // if forGet is set: the responses to basic.get that were lost in transit
-	lines        lineHeap // the keys that the consumer holds and that have a ready message: see order.go
+	lostAnswers  []uint64 // if forGet is set: ids of messages whose answers to Get were lost; later Gets repeat them
+	lines        lineHeap // in a queue ordered by key: the consumer's keys that have a ready message (see order.go)
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
@@ -164,8 +164,8 @@ type dispatchQueue struct {
 	state    *queueState
 	owners   table[uint32]   // for each message that is not ready, its owner: a consumer's slot, or one of the constants below
 	requeued table[uint8]    // requeued messages, which are ready again
-	top      dispatchLevel   // the highest priority
-	lower    []dispatchLevel // the other priorities, highest first
+	top      dispatchLevel   // the level of rank 0: the highest priority, but in a quorum queue the default priority
+	lower    []dispatchLevel // the levels of the other priorities, highest first
 	order    *keyOrder       // nil unless the queue is ordered by key
 
 	// serviceQueue holds the consumers that can receive a delivery. It has one list for each consumer
@@ -174,9 +174,9 @@ type dispatchQueue struct {
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
 	exclusive    bool        // the queue has an exclusive consumer
-	bridges      int         // attached consumers with BridgePriority; they don't keep an exclusive consumer out
+	bridges      int         // attached consumers of migrations (BridgePriority); they don't keep an exclusive one out
 	active       *consumer   // the single active consumer, if any
-	woken        []*consumer // consumers that were woken since the last dispatch
+	woken        []*consumer // consumers that were woken from channel.waiting since the last dispatch
 
 	pending       bool // the queue is listed in scheduler.pending
 	awaitsReserve bool // the next ready message lies above the high-water mark
