@@ -33,7 +33,9 @@ func ReadSurvivor(data Directory, name string, identity uint64, topGroup int) (*
 		if err != nil {
 			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
-		// No member list is stored, so compute the one with which the cluster was founded.
+		// No member list is stored, so compute the one with which the cluster was founded. membersFile has the
+		// founders' names and settings. If it comes from an earlier release, it lacks the number of groups, and
+		// topGroup supplies that.
 		founding := foundingConfig(placement.LayoutConfig{Self: name}, string(content), max(topGroup, 0))
 		if len(founding.Cluster) == 0 {
 			return nil, errAlone
@@ -47,7 +49,8 @@ func ReadSurvivor(data Directory, name string, identity uint64, topGroup int) (*
 			return nil, err
 		}
 		layout := placement.NewLayout(placement.LayoutConfig{}, members, identity)
-		// Rule out each name that is stored as a peer, or that joined with another data directory.
+		// Find this broker's name by ruling out the others. peersFile records the data directories of other brokers
+		// only, so each name in it is ruled out. So is a member that joined with another data directory.
 		candidates := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
 			joined := layout.JoinedIncarnation(n) // Brokers that joined later are not in peersFile.
 			return peers[n] != 0 || (joined != 0 && joined != placement.IncarnationOf(identity))
@@ -95,7 +98,8 @@ func EndRecovery(data Directory) error {
 	return data.sync()
 }
 
-// KeepPromoted persists the member list of a promoted standby.
+// KeepPromoted persists the member list of a promoted standby, which also continues as a new cluster. It writes no
+// marker file, because the standby's own record shows that a promotion is unfinished.
 func KeepPromoted(data Directory, m *memberlist.Members) error { return WriteMembers(data, m) }
 
 // MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.

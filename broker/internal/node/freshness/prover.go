@@ -210,7 +210,8 @@ func (p *Prover) beginRound(now time.Time, isRefreshing bool) (round uint64, vot
 	next.round, next.began = p.mu.round, now
 	p.mu.next, p.mu.asked = nil, append(asked, next)
 	if p.mu.view.Admission == 0 {
-		// Only a refresh can complete this proof. Besides, a voter of an earlier release wouldn't know the question.
+		// No voter can vouch for a broker without an admission, so ask none: a refresh will complete this proof. That
+		// also spares the voters of an earlier release a question that they don't know.
 		return p.mu.round, nil
 	}
 	return p.mu.round, p.mu.view.Voters

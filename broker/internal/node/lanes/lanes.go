@@ -100,8 +100,9 @@ func (l *Lanes) Drain(to string) bool { return l.links.Get(to).drain(l.Backbone(
 // Clear drops the queued messages for a broker whose lane has broken.
 func (l *Lanes) Clear(to string) { l.links.Get(to).clear() }
 
-// Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
-// now. If not, the backbone calls its handler's LaneWritable once the lane has room again.
+// Room reports whether the lane to a broker can take the given number of bytes of bulk data now. Bulk data are a
+// gateway's submissions, and message bodies. If the lane can't, the backbone calls its handler's LaneWritable once the
+// receiver has freed enough of the lane's flow control window.
 func (l *Lanes) Room(to string, size int) bool {
 	link := l.links.Get(to)
 	if link == nil {
@@ -109,8 +110,8 @@ func (l *Lanes) Room(to string, size int) bool {
 	}
 	link.mu.Lock()
 	defer link.mu.Unlock()
-	// Submissions and bodies may fill only bulkShare bytes of the window, so that answers always find room. So ask
-	// for the size plus the reserved rest of the window.
+	// Bulk data may fill only bulkShare bytes of the window, so that answers always fit in. Writable knows only the
+	// whole window, so ask it for the size plus the reserved part.
 	return len(link.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+GatewayWindow-bulkShare)
 }
 
@@ -131,7 +132,8 @@ func (l *Lanes) TransferConsumed(from string, bytes int) {
 	l.Backbone().Consumed(backbone.Transfer, from, bytes)
 }
 
-// AskConnected puts a question to all brokers that have connected to this one, also to unknown ones.
+// AskConnected puts a question to all brokers that have connected to this one, even those that are not in this broker's
+// member list.
 func (l *Lanes) AskConnected(ctx context.Context, q backbone.Question) error {
 	return l.Backbone().AskConnected(ctx, q)
 }

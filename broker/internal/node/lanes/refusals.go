@@ -40,8 +40,8 @@ func (l *Lanes) SendRefusals() {
 	}
 }
 
-// ForgetRefusals drops the refusals for a broker that has gone down. That broker's gateways start afresh after a
-// restart.
+// ForgetRefusals drops the refusals for a broker that has become unreachable. Its gateways will greet their leaders
+// again anyway: either that broker restarts, or it notices the broken connection too.
 func (l *Lanes) ForgetRefusals(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
