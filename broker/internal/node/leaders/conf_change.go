@@ -22,9 +22,9 @@ const (
 	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
 	// dropped the proposal.
 	proposalTimeout = time.Second
-	// lostSuffix is used after this broker has lost its data and taken a replacement id. The broker's
-	// initial raft id is then listed under the broker's name plus this suffix. Raft still counts the
-	// initial id as a voter, but that id will never vote again.
+	// lostSuffix is used after this broker has lost its data and taken a new raft id. Until the old id is removed, raft
+	// still counts it as a voter, although it will never vote again. The elector knows voters by name, so it gets the
+	// old id as this broker's name plus this suffix, and doesn't take that voter for itself.
 	lostSuffix = " (lost)"
 )
 
@@ -34,9 +34,11 @@ type proposedChange struct {
 	before replicate.Members
 }
 
-// proposeChange is called at each tick. It proposes the next membership change if this broker leads. After the last
-// change it proposes an empty entry, because members record a change's commit on disk only together with a later
-// entry: see replicate.Node.MembersDurable.
+// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
+//
+// After the last change it proposes an empty entry, because a member records on disk that a change is committed only
+// when it stores a later entry. Until then, a crash of all members would bring back the old membership, so a removed
+// member can't drop its replica. See replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
 	version := e.membershipVersion()
 	if e.node.Status().Role != replicate.Leader {
@@ -93,8 +95,9 @@ func (e *election) proposeChange(now time.Time) {
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, hasChange bool) {
 	layout, replacements := e.Layout, e.Peers.Replacements(now)
 	wanted := layout.WantedIDs(e.group)
-	// A replacement's id takes the place of its broker's former id. While the topology has no member list (Version
-	// is 0), the map wanted begins empty, and only replacements cause changes.
+	// A replacement's id takes the place of its broker's former id. While the topology has no member list (Version is
+	// 0), WantedIDs returns an empty map. The replacements of the group's brokers are then the only wanted ids, and so
+	// the only cause of changes.
 	for name, replacement := range base.InKeyOrder(replacements) {
 		if wanted[name] != 0 || (layout.Members().Version == 0 && layout.HasReplica(name, e.group)) {
 			wanted[name] = replacement
@@ -264,7 +267,8 @@ func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
 	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.Layout.Self() }))
 }
 
-// idOf returns a broker's raft id in m, or 0 if the broker is not a member.
+// idOf returns a broker's raft id in m, or 0 if the broker is not a member. It ignores the id of a removed broker that
+// had the same name.
 func (e *election) idOf(name string, m replicate.Members) uint64 {
 	for _, id := range slices.Concat(m.Voters, m.Learners) {
 		if e.Layout.Name(id) == name && !e.Layout.WasRemoved(id) {

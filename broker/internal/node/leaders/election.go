@@ -171,9 +171,9 @@ func (e *election) reportState(now time.Time) {
 	}
 }
 
-// rejects reports whether a message comes from a leader that this mirror has just agreed to
-// replace. If such messages were accepted, a leader with a hung disk would cancel every election
-// with its heartbeats.
+// rejects reports whether a message comes from a leader that this mirror has agreed to replace, for example because the
+// leader's disk hangs. Such a leader still sends raft's heartbeats. If this mirror accepted them, raft would follow
+// that leader again, and so cancel every election.
 func (e *election) rejects(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
@@ -209,8 +209,9 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 	case elect.Promoted:
 		// The group has a new leader. The elector calls that a promotion.
 		e.Promotions.add(*a.Promotion)
-		// A former leader that fell silent or handed over has probably stopped. The group's server then waits only
-		// briefly for that broker's gateway to resume.
+		// A new leader waits for each broker's gateway to resume its session, and consumers stall meanwhile. A former
+		// leader that fell silent or handed over has probably stopped, so tell the group's server to wait only briefly
+		// for that broker.
 		suspected := ""
 		if r := a.Promotion.Reason; r == elect.Silent || r == elect.HandedOver {
 			suspected = a.Promotion.From
@@ -237,14 +238,15 @@ func (e *election) NeverReached() []string      { return e.Peers.Unmet() }
 func (e *election) Heard(name string) time.Time { return e.Routes.Heard(name) }
 func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.loop.Now(), to) }
 
-// HasMember returns true for every id until the last membership change is durable, because a removed member's vote
-// may be needed until then.
+// HasMember reports whether the group still needs the member with the given raft id. It returns true for every id until
+// the last membership change is durable, because a removed member's vote may be needed until then.
 func (e *election) HasMember(id uint64) bool {
 	return e.node.Members().Has(id) || !e.node.MembersDurable()
 }
 
 // ShareSyncs lets the named broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
-// Only queue groups gain from that, so the topology skips it. ShareSyncs implements gateway.Peers.
+// That broker can then confirm publishes without waiting for the leader's answer. Only queue groups confirm that way,
+// so the topology skips this. ShareSyncs implements gateway.Peers.
 func (e *election) ShareSyncs(with string) {
 	if e.group == entry.Topology {
 		return

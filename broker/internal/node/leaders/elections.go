@@ -73,8 +73,9 @@ func (s *Elections) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error
 		group: g, loop: l, node: k.Node(), checkpoints: k, replica: s.Transfers.Add(l, k), gateway: s.Gateways.Get(g),
 	}
 	e.setVoters(e.voterNames(e.node.Members()))
-	// A broker that gets a dropped replica back first replays the entries that it once had (ReplaysPromised). raft
-	// shows outdated voters meanwhile, so the replica doesn't count as a voter yet.
+	// If this broker has dropped its replica of the group earlier, the new replica first replays the entries that the
+	// dropped one had (ReplaysPromised). During that replay, raft shows an outdated list of voters, which may include
+	// this broker. So the replica doesn't count as a voter yet.
 	e.votes.Store(slices.Contains(e.node.Members().Voters, s.Layout.ID()) && !e.node.ReplaysPromised())
 	if err := e.newElector(l.Now()); err != nil {
 		return err

@@ -18,8 +18,9 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 	var err error
 	if elect.IsBeats(payload) {
 		err = elect.ParseBeats(payload, func(beat elect.Beat) {
-			// The watch records the heartbeats of quiescent groups, so that their loops can stay asleep. Heard
-			// returns false if the group's elector must see this heartbeat.
+			// The loop of a quiescent group should stay asleep, so Heartbeats.watch records the group's heartbeats in
+			// the elector's place. Heard returns false if the group is awake or the heartbeat has changed. The elector
+			// must then see it.
 			if !s.Heartbeats.watch.Heard(now, from, beat) {
 				s.onElection(beat.Group, func(e *election) { e.elector.Beat(now, from, beat) })
 			}
@@ -29,8 +30,8 @@ func (s *Elections) ReceiveDatagram(from string, payload []byte) {
 		err = elect.ParseMessages(payload, func(m elect.Message) {
 			s.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			s.Routes.Receive(now, from, m) // Reports of broken routes travel as elector messages too.
-			// Record the change of the leader (a promotion) for the status output. A voter's own election records it,
-			// so this is for the other brokers.
+			// The status output lists each change of a leader (a promotion). A voter learns of it from its own elector.
+			// The other brokers, which rely on observeLeader, record it here.
 			if m.Kind == elect.Elected && m.Promotion != nil && s.observeLeader(from, m.Group, m.Term) {
 				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now
@@ -70,7 +71,7 @@ func (s *Elections) observeLeader(from string, g entry.GroupID, term uint64) boo
 	return true
 }
 
-// PeerUp tells each election that a broker has become trusted.
+// PeerUp tells each election that a broker has become trusted: it is reachable, and takes part in the cluster.
 func (s *Elections) PeerUp(name string) {
 	now := time.Now()
 	for _, e := range s.byGroup.All() {

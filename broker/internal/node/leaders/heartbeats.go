@@ -33,7 +33,9 @@ func NewHeartbeats(layout *placement.Layout, lanes *lanes.Lanes, log Log) *Heart
 	return &Heartbeats{layout: layout, lanes: lanes, log: log, beater: elect.NewBeater(elect.DefaultHang)}
 }
 
-// Interval returns the time until the next call of Send. It doubles while all groups that this broker leads are quiescent.
+// Interval returns the time until the broker's next round of periodic work, which includes a call of Send. It doubles
+// while all groups that this broker leads are quiescent: Send has nothing to do then, and an idle broker should wake up
+// less often.
 func (h *Heartbeats) Interval() time.Duration {
 	if h.beater.Quiescent() {
 		return 2 * elect.BeatInterval

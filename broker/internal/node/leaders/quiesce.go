@@ -42,8 +42,9 @@ func (e *election) MayQuiesce(now time.Time) bool {
 	return e.votes.Load() && !e.Transfers.Receiving(e.group)
 }
 
-// awaitsReplacement reports whether one of the group's brokers has a replacement id that the layout lacks. A broker
-// keeps that id for ever, so Peers.Replacements also returns replacements that are complete.
+// awaitsReplacement reports whether one of the group's brokers has lost its data and is back under a new raft id, which
+// the layout doesn't list yet. The comparison with the layout is needed because Peers.Replacements goes on returning
+// such a broker after its replacement is complete.
 func (e *election) awaitsReplacement(now time.Time) bool {
 	for name, id := range e.Peers.Replacements(now) {
 		if wanted := e.Layout.WantedIDs(e.group)[name]; wanted != 0 && wanted != id {
@@ -91,8 +92,9 @@ func (e *election) isLateAnswer(m *raftpb.Message) bool {
 	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgAppResp) && e.loop.Quiescent() && e.loop.Now().Sub(e.quiescentAt) < lateAnswers
 }
 
-// askIfBehind asks a quiescent leader to bring this replica up to date, because the leader's last
-// message may have been lost. Called at each tick.
+// askIfBehind asks a quiescent leader to bring this replica up to date. Such a leader sends no more raft messages, so
+// it wouldn't repeat a last one that was lost. But its heartbeat shows where its log ends, and so tells whether this
+// replica is behind. Called at each tick.
 func (e *election) askIfBehind() {
 	s := e.node.Status()
 	_, beat, _ := e.elector.LastBeat()

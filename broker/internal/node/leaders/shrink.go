@@ -14,10 +14,10 @@ import (
 // So the leader first completes its own streams: it reads them, and repairs them from the other replicas. Only
 // then does it remove the member. A leader never removes itself, so the checked copy stays.
 
-// completionRetry is the pause after a failed completion.
+// completionRetry is the least time from the beginning of a failed completion to the next attempt.
 const completionRetry = 10 * time.Second
 
-// completion is one attempt to complete a replica's streams, for one version of the member list.
+// completion is one attempt to complete (read and repair) a replica's streams, for one version of the member list.
 type completion struct {
 	version uint64
 	began   time.Time
@@ -36,8 +36,9 @@ func (e *election) mayShrink(now time.Time, id uint64) bool {
 	if len(p.Brokers) >= len(p.Before) {
 		return true
 	}
+	// If the id is not a broker's current one, its replica is lost already, and the removal gives up no data.
 	if owner := members.OwnerOf(id); owner == nil || owner.RaftID() != id {
-		return true // An operator has replaced the broker, so this replica is gone.
+		return true
 	}
 	version := members.Version
 	if last := e.completion; last == nil || last.isOver(now, version) {

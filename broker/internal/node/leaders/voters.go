@@ -38,8 +38,9 @@ func (e *election) membershipVersion() membershipVersion {
 	return membershipVersion{e.Layout.Members(), e.node.MemberChanges()}
 }
 
-// tellVoters passes on all that follows from raft's members and the layout. The raft node gets the number of
-// replicas for ack quorums, and the ids of the standbys. The elector gets the voters, and all other brokers as
+// tellVoters updates the raft node and the elector after a change of raft's members or of the layout. The raft node
+// gets the number of replicas on which ack quorums are based, and the ids of the standbys, which it calls distant
+// members. The elector gets the voters, and learns which brokers are up. It gets all brokers that don't vote as
 // listeners, which it only informs of new leaders.
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.Layout
@@ -56,7 +57,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 			e.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
 		}
 	}
-	for _, name := range e.Peers.Others() {
+	for _, name := range e.Peers.Others() { // Others returns only the brokers that are up.
 		e.elector.PeerUp(now, name) // The elector takes each voter for down until it is told otherwise.
 	}
 }

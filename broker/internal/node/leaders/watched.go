@@ -21,6 +21,7 @@ func (s *Elections) Watched() (names []string, enabled bool) {
 	if len(all) < quietFrom || s.Broker.FormatLevel() < topology.LowestLevel {
 		return nil, false
 	}
+	// Peers.FormatLevel is the highest level that all brokers read, or 0 while a broker is unreachable.
 	if s.Peers.FormatLevel() < topology.LowestLevel { // A broker is away, or has come back with an older release.
 		return all, true
 	}
