@@ -39,7 +39,9 @@ func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 	l := &Endpoint{data: data}
 	l.nextSecret.Store("")
 	c.NextSecret = func() string { return l.nextSecret.Load().(string) }
-	c.OnStranger = l.sightings.noteStranger // The backbone reports unknown brokers that have joined a cluster with these founders.
+	// The backbone calls OnStranger if it hears from an unknown broker whose cluster has the same founders as this
+	// broker's list. That tells an empty broker that its cluster exists already.
+	c.OnStranger = l.sightings.noteStranger
 	l.config.Store(&c)
 	return l
 }
@@ -47,7 +49,8 @@ func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 // Config returns the current settings.
 func (l *Endpoint) Config() backbone.Config { return *l.config.Load() }
 
-// AcceptSecret lets other brokers log in with the given secret as well as with this broker's own.
+// AcceptSecret lets other brokers log in with the given secret as well as with this broker's own. An operator can then
+// change the cluster's secret by restarting one broker after another.
 func (l *Endpoint) AcceptSecret(next string) {
 	if next == l.Config().Secret {
 		next = ""
@@ -67,9 +70,9 @@ func (m *Member) Connect(ctx context.Context) error {
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {
-		// A founding broker, which is empty and waits for the others to accept it, starts to watch for its removal
-		// only when the founding ends. It may have the name of a removed founder, and must then join again instead
-		// of stopping.
+		// WatchRemoval stops a broker that was removed. An empty broker may have the name of a removed founder, but
+		// must join again instead of stopping. So while this broker is still founding (it is empty, and waits for the
+		// others to accept it), the watch doesn't run. endFounding starts it later.
 		if !m.Cluster.Founding.IsActive() {
 			m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
 		}

@@ -63,10 +63,11 @@ func (s *sightings) add(next sighting) {
 	}
 }
 
-// noteStranger is called when the backbone hears from a stranger: an unknown broker whose cluster has the same
-// founders as this broker's list. The stranger must have joined that cluster after its founding, so the cluster
-// exists. A survey alone could miss that cluster, because external NATS servers may deliver the survey to some other
-// broker than the stranger.
+// noteStranger is called when the backbone hears from a stranger: an unknown broker whose cluster has the same founders
+// as this broker's list. The stranger must have joined that cluster after its founding, so the cluster exists.
+//
+// A survey alone could miss that cluster if the brokers talk through external NATS servers. Those deliver each survey
+// to only one broker, which need not be the stranger.
 func (s *sightings) noteStranger() { s.add(sighting{witness: "a broker that joined later"}) }
 
 // connectedAsker puts a question to all brokers that have connected to this one, as Backbone.AskConnected does. It
@@ -98,17 +99,19 @@ func (s *standing) sighting(config backbone.Config) sighting {
 	_, isListed := config.Peers[s.Name]
 	hasOtherList := !slices.Equal(s.Founders, slices.Sorted(maps.Keys(config.Peers)))
 	switch {
-	case s.IsStranger: // That cluster has no member with this broker's name.
+	case s.IsStranger: // Here this broker is the stranger: that cluster has no member with its name.
 		return sighting{}
 	case config.NATS != "" && hasOtherList: // That cluster only shares the external NATS servers.
 		return sighting{}
 	case s.IsEmpty: // The answering broker is empty too, and passes on its own sighting, if any.
 		return sighting{witness: s.Witness}
-	// A listed broker may have just founded the new cluster, so its answer proves no former one. Member.Found
-	// checks listed brokers in another way: they must accept this broker's data directory.
+	// A listed broker that has data may have just founded the new cluster, so its answer proves no former one.
+	// Member.Found checks listed brokers in another way: they must accept this broker's data directory.
 	case isListed:
 		return sighting{}
-	case s.Expects: // The cluster takes this broker, with its present data directory, for a founder.
+	// The cluster takes this broker, with its present data directory, for a founder. This broker has nothing to
+	// replace, so the sighting gets no founders.
+	case s.Expects:
 		return sighting{witness: s.Name}
 	}
 	return sighting{witness: s.Name, founders: s.Founders} // The cluster knows this name, but not this directory.

@@ -52,7 +52,8 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 	var met meeting
 	timerFired := false // false in the first round, and in a round that a change of the acceptances has begun
 	for {
-		// A survey takes time, so the acceptances are read before and after it.
+		// A survey takes time, and brokers may connect or disconnect meanwhile. So the acceptances are read before and
+		// after it. A founding that relies on the survey needs both readings to match.
 		before := m.Cluster.Peers.Acceptance()
 		var answers survey
 		if timerFired || len(before.Missing) == 0 { // Once all have agreed, the survey of the Service need not wait.
@@ -124,7 +125,8 @@ func (m *Member) endFounding() error {
 	return nil
 }
 
-// joinInstead gives up the founding, and joins the cluster at the given addresses.
+// joinInstead gives up the founding, and joins the cluster at the given addresses. It fails if this broker has already
+// written log entries of its own.
 func (m *Member) joinInstead(ctx context.Context, f Founding, at []string) error {
 	if err := m.Cluster.Founding.CheckUnused(); err != nil {
 		return err

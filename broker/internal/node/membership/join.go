@@ -32,8 +32,8 @@ type joinRequest struct {
 	Backbone string `json:"backbone"`
 	// Identity is the incarnation (the id) of the sender's data directory.
 	Identity uint64 `json:"identity"`
-	// Standby replaces Identity if the sender joins as a standby. Release 0.5.0 knows no standbys. It refuses a
-	// request without Identity, and so can't admit a standby as a voter.
+	// Standby replaces Identity if the sender joins as a standby. A mere flag would be unsafe: release 0.5.0 knows no
+	// standbys, so it would ignore the flag and admit the sender as a voter. But it refuses a request without Identity.
 	Standby uint64 `json:"standby,omitempty"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
@@ -53,7 +53,8 @@ type joinRequest struct {
 	FoundedBy []string `json:"founded_by,omitempty"`
 }
 
-// hasMissedJoin reports whether the sender is a member, and doesn't know all the others.
+// hasMissedJoin reports whether the sender is a current member whose member list lacks a broker that has joined since:
+// see the field Next.
 func (r *joinRequest) hasMissedJoin(members *memberlist.Members) bool {
 	if r.Next == 0 || r.Next >= members.Next {
 		return false
@@ -185,8 +186,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
-// admit adds the sender of a join request to the member list, and returns the list. That is unrelated to the
-// admissions that keep routes up to date.
+// admit adds the sender of a join request to the member list, and returns the list. Despite its name, it has nothing to
+// do with the admissions of package freshness.
 func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
 	// Only a ready member of a cluster answers.
 	if !m.Life.Ready() || m.Cluster.Alone() {

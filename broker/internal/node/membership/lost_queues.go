@@ -27,14 +27,15 @@ const (
 // requests for those queues. If the broker comes back first, the method returns without deleting, so
 // a broker that was briefly partitioned keeps its queues.
 //
-// The queues end after the full grace period, or at once if the broker has announced its stop. A broker that starts
-// again deletes its former queues itself. A refused connection doesn't prove a stop: a living broker closes its
-// port while it restarts its NATS server, and a firewall may refuse in its place.
+// The queues end after the full grace period, or at once if the broker has announced its stop. A refused connection
+// doesn't shorten the wait, because it proves no stop: a living broker closes its port while it restarts its NATS
+// server, and a firewall may refuse in its place. If the broker has crashed and is back within the grace period, it
+// deletes its former queues itself.
 //
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own route to the
-// unreachable broker. Nothing is deleted while any broker can still reach the queues' broker. Nothing is deleted
-// without a majority either: the deletion would commit only after the missing brokers had returned, and those
-// brokers would still have their queues.
+// unreachable broker. Nothing is deleted while any broker can still reach the queues' broker. Nor is a deletion
+// proposed while the topology has no majority. It could commit only after missing brokers had returned, and might then
+// delete the intact queues of one of them.
 //
 // A removed broker never comes back, so its queues end at once. A new broker may have taken its name, but has
 // another group for its in-memory queues. So the argument group tells the two apart.

@@ -78,12 +78,12 @@ func (m *Member) Wake() {
 	}
 }
 
-// errParting means that the member list can't be persisted yet. If it were persisted now, this broker
-// could not reach a removed broker after a restart.
+// errParting means that the member list can't be persisted yet, because a broker is "parting": the list shows it as
+// removed, but a group may still need its vote.
 var errParting = errors.New("the vote of a broker that was removed may still be needed")
 
-// persistMembers persists the member list for the next start. It keeps the old list while a removed
-// broker's vote may be needed, because that broker must still be able to restart and to be reached.
+// persistMembers persists the member list for the next start. It keeps the old list while a broker is parting. With the
+// new list on disk, the parting broker would refuse to restart, and a restarted other broker would not connect to it.
 func (m *Member) persistMembers() error {
 	members := m.Layout.Members()
 	if m.Cluster.Roster.Parting() {

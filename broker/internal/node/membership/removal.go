@@ -60,8 +60,8 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	}
 }
 
-// askOthers sends a request to the other brokers, connecting as a non-member. It returns nil if no
-// broker replies.
+// askOthers sends a request to the other brokers. It connects as a non-member, because they would not talk to a removed
+// member. It returns nil if no broker replies.
 func (m *Member) askOthers(request []byte) []byte {
 	var others []string
 	for _, name := range m.Layout.Names() {
@@ -70,7 +70,9 @@ func (m *Member) askOthers(request []byte) []byte {
 		}
 	}
 	config := m.Endpoint.Config()
-	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // Listen elsewhere, because this broker already uses its configured address.
+	// backbone.Ask checks that it could listen on config.Listen. This broker already listens there, so give it any free
+	// port.
+	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
 	defer cancel()
 	reply, err := backbone.Ask(ctx, config, others, request)

@@ -14,8 +14,9 @@ type Replicas interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
-	// Forget removes a group from the log. It records the last position that this broker's replica had reached,
-	// because the replica's acks still count if this broker regains the group: see replicate.Config.Promised.
+	// Forget removes a group from the log, and records the last position that this broker's replica had reached. The
+	// group may still rely on that replica's acks. So if this broker gets a replica of the group again, it must not
+	// help to elect a leader whose log ends before that position: see replicate.Config.Promised.
 	Forget(g entry.GroupID, reached entry.Position) error
 }
 

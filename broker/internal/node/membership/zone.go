@@ -18,7 +18,8 @@ func ValidZone(zone string) bool { return zone == "" || (len(zone) <= MaxZone &&
 // AnnounceZone writes this broker's zone into the topology. The empty string deletes a stored zone. If
 // the write fails, AnnounceZone retries in the background.
 //
-// REQUIRES: the topology has caught up, unless this broker is a standby.
+// REQUIRES: the topology has caught up, unless this broker is a standby. Otherwise the comparison with the stored zone
+// could use an outdated value, and skip the write.
 func (m *Member) AnnounceZone(ctx context.Context, zone string) {
 	stored := m.Layout.Members().ZoneOf(m.name)
 	if zone == stored {

@@ -26,8 +26,9 @@ type admissions struct {
 	others  *peers.AppliedIndexes
 	layout  *placement.Layout
 	commit  func(ctx context.Context, ops []byte) (raftgroup.Outcome, error)
-	// token identifies this process's latest request for an admission. It starts at the random Config.Boot, so it
-	// differs from the tokens of the broker's earlier processes.
+	// token identifies this process's latest request for an admission, and the topology stores it with the admission.
+	// It rises with each request. It starts at the random Config.Boot, so it differs from the tokens of the broker's
+	// earlier processes.
 	token atomic.Uint64
 	// seeking is true while such a request is in flight.
 	seeking atomic.Bool
@@ -43,8 +44,8 @@ func (a *admissions) own() (token uint64) {
 	return token
 }
 
-// seek asks the topology for an admission, in the background. It doesn't retry, because the next proof that finds
-// no admission calls seek again.
+// seek asks the topology for an admission, in the background. It doesn't retry, because the next proof (see BeginProof)
+// that finds no admission calls seek again.
 func (a *admissions) seek() {
 	if !a.seeking.CompareAndSwap(false, true) {
 		return

@@ -32,9 +32,9 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	return o.Topology, nil
 }
 
-// Add is like Change, for ops that create objects. It fails if the topology has reached MaxTopology, or if a memory
-// alarm doesn't end in time. The ops must also keep to this broker's limits on MQTT's sessions and retained
-// messages.
+// Add is like Change, for ops that create objects. It fails if the topology has reached its size limit
+// (Config.MaxTopology). During a memory alarm it waits, and fails if the alarm lasts longer than alarmTimeout. The ops
+// must also keep to this broker's limits on MQTT's sessions and retained messages.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	return m.AddWithin(ctx, m.MQTTLimits(), ops)
 }
@@ -60,8 +60,9 @@ func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 		}
 	}
 	g, r := m.Gateways.Get(entry.Topology), &m.replica
-	// A new leader answers a repeated submission without results. So the local replica keeps the results when it
-	// applies the entry, and Commit prefers those results to the leader's answer.
+	// After a change of the leader, the gateway sends the submission again. If it was applied already, the new leader
+	// answers without results. So ask the local replica to keep the results when it applies the entry, and prefer those
+	// to the leader's answer.
 	done := r.results.expect(g.Session)
 	defer done()
 	submission := &gateway.Submission{Ops: m.Journal.withAuthor(ctx, ops)}

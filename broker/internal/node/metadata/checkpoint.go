@@ -32,13 +32,14 @@ func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err er
 // Installed is called once the adopted checkpoint is written to the log. It releases the log's entries below that
 // checkpoint.
 func (r *replica) Installed() {
-	if r.entries != nil {
+	if r.entries != nil { // It is nil in tests without a log.
 		r.trim()
 	}
 }
 
-// adopt switches to a received state. It also performs the side effects that the skipped entries
-// would have had on queues, users and vhosts.
+// adopt switches to a received state. This broker never applies the entries that led to that state, so adopt must make
+// up for their side effects. It calls the jobs and the observer as Apply does, with the differences between the two
+// states. If it computes no difference, as for users, it reports that anything may have changed.
 func (r *replica) adopt(state *topology.State) {
 	r.mu.Lock()
 	old := r.mu.state
@@ -55,11 +56,13 @@ func (r *replica) adopt(state *topology.State) {
 	r.jobs.discarder.Discard(deleted, emptiedVhosts(old, state))
 	r.applied.Notify()
 	r.mu.Unlock()
-	r.quorums.change(added, deleted)
+	r.quorums.change(added, deleted) // Update the ack quorums that are in use in each group.
 	r.relocated(state.Applied(), relocatedBetween(old, state))
-	// The version must rise again after the flush has started: see outdateRoutes.
+	// outdateRoutes has raised the version once, so that connections check their cached routes. But r.relocated may
+	// have started a flush since, which asks the connections to submit their routed publishes. A connection with cached
+	// routes looks for a flush only when it sees a new version, so raise the version again.
 	r.version.Add(1)
-	if r.isCurrent() {
+	if r.isCurrent() { // A replica that still catches up may have deleted policies, which could drop messages.
 		r.jobs.policies.Apply(state.Registry().All())
 	}
 	// Two empty lists mean that any user or vhost may have been deleted.

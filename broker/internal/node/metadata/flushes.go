@@ -78,10 +78,10 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
-	// Wait for the old groups first, and then for the destinations. The order matters if a queue has moved from group
-	// A to B, and now returns to A, so that B is the old group and A the destination. Messages that the first
-	// relocation carries from A may still be in flight to B. Each is settled (removed) in A only after it has arrived
-	// in B. A wait for A that came first would end before those settles are submitted.
+	// Wait for the old groups first, and then for the destinations. A destination matters if the queue returns to a
+	// group that it has just left: it was relocated from A to B, and now goes back to A. The first relocation may still
+	// be carrying messages. It enqueues each in B, and submits the message's removal from A only once B has answered.
+	// The flush must cover those removals too, and a wait for A that came first could end before they are submitted.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
@@ -99,8 +99,9 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 		// publish may have a higher ack quorum. If such a publish is resent after the relocation, it is confirmed as
 		// a duplicate, without being stored again. So its first copy must already be on enough disks.
 		//
-		// A replica may be down for a long time, so the wait times out and starts again. Without the timeout, the
-		// wait would keep all later submissions in memory.
+		// A replica may be down for a long time, so the wait times out and starts again. AwaitAll is itself a
+		// submission, and the gateway keeps a slot for every submission since its oldest pending one. So a single long
+		// wait would use more and more memory.
 		for f.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(f.Context, grouping.ReleaseAfter)
 			err := f.gateways.Get(g).AwaitAll(ctx)
@@ -132,8 +133,8 @@ func (f *Flushes) awaitHere(ctx context.Context, index uint64) (flushed bool) {
 	return flushed
 }
 
-// IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index
-// are no longer in flight.
+// IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index are no longer in
+// flight. A standalone broker waits for its own flush before it answers.
 func (f *Flushes) IsFlushed(index uint64) bool {
 	if f.isAlone() {
 		return f.awaitHere(f.Context, index)

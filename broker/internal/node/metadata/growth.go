@@ -43,7 +43,7 @@ func (l *Limits) SetMemoryAlarm(on bool) {
 	}
 }
 
-// checkRoom returns an error unless the topology may grow.
+// checkRoom returns an error if the given growth would exceed one of the two size limits.
 func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error {
 	if s.Size()+more.Topology > l.maxTopology {
 		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", l.maxTopology)
@@ -55,10 +55,9 @@ func (l *Limits) checkRoom(s *topology.State, more topology.Growth) *amqp.Error 
 	return s.MQTT().CheckSessionQueuesLimit(more.SessionQueues, l.maxSessionQueues).Refusal("")
 }
 
-// awaitRoom waits until the topology may grow by the given number of bytes, or returns an error. Growth is limited
-// because every broker keeps the whole topology in memory. A size limit refuses at once, so only a memory alarm
-// causes a wait.
-// With a zero Growth, awaitRoom checks only the topology's present size and the alarm.
+// awaitRoom returns nil once the topology may grow by the given number of bytes. Growth is limited because every broker
+// keeps the whole topology in memory. If a size limit is exceeded, awaitRoom fails at once. During a memory alarm it
+// waits, and fails after alarmTimeout. With a zero Growth, it checks only the topology's present size and the alarm.
 func (l *Limits) awaitRoom(ctx context.Context, more topology.Growth) error {
 	var refusal *amqp.Error
 	if l.maxTopology > 0 {

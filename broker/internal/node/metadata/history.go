@@ -40,7 +40,8 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 		// they had already routed.
 		h.observer.OnRelocated(ctx, count, nil)
 		for _, q := range histories {
-			// Only the wait matters: the group answers after all earlier submissions of this broker.
+			// The counts are not needed. The group answers this question only after this broker's earlier submissions,
+			// so the answer shows that the publishes have reached the history.
 			_, _, _ = h.contents.QueueCounts(ctx, q, gateway.Strict)
 		}
 	})

@@ -86,7 +86,8 @@ func (j *Journal) withAuthor(ctx context.Context, ops []byte) []byte {
 	return ops
 }
 
-// tellJournaled tells the context's requester if the topology has entered one of its changes into the journal.
+// tellJournaled tells the context's requester if the topology has entered one of its changes into the journal. The HTTP
+// API records an operator's request itself unless it is told so, and would otherwise add a second entry.
 func tellJournaled(ctx context.Context, results []topology.OpResult) {
 	if slices.ContainsFunc(results, func(r topology.OpResult) bool { return r.Journaled }) {
 		journal.RequesterOf(ctx).Journaled() // Only a submission with an author has such a result.
@@ -102,7 +103,7 @@ func (j *Journal) Record(ctx context.Context, e journal.Entry) {
 		return
 	}
 	e.By = author
-	journal.RequesterOf(ctx).Journaled()
+	journal.RequesterOf(ctx).Journaled() // The requester need not record the change again.
 	if j.recording.Add(1) > maxRecording {
 		j.recording.Add(-1)
 		j.onUnrecorded(1)

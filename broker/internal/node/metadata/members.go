@@ -73,9 +73,12 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	})
 }
 
-// AnticipateMembers makes this broker use a committed member list that another broker has sent, before the
-// topology's log delivers that list. This is as safe as starting with the list in the data directory: the voters
-// of each group still change only through that group's log.
+// AnticipateMembers makes this broker use a committed member list that another broker has sent, before the topology's
+// log delivers that list. A broker that has missed a join needs that if the topology can't elect a leader until this
+// broker knows the new member.
+//
+// Using the list early is as safe as starting with the list in the data directory: the voters of each group still
+// change only through that group's log.
 func (m *Store) AnticipateMembers(members *memberlist.Members) {
 	r := &m.replica
 	r.loop.Call(func() {
@@ -83,7 +86,7 @@ func (m *Store) AnticipateMembers(members *memberlist.Members) {
 			return
 		}
 		m.Logger.Debug("another broker has sent a newer list of members", "version", members.Version)
-		r.mu.Lock()
+		r.mu.Lock() // The state doesn't change here, but OnMembers expects the lock to be held.
 		defer r.mu.Unlock()
 		m.Observer.OnMembers(members)
 	})
