@@ -14,8 +14,10 @@ import (
 // MQTTLimits returns this broker's limits, in bytes, on retained messages, on sessions, and on the sessions'
 // queues.
 //
-// Don't raise these shares of MaxTopology. A single client that keeps changing its client id can reach all three
-// limits. Their sum only just fits below the memory watermark, at which the broker raises a memory alarm.
+// Don't raise these shares of MaxTopology. MaxTopology is normally a quarter of the memory watermark, at which the
+// broker raises a memory alarm. So by default the three limits add up to half of the watermark, and the broker needs
+// memory for everything else too. A single client that keeps changing its client id can reach all three limits, and
+// must not cause an alarm that way.
 func (m *Store) MQTTLimits() mqttstate.Limits {
 	half := m.MaxTopology / 2
 	return mqttstate.Limits{Retained: cmp.Or(m.MaxRetained, half), Sessions: half, Queues: m.MaxTopology}
@@ -30,9 +32,9 @@ func withLimits(ops []byte, limits mqttstate.Limits) []byte {
 	return topology.AppendMQTTLimits(ops, limits)
 }
 
-// RecordWithin commits ops under the given limits, and returns the ops' results. Like Record, it doesn't wait for
-// the other brokers. The results show whether a limit has refused an op. That can't happen without ops, or if all
-// limits are zero (unlimited), so RecordWithin returns no results then.
+// RecordWithin commits ops under the given limits, and waits only until this broker has applied them. It returns the
+// ops' results, which show whether a limit has refused an op. If there are no ops, or if all limits are zero
+// (unlimited), nothing can be refused, and RecordWithin returns no results.
 func (m *Store) RecordWithin(ctx context.Context, limits mqttstate.Limits, ops []byte) ([]topology.OpResult, error) {
 	if len(ops) == 0 || limits == (mqttstate.Limits{}) {
 		return nil, m.Record(ctx, ops)

@@ -12,11 +12,13 @@ import (
 
 // refreshes owns the requests that bring the local topology up to date.
 //
-// A change waits only a second for the other brokers. So a broker that is slow, paused or partitioned may lack a
-// binding that a client has been told of. Such a broker can't know that by itself, because its clock may have
-// stood still. A refresh asks the topology's leader for its index, and waits until that index is applied here.
-// It costs a round trip to the leader, one from there to a majority, and no write. Most publishes need only a
-// proof, which is cheaper: see package freshness.
+// A change waits only a second for the other brokers before the client gets its answer. So a broker that is slow,
+// paused or partitioned may lack a binding that a client has been told of. Such a broker can't tell from the elapsed
+// time that it has missed something, because its clock may have stood still during a pause. It has to ask.
+//
+// A refresh asks the topology's leader for its applied index, and waits until that index is applied here. It costs a
+// round trip to the leader, one from there to a majority, and no write. Most publishes need only a proof, which is
+// cheaper: see package freshness.
 //
 // One refresh runs at a time. All callers that ask meanwhile share the next one.
 type refreshes struct {
@@ -36,7 +38,8 @@ func (m *Store) MayLag() bool { return !m.Cluster.Alone() }
 // before the call. It stays open if the broker stops first. REQUIRES: MayLag has returned true.
 func (m *Store) BeginRefresh() <-chan struct{} { return m.refreshes.begin() }
 
-// Refresh is like CatchUp, but shares the work with other callers.
+// Refresh waits until the local topology has all changes that were committed before the call. CatchUp does the same by
+// writing an entry to the log. In a cluster, Refresh writes nothing, and shares the work with other callers.
 func (m *Store) Refresh(ctx context.Context) error {
 	if !m.MayLag() {
 		return m.CatchUp(ctx)

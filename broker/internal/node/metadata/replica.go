@@ -195,17 +195,19 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 // the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
 // older route.
 //
-// Apply raises the version a second time, for the sake of relocations. A relocation starts a flush: it raises the
-// counter Store.Relocations, which asks the connections to submit their routed publishes. A connection with cached
-// routes checks that counter when it sees a new version. So the version must rise after the counter.
+// Apply raises the version a second time, for the sake of relocations. After it has released the lock, Apply calls
+// relocated, which raises the counter Store.Relocations. That counter asks the connections to submit the publishes that
+// they have already routed. A connection with cached routes checks the counter when it sees a new version. It may see
+// the first rise of the version too early, while the counter is still unchanged. The second rise makes it check again.
+//
 // REQUIRES: mu held.
 func (r *replica) outdateRoutes() {
 	r.mu.routesChangedAt = r.mu.state.Applied()
 	r.version.Add(1)
 }
 
-// relocated is called when the entry at index has changed the groups of queues. It starts a flush, which waits for
-// the publishes that are still in flight to the old groups.
+// relocated is called when the entry at index has taken a step in the relocation of queues. It starts a flush, which
+// waits for the publishes that are still in flight to the old groups.
 func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
 		return
@@ -214,7 +216,8 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	for _, q := range queues {
 		before, now = append(before, q.Before), append(now, q.Now)
 	}
-	// Count the ack quorums of the new records instead of those of the old records.
+	// Ack quorums are counted by group, and a queue's group may have changed. So count the new records as added queues,
+	// and the old records as deleted ones.
 	r.quorums.change(now, before)
 	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
 	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })
@@ -279,7 +282,8 @@ func (r *replica) announce() {
 	r.cluster.Applied.Announce(r.announced, r.jobs.flushes.flushedUpTo(r.announced), r.phase())
 }
 
-// shareView tells the prover of the applied entries.
+// shareView gives the prover the facts on which a proof rests (see package freshness): the applied index, the
+// topology's voters, and this broker's admission.
 func (r *replica) shareView() {
 	if r.node == nil {
 		return

@@ -25,7 +25,7 @@ import (
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
-	// Room says whether the brokers of a relocation's destination have room for the queue. It may be nil.
+	// Room says whether a broker is too low on memory or disk space to take a relocated queue. It may be nil.
 	Room *room.Gate
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
@@ -47,7 +47,7 @@ type Config struct {
 	Cluster  *cluster.Cluster
 	Counters *counting.Counters
 	Observer Observer
-	// OnUnrecorded counts the entries that Journal.Record has dropped.
+	// OnUnrecorded counts the journal entries that Journal.Record has dropped instead of submitting them.
 	OnUnrecorded func(n uint64)
 
 	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
@@ -69,9 +69,9 @@ type Observer interface {
 	// OnTracing is called with the vhosts whose firehose (RabbitMQ's tracing of messages) is on, whenever that list
 	// may have changed. It must not read the topology.
 	OnTracing(vhosts []string)
-	// OnRelocated is called with queues that have changed groups. It returns once this broker's
-	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
-	// The argument "relocations" is the new value of Store.Relocations, a counter that rises with each such call.
+	// OnRelocated is called with queues whose relocation has taken a step. It returns once this broker's clients have
+	// submitted all publishes that they routed to the old groups of these queues, or when ctx ends. The argument
+	// "relocations" is the new value of Store.Relocations, a counter that rises with each such call.
 	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
 	// OnRevived is called when a broker that counted as lost registers a new in-memory queue, and so proves to be
 	// alive. OnRevived must not read the topology.

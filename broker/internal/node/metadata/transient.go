@@ -12,8 +12,9 @@ import (
 // called before clients are served. This broker tells the others that it serves clients (PhaseServes) only after
 // the deletion is committed, so exchanges that are declared after the announcement are kept.
 //
-// Several starting brokers may propose the deletion. Each passes the topology's count of restarts, and only the
-// first op with that count takes effect.
+// Several starting brokers may propose the deletion, and a late op must not delete the exchanges that clients have
+// declared after the first one. So each op names the topology's count of restarts, and takes effect only if that count
+// is still current. The first op raises the count.
 func (m *Store) ForgetTransient(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		_, err := m.Change(ctx, topology.AppendDeleteTransient(raftgroup.TakeOps()))
@@ -31,8 +32,8 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 		}
 		m.Logger.Info("all brokers had been stopped: exchanges that are not durable are gone")
 	default:
-		// Another broker may have deleted the exchanges at its own start. Catch up, so that local
-		// clients don't see them.
+		// Another broker serves clients, or has not answered, so this broker must not delete the exchanges. But that
+		// broker may have deleted them at its own start. Catch up, so that local clients don't see them then.
 		if err := m.CatchUp(ctx); err != nil {
 			return err
 		}

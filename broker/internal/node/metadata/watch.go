@@ -68,8 +68,8 @@ func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, lastDemand 
 			}
 		}
 	}
-	// The queue is missing. Report that at once if the queue had demand before. Otherwise wait for the topology's
-	// next entry, which may create or relocate the queue.
+	// The queue is missing, so it has no demand. If lastDemand is true, that is a change, so return at once. Otherwise
+	// wait for the topology's next entry, which may create or relocate the queue.
 	if lastDemand {
 		return false, nil
 	}

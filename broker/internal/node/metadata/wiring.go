@@ -29,6 +29,8 @@ func (m *Store) openFreshness(runtime base.Runtime) {
 	m.admissions = &admissions{
 		Runtime: runtime, state: &m.replica.mu, isAlone: m.Cluster.Alone, others: m.Cluster.Applied, layout: m.Layout, commit: m.Commit,
 	}
+	// Each request for an admission carries a token. Counting from the random boot id keeps this process's tokens apart
+	// from the tokens of the broker's earlier processes.
 	m.admissions.token.Store(m.Boot)
 	m.prover = freshness.New(freshness.Config{
 		Context: m.Context, Spawn: m.Spawn, Boot: m.Boot, Voters: m.Cluster.Voters, Pauses: func() uint32 { return m.Cluster.Pause.Epoch() },

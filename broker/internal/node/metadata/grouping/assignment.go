@@ -104,9 +104,10 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 	for _, q := range queues {
 		locator, candidates := queueargs.LeaderLocator(q), hadLeader
 		if q.IsStream() && locator != "client-local" {
-			// While a broker is drained, other brokers lead its groups, but only until it is back. A count by
-			// broker alone would then judge those groups by their temporary leaders. So first narrow the candidates
-			// to the groups that have the fewest streams themselves.
+			// withFewestStreams compares brokers, by the streams in all groups that each should lead. While a broker is
+			// drained, other brokers lead its groups, but only until it is back. That comparison would then judge those
+			// groups by their temporary leaders. So first narrow the candidates to the groups that have the fewest
+			// streams themselves.
 			if a.hasDrainedBroker() {
 				candidates = emptiestOf(hadLeader, func(id entry.GroupID) int { return streams[id] })
 			}

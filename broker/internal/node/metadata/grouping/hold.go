@@ -42,7 +42,8 @@ func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to 
 	}
 	h.queues = without(h.queues, relocated)
 	_ = r.cancelHold(h) // If this call fails, the topology's leader cancels the hold later.
-	// A switch may have been applied although its result was lost.
+	// The topology may have recorded the new group although handOver never got that answer. So look up the remaining
+	// queues, and count those that are in the new group as relocated.
 	for _, id := range h.queues {
 		if q := r.Topology.QueueByID(id); q != nil && q.Group == to {
 			relocated = append(relocated, id)
@@ -100,7 +101,9 @@ func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, erro
 // cancelHold lets the publishers of a hold's queues continue in the present group. It skips the queues that have
 // switched groups, or that a later relocation holds.
 //
-// A slow broker may still be relocating the queues. It must not switch their group after they are unsealed. So:
+// The broker that began the relocation may only be slow, and may still try to switch the queues to the new group. That
+// switch must fail once the present group has unsealed the queues, because the state that the new group has adopted is
+// outdated from then on. So the cancellation takes three steps:
 //
 //  1. The topology replaces the hold by one with a new epoch, and from then on refuses the slow broker's switch.
 //  2. The present group unseals the queues, and the destination drops the queues that it has adopted.

@@ -34,12 +34,12 @@ type RelocatorConfig struct {
 	Context  context.Context
 	Topology Topology
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
-	// Room says whether the destination has room for a queue. It may be nil.
+	// Room says whether a broker is too low on memory or disk space to take a queue. It may be nil.
 	Room *room.Gate
 	// MissesBroker reports whether any broker of the cluster is unreachable.
 	MissesBroker func() bool
-	// AwaitFlushed waits until all brokers have passed on the publishes that precede the topology's entry at index.
-	// It returns false if they have not done so in time.
+	// AwaitFlushed waits until the publishes that any broker routed before the topology's entry at index have reached
+	// their groups. It returns false if that takes too long.
 	AwaitFlushed func(ctx context.Context, index uint64) bool
 }
 
@@ -92,8 +92,9 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 	if len(selected) == 0 {
 		return nil, nil
 	}
-	// A relocation copies messages. So describe a sample message from the old group to the new one, and ask whether
-	// a broker lacks the resources to take it.
+	// A relocation copies messages to the new group, which must not burden a broker that is low on memory or disk
+	// space. Room answers that question only for a single message. So ask it about a made-up message that goes from the
+	// old group to the new one.
 	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
 	if lacks := r.Room.Obstacle(&copied); lacks != figures.LacksNothing {
 		return nil, fmt.Errorf("%w: a broker of group %d is low on %s", ErrNotNow, to, lacks)

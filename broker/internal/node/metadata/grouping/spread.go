@@ -59,6 +59,8 @@ func (sp *Spreader) SpreadSome() bool {
 	var to entry.GroupID
 	// members.Groups includes the topology, which has no queues.
 	sp.Topology.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
+	// The relocation itself may take holdTime. Allow as much again for what precedes it: RelocateQueues first waits for
+	// other relocations, and catches up with the topology.
 	ctx, cancel := context.WithTimeout(sp.Context, 2*holdTime)
 	defer cancel()
 	if to == 0 { // The groups are as even as they can get.
@@ -106,7 +108,8 @@ func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 				fullest = max(fullest, counts[i])
 			}
 		}
-		// Check again with the fullest group that can give queues away. A fuller group may have no movable queue.
+		// The first check used the fullest of all groups, which may have no movable queue. So repeat the check with the
+		// fullest group that can give queues away.
 		if matters(fullest) {
 			n = moves
 		}

@@ -24,9 +24,9 @@ const maxAbandoned = 4096
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
 // when the queue is deleted, or after autoDeleteTimeout.
 //
-// If the queue is in memory, this method deletes it. A stored queue's group deletes the queue on its own, and this
-// method only unregisters it. It sends that group no request to delete, because the request could reach a later
-// leader, which may be keeping the queue so that a consumer can reconnect.
+// If the queue is in memory, this method deletes it. A stored queue has already been deleted by its group's leader, so
+// this method only unregisters it. It must not ask the group to delete a stored queue. Such a request could reach a
+// later leader, which may still have the queue, and keep it so that the consumer can reconnect.
 func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := e.Spawn(func() {
@@ -37,8 +37,9 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 		}
 		ctx, cancel := context.WithCancel(because(e.Context, journal.ViaAutoDelete))
 		defer cancel()
-		// After the timeout the consumer stops waiting. The deletion goes on, and counts as abandoned until it
-		// ends.
+		// After the timeout, the callback runs, so the consumer stops waiting. The deletion goes on, and counts as
+		// abandoned until it ends, which cancels ctx. If too many deletions are abandoned already, it is cancelled at
+		// once.
 		timeout := time.AfterFunc(autoDeleteTimeout, func() {
 			then()
 			if e.abandoned.Add(1) > maxAbandoned {
@@ -65,8 +66,9 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 	}
 }
 
-// NoteConsumer records that a stored auto-delete queue has had a consumer. Its group then deletes the queue,
-// unless a consumer attaches in time. For other queues it does nothing.
+// NoteConsumer marks a stored auto-delete queue as having had a consumer. Its group then deletes the queue, unless a
+// consumer attaches in time. Without the mark, a queue that never gets a consumer here would stay for ever. A migration
+// needs this for a queue whose last consumer has left the old broker. For other queues NoteConsumer does nothing.
 func (e *Expiries) NoteConsumer(ctx context.Context, vhost, name string) error {
 	q := e.topology.Queue(vhost, name)
 	if q == nil || !q.AutoDelete || q.InMemory() {

@@ -48,7 +48,7 @@ func (c *Contents) formerCounts(ctx context.Context, q *topology.Queue) (gateway
 	return c.formerCountsAs(ctx, q, gateway.Strict)
 }
 
-// formerCountsAs is like formerCounts, but takes the argument r of QueueCounts.
+// formerCountsAs is like formerCounts, but the argument r says how the group counts: see QueueCounts.
 func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
@@ -137,7 +137,8 @@ func (c *Contents) FormerGroupHas(ctx context.Context, q *topology.Queue) bool {
 	if _, err := c.gateways.Get(q.Former).Requests.Count(ctx, q.ID); err != nil {
 		return false
 	}
-	// After another relocation, the group's answer could be about a newer copy of the queue.
+	// The group has a queue with that id. But a later relocation may have brought the queue back to that group, after
+	// the group had dropped it. So the answer counts only if the queue has not changed groups again.
 	moved, err := c.HasRelocated(ctx, q)
 	return err == nil && !moved
 }

@@ -35,14 +35,15 @@ type Deleter struct {
 func (d *Deleter) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
 	ready, err := d.deleteQueue(ctx, q, ifUnused, ifEmpty)
 	if err != nil && ctx.Err() != nil {
+		// The journal would name the broker as the author of the background removal, so record who has asked.
 		d.journal.RecordUnfinishedDeletion(ctx, q)
 		d.removals.unregisterLater(q)
 	}
 	return ready, err
 }
 
-// deleteQueue takes both steps of a deletion, and returns the number of deleted messages. It begins again if a
-// relocation or a repair has come between.
+// deleteQueue deletes q in its group, unregisters it, and returns the number of deleted messages. It begins again if a
+// relocation or a repair by the Reconciler has come between these two steps.
 func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
 	for {
 		q = current(d.topology, q)

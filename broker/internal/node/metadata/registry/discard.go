@@ -21,11 +21,14 @@ type Discarder struct {
 // needed for queues that are deleted together with their vhost, connection or broker. After
 // DeleteQueue nothing is left to drop. The second argument lists the deleted vhosts.
 //
-// REQUIRES: the topology's write lock is held. The worker that forwards dead letters needs their queue's record. If
-// the topology no longer has the record, the worker asks the queue's group for it. The lock ensures that Discard
-// has handed the record to the group by then.
+// REQUIRES: the topology's write lock is held, and has been since the queues were unregistered. The reason is that a
+// deleted queue may still have dead letters, and the worker that forwards them needs the queue's record. If the worker
+// finds no record in the topology, it asks the queue's group, to which Discard hands the record. The lock keeps the
+// worker from looking in between, when neither has the record.
 func (d *Discarder) Discard(queues []*topology.Queue, vhosts []string) {
-	// First report this broker's in-memory queues that end while a client still uses them.
+	// The cluster unregisters a broker's in-memory queues if it can't reach that broker. If this broker was only paused
+	// or partitioned, its clients may still use such queues. ReportLost lets the broker close their connections. It
+	// must come first, because the deletion below cancels the consumers.
 	if len(queues) > 0 {
 		if g := d.groups.Get(d.layout.VolatileGroup(d.layout.Self())); g != nil {
 			g.Deletions.ReportLost(queues)

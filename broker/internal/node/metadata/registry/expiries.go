@@ -79,7 +79,8 @@ func (e *Expiries) finishExpiries(g *queuegroup.Group) {
 	if len(selfDeleting) == 0 {
 		return
 	}
-	missing, _ := raftgroup.AskReadOnly(e.Context, g.Loop(), func() []entry.QueueID { // After an error, the next leader does this.
+	// Keep only the queues that the group lacks. After an error the list is empty, and the next leader does the work.
+	missing, _ := raftgroup.AskReadOnly(e.Context, g.Loop(), func() []entry.QueueID {
 		return slices.DeleteFunc(selfDeleting, func(id entry.QueueID) bool {
 			_, there := g.State().Queue(id)
 			return there

@@ -40,6 +40,7 @@ func (d *Declarer) Import(ctx context.Context, queues []*topology.Queue, size to
 		fence = repairFence(d.topology)
 	}
 	all := append(fencedOps(fence), encoded...)
+	// The ops are copied, so return their first buffer to the pool.
 	raftgroup.GiveOps(encoded)
 	if err := d.createInGroups(ctx, queues); err != nil {
 		raftgroup.GiveOps(all)

@@ -35,9 +35,10 @@ type Reconciler struct {
 //   - A queue whose settings differ from its policies is updated.
 //   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is recreated, empty.
 //
-// A declare or a relocation may still be running. So Reconcile removes only the queues in the set "removable". It
-// returns the other candidates in the set "left", which the caller passes to the next run. A nil set allows all
-// removals at once. If the registry can't be brought up to date, Reconcile returns the given set unchanged.
+// A queue that seems left over may belong to a declare or a relocation that is still running. So a removal takes two
+// runs. Reconcile removes only the queues in the set "removable". It returns the other leftover queues in the set
+// "left", which the caller passes to the next run as "removable". A nil set allows all removals at once. If the
+// registry can't be brought up to date, Reconcile returns the given set unchanged.
 func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info { return g.State().Infos() })
 	if err != nil {
@@ -134,7 +135,8 @@ func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant 
 
 // appendUnsealIfReleased unseals a queue that its group has sealed for a relocation, if the topology knows of no
 // such relocation. That happens only if one of the two logs has lost its end, as in a recovery from one broker.
-// REQUIRES: q was read after the group's state.
+//
+// REQUIRES: q was read after the group's state. An older q could predate a relocation that is really running.
 func appendUnsealIfReleased(ops []byte, q *topology.Queue, info *queue.Info) []byte {
 	if !info.Sealed || !q.Home().IsSettled() {
 		return ops

@@ -20,8 +20,8 @@ const (
 	// removalInterval is the time between attempts; removalTimeout is the timeout of one attempt.
 	removalInterval = time.Second
 	removalTimeout  = 3 * time.Second
-	// maxQueryTime limits the time spent asking a group which queues it still has. Queues that the
-	// group lacks must be unregistered soon afterwards, because its answers go stale.
+	// maxQueryTime limits the time spent asking a group about its queues, before those that it lacks are unregistered.
+	// The longer that takes, the likelier a repair comes between, which makes the attempt fail.
 	maxQueryTime = 300 * time.Millisecond
 	// maxOwners limits how many closed connections wait for the deletion of their exclusive queues. A connection
 	// that owns a queue in the local topology is always added. The others are added only up to this limit, as a
@@ -36,12 +36,12 @@ const maxUnregistered = 1000
 // There are two kinds: queues that may have been deleted in their group, and the exclusive queues
 // of closed connections.
 //
-// The ops that unregister these queues must not wait in a gateway for a new leader. By the time a
-// leader is elected, a queue may have been recreated (see Reconciler) and may have messages.
-// So each attempt asks the group again whether it has the queue.
+// It would be simpler to submit the ops that unregister a queue once, and let the gateway keep them until the topology
+// has a leader. But by then the Reconciler may have recreated the queue, and the queue may have new messages. So each
+// attempt has a short timeout, and asks the group again whether it has the queue.
 //
-// An attempt may still arrive late, so its ops carry a condition, called a fence. They take effect only if no queue
-// was repaired since the attempt began.
+// The ops of an attempt may still reach the topology late, so they carry a condition, called a fence. They take effect
+// only if no queue was repaired since the attempt began.
 type Removals struct {
 	base.Runtime
 	topology Topology

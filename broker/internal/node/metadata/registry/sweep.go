@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
-// group but not in the registry is therefore an orphan.
+// sweepInterval is the time between two sweeps, the periodic runs of Reconcile. It is longer than a declare may take.
+// So if two consecutive sweeps find a queue in its group but not in the registry, the queue's declare has failed.
 const sweepInterval = 2 * gateway.CallTimeout
 
 // sweptState holds the topology's version and a group's applied index at a sweep. After a sweep that left
