@@ -29,7 +29,8 @@ type Status struct {
 	IsDiskNearlyFull bool
 	// Sent is the sender's clock, in Unix milliseconds.
 	Sent int64
-	// Uses has three numbers for each vhost and user with limits: a hash of its name, its connections and its channels.
+	// Uses is the sender's usage of limits. It has three numbers for each vhost and user with limits: a hash of the
+	// name, the number of connections, and the number of channels.
 	Uses []uint64
 }
 
@@ -72,11 +73,13 @@ type Answer struct {
 	Payload []byte
 }
 
-// CatchUp announces that the sender helps a mirror to catch up. The sender transfers data with regular pauses, and
-// Left is the time until the next pause.
+// CatchUp announces that the sender is sending data to a mirror that has fallen behind. All such transfers in the
+// cluster pause at the same times, except for a trickle, so that the leaders can measure how fast confirms are without
+// them. Left is the time until the next pause.
 type CatchUp struct{ Left time.Duration }
 
-// SlowDown asks the sender of a CatchUp to lower its rate, and not to raise it for the time Hold.
+// SlowDown asks the sender of a CatchUp to lower its rate, because the transfer delays confirms. That broker must not
+// raise the rate again for the time Hold.
 type SlowDown struct{ Hold time.Duration }
 
 // Vouch is a question to a voter of the topology, which asks for the voter's last landmark: see package freshness.

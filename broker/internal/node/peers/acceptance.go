@@ -12,8 +12,8 @@ type Acceptance struct {
 	Agreed, Missing []string
 	// Away lists the missing brokers that are not connected.
 	Away []string
-	// IsDoubted is true if a connected broker has not accepted this one, or replaces a broker that lost its data.
-	// Both suggest that a cluster exists already.
+	// IsDoubted is true if a connected broker has not accepted this one, or is itself a replacement for a broker that
+	// lost its data. Both suggest that a cluster exists already.
 	IsDoubted bool
 	// IsExpected is true if a broker with data has accepted this one. So the cluster exists already, and takes this
 	// broker for one of its founders.
@@ -47,12 +47,13 @@ func (t *Table) AcceptedBy(name string, applied uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.byName[name]; p != nil {
-		// An applied entry normally shows that the peer has data. The exception is a peer that this broker remembers
-		// with another data directory. That peer has lost its data too, and may have accepted this broker while both
-		// were empty.
+		// A peer that has applied an entry normally counts as a broker with data, whose acceptance shows that the
+		// existing cluster expects this broker (IsExpected). The exception is a peer that this broker remembers with
+		// another data directory. That peer has lost its data too, and may have accepted this broker while both were
+		// empty. So its acceptance proves nothing.
 		//
 		// The state peerWiped alone doesn't identify such a peer. A replacement that this broker has never met is in
-		// that state too, and does count as a broker with data. So a stored incarnation is needed as well.
+		// that state too, and does count as a broker with data. So the check also asks for a stored incarnation.
 		wasReplaced := p.state == peerWiped && t.mu.incarnations[name] != 0
 		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}

@@ -18,7 +18,8 @@ import (
 // bounded so that one unhealthy broker can't block all declares.
 const applyTimeout = time.Second
 
-// AppliedIndexes owns each broker's applied index in the topology's log.
+// AppliedIndexes owns each broker's announced progress in the topology's log: its applied index, its flushed index and
+// its startup phase. Its methods wait until the brokers have reached a given index.
 type AppliedIndexes struct {
 	layout *placement.Layout
 	peers  *Table
@@ -95,9 +96,9 @@ func isBehind(reached map[string]uint64, index uint64, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return reached[name] < index })
 }
 
-// Announce sends this broker's applied index, flushed index and startup phase to all other brokers. Only trusted
-// brokers may get the message, because an empty broker takes it as proof that the sender has accepted its data
-// directory (see cluster.Founding).
+// Announce sends this broker's applied index, flushed index and startup phase to the other trusted brokers. No other
+// broker may get the message, because a broker with an empty log takes it as proof that the sender has accepted its
+// data directory (see cluster.Founding).
 func (a *AppliedIndexes) Announce(index, flushed uint64, phase Phase) {
 	a.Set(a.layout.Self(), index, flushed, phase)
 	for _, name := range a.peers.Others() {

@@ -8,8 +8,10 @@ const maxClockDifference = 10 * time.Second
 
 // compareClocks warns if another broker's wall clock differs from the local one. The last argument is
 // when that broker sent its status, in Unix milliseconds, or 0 if that broker runs version 0.1.0.
-// Clock skew makes logs and alarms hard to follow. Skew affects message expiry only when the cluster
-// restarts after all brokers were stopped.
+//
+// Clock skew makes logs and alarms hard to follow. It normally doesn't affect message expiry, because each group counts
+// elapsed time on a clock of its own. A leader sets that clock from its wall clock only if it has just started, usually
+// after all brokers were stopped.
 func (s *Statuses) compareClocks(from string, sent int64) {
 	if sent == 0 {
 		return

@@ -77,8 +77,9 @@ func (h *Health) MayHaveClients() []string {
 	})
 }
 
-// ReachedOnlyByOthers returns the brokers to which this one has no direct connection. It omits a broker that all
-// living brokers report as unreachable, because that broker is simply down.
+// ReachedOnlyByOthers returns the brokers that seem to run, but to which this one has no direct connection. Such a
+// broker is either reached through a detour, or is unreachable from here while not all living brokers report it as
+// unreachable. If all of them do, the broker is simply down.
 func (h *Health) ReachedOnlyByOthers() (names []string) {
 	peers := h.Peers()
 	h.routes.mu.Lock()

@@ -56,7 +56,7 @@ func (t *Table) ReachesAllOf(g entry.GroupID) bool {
 	return !slices.ContainsFunc(t.layout.BrokersOf(g), func(name string) bool { return !slices.Contains(living, name) })
 }
 
-// Reaches reports whether the given broker is this one or a trusted peer.
+// Reaches reports whether the broker with the given number in the member list is this one or a trusted peer.
 func (t *Table) Reaches(number uint64) bool {
 	b := t.layout.Members().Member(number)
 	return b != nil && (b.Name == t.layout.Self() || t.Trusted(b.Name))

@@ -16,19 +16,19 @@ import (
 // the remaining brokers. So if the route between a leader and a broker B is broken, the leader learns
 // that B is alive. It then transfers leadership to a broker that reaches both the leader and B.
 //
-// "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
-// A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
-// is alive and misses A, and tells B the same about A. Both are told, because a route that works in
-// only one direction is as useless as a broken route.
+// The report "A misses B" has no message of its own. It is encoded as an elect.LeaderMissing for B's in-memory group,
+// which only B can lead. A sends this report to every broker that A reaches. A receiver that also reaches B does two
+// things. It relays the report to B. And it sends A the reverse report, "B misses A", which tells A that B is alive. It
+// does so even if B still hears A, because a route that works in only one direction is as useless as a broken route.
 
 const (
 	// missAfter is how long a broker must be silent to be missed. The time is short enough that
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// Once a broker B has been silent here for doubtAfter, this broker assumes that others may rightly miss B. The
-	// time is shorter than missAfter, because the brokers get B's last frames, and check for silence, at different
-	// times.
+	// Once a broker B has been silent here for doubtAfter, B itself may be at fault, so this broker doesn't blame
+	// others for missing B (see isEstablished). The time is shorter than missAfter, because the brokers get B's last
+	// frames, and check for silence, at different times.
 	doubtAfter = missAfter / 2
 	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
 	// are retried about once a second. During meetTime, a missing connection does not indicate a broken route.
@@ -213,8 +213,9 @@ func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
 	}
 }
 
-// countMissed drops expired reports and counts the rest. If A misses B and B is alive, A counts as
-// missed too, even before B reports that it misses A.
+// countMissed drops the reports that have expired or are stale (see missedByAll), and counts for each broker how many
+// others miss it. If A misses B and B is established, the route between them must be broken. So A counts as missed too,
+// even before B reports that it misses A.
 // REQUIRES: mu held.
 func (r *Routes) countMissed(now time.Time) {
 	counts := make(map[string]int)

@@ -187,6 +187,7 @@ func (s *Statuses) SetAlarm(alarm apitypes.Alarm) {
 // ApplyAlarms blocks local publishers while this broker or a trusted peer has an alarm. It does
 // nothing until the broker serves clients.
 func (s *Statuses) ApplyAlarms() {
+	// An alarm may have changed, so wake the goroutines that watch the cluster's state (Table.NextChange).
 	defer s.peers.NoteChange()
 	if !s.broker.Ready() {
 		return

@@ -19,8 +19,9 @@ const (
 	peerAway peerState = iota
 	// peerTrusted means that the peer is reachable and takes part in the cluster.
 	peerTrusted
-	// peerWiped means that the peer is reachable, but has lost its data, including the votes and
-	// acks that it gave. It takes part again once it is a member under its replacement raft id.
+	// peerWiped means that the peer is reachable, but has lost its data, including the votes and acks that it gave.
+	// Such a broker restarts with a new raft id, and is then called a replacement. It takes part again once it has
+	// become a member under that id.
 	peerWiped
 )
 
@@ -49,7 +50,8 @@ type peer struct {
 	level uint64
 	// groups is the number of queue groups that the peer last announced.
 	groups int
-	// replacement is the replacement id that an operator approved, valid until replacementUntil.
+	// replacement is the new raft id with which an operator has allowed this wiped peer to return. That approval is
+	// valid until replacementUntil.
 	replacement      uint64
 	replacementUntil time.Time
 }
@@ -95,9 +97,10 @@ func (t *Table) Add(name string) {
 	}
 }
 
-// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its incarnation matches
-// the known one. If no incarnation is known and the broker is not a replacement, this method persists the
-// incarnation and then trusts the broker. The second result is the incarnation that was expected, or 0.
+// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its incarnation matches the
+// known one. If no incarnation is known, this method persists the given one and then trusts the broker. The exception
+// is a replacement, whose incarnation itself shows that the broker has lost its data. The second result is the
+// incarnation that was expected, or 0.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
 	listed := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
 	t.mu.Lock()
