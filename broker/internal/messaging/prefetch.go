@@ -31,7 +31,12 @@ func (p *prefetch) setShared(n uint32, held *unacked) {
 	p.outbox.Lock()
 	defer p.outbox.Unlock()
 	p.global.Store(n) // Under the lock, so that no new delivery overtakes those that wait for the old limit.
-	p.shared.set(int(n), held.len(), p.outbox)
+	// The field "sent" is not kept up to date while there is no limit, so a first limit must count the deliveries. That
+	// count lacks those that still wait in the outbox, so the client may get that many beyond the limit.
+	if p.shared.limit == 0 && n > 0 {
+		p.shared.sent = held.ofConsumers()
+	}
+	p.shared.set(int(n), p.outbox)
 }
 
 // free tells the shared prefetch how many deliveries were settled since the last call. It also wakes a writer that

@@ -3,7 +3,9 @@ package messaging
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestEachSettlementLetsOneParkedDeliveryPass(t *testing.T) {
@@ -21,5 +23,18 @@ func TestEachSettlementLetsOneParkedDeliveryPass(t *testing.T) {
 		}
 		p.freed++
 		p.free()
+	}
+}
+
+// The ack of a Get frees no room in the shared limit, so that room would be gone for good.
+func TestAnUnackedGetTakesNoRoomOfANewSharedLimit(t *testing.T) {
+	u := newMovingQueue(t)
+	u.groups[1].getReply = gateway.GetReply{Found: true}
+	testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
+	batch, _ := take(u.ch.conn, outgoing{})
+	testsupport.Must(t, newWriter(t.Context(), u.ch.conn).write(&batch))
+	u.ch.SetSharedPrefetch(1)
+	if held, taken := u.ch.unacked.len(), u.ch.prefetch.shared.sent; held != 1 || taken != 0 {
+		t.Errorf("%d unacked messages take %d places of the limit, want 1 message and no place", held, taken)
 	}
 }

@@ -185,9 +185,9 @@ func (p *Publisher) assemble() {
 	switch {
 	case len(in.Route.Targets) == 0 && !in.mandatory && p.tracer.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
-	case len(in.Route.Targets) == 1 && p.mode.Load() != modeTx && !in.Unrefreshed:
-		// enqueueAssembled will submit this op. A publish in a transaction or with an unrefreshed route can't go that
-		// way, because only enqueue handles those.
+	case len(in.Route.Targets) == 1 && p.mode.Load() != modeTx && !in.Unrefreshed && !in.Route.Relocating:
+		// enqueueAssembled will submit this op. A publish in a transaction, with an unrefreshed route or to a moving
+		// queue can't go that way, because only enqueue handles those.
 		in.target = &in.Route.Targets[0]
 		in.assembled = p.appendOrigin(raftgroup.TakeOps(), in.Route, in.target)
 		in.assembled = in.Options.AppendPublish(

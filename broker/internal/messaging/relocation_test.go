@@ -291,3 +291,23 @@ func TestAGetWaitsForTheEndOfAHold(t *testing.T) {
 		})
 	}
 }
+
+// Only a closing connection gets such a route, because others wait for the end of the hold.
+func TestAPublishToAHeldQueueIsRefusedHoweverItsBodyArrives(t *testing.T) {
+	for _, pieces := range [][]string{{"ab"}, {"a", "b"}} {
+		u := newMovingQueue(t)
+		u.ch.conn.service.held.SetLimits(1 << 30)
+		p := &u.ch.Publisher
+		testsupport.Must(t, u.ch.EnableConfirms())
+		testsupport.Must(t, p.BeginPublish(nil, []byte("q"), false))
+		testsupport.Must(t, p.SetProperties(amqp.RawProperties{0, 0}, 2))
+		p.incoming.Route.Relocating = true
+		for _, piece := range pieces {
+			testsupport.Must(t, p.AddBody([]byte(piece)))
+		}
+		u.ch.conn.Flush()
+		if len(u.groups[1].taken) > 0 {
+			t.Errorf("BROKEN PROMISE: the old group gets a publish whose body has come in %d pieces", len(pieces))
+		}
+	}
+}

@@ -12,13 +12,8 @@ type sharedPrefetch struct {
 	parked []delivery
 }
 
-// set changes the limit; 0 means no limit. s.sent is not kept up to date while there is no limit. So if there was none
-// before, s.sent starts at "unacked", the number of the channel's unacked deliveries. That number lacks the deliveries
-// that still wait in the outbox, so the client may get that many beyond the limit.
-func (s *sharedPrefetch) set(limit, unacked int, o *output) {
-	if s.limit == 0 {
-		s.sent = unacked
-	}
+// set changes the limit; 0 means no limit. REQUIRES: if there was no limit before, the caller has set s.sent.
+func (s *sharedPrefetch) set(limit int, o *output) {
 	s.limit = limit
 	s.sendParked(o)
 }

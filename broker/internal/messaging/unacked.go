@@ -231,6 +231,18 @@ func (u *unacked) len() int {
 	return u.mu.count
 }
 
+// ofConsumers returns the number of unacked deliveries, without the answers to Get. It costs O(unacked).
+func (u *unacked) ofConsumers() (n int) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.each(func(c *chunk, _, bit uint64) {
+		if !c.entries[bit].channelQueue.get {
+			n++
+		}
+	})
+	return n
+}
+
 // peek is like take, but leaves the delivery.
 func (u *unacked) peek(tag uint64) (unackedDelivery, bool) {
 	u.mu.Lock()
