@@ -80,7 +80,7 @@ func (b events) Use() map[topology.LimitOf]topology.Use {
 // broker has no publishes or dead letters in flight to the former groups of those queues.
 func (b events) OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue) {
 	if b.life.Ready() {
-		b.messaging.SettleRelocations(ctx, relocations, queues)
+		b.messaging.AwaitFlushed(ctx, relocations, queues)
 	}
 	b.deadLetters.AwaitRouted()
 	b.relocator.Wake()

@@ -40,7 +40,7 @@ type simObserver struct {
 func (e simObserver) OnRelocated(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	p := e.p
 	if p.broker.life.Ready() { // Only simDevices starts real connections.
-		p.broker.messaging.SettleRelocations(ctx, count, queues)
+		p.broker.messaging.AwaitFlushed(ctx, count, queues)
 	}
 	p.s.posted.post(p.of.name+" follows", func() {
 		for _, c := range slices.Clone(p.s.clients) {

@@ -28,6 +28,15 @@ func (s *Service) Block(reason string) {
 	}
 }
 
+// SetMemoryAlarm records whether any broker of the cluster is low on memory.
+func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
+
+// IsLowOnMemory reports whether any broker has a memory alarm, or this one is close to one. The callers then
+// disconnect subscribers that have stopped reading.
+func (s *Service) IsLowOnMemory() bool {
+	return s.memoryAlarm.Load() || (s.config.IsNearWatermark != nil && s.config.IsNearWatermark())
+}
+
 // Passage is a kind of message that the broker accepts during an alarm, because the message can't wait for the
 // alarm's end. Each kind has an allowance: the bytes of that kind that the broker accepts from all clients during
 // one alarm.
@@ -55,10 +64,10 @@ func (s *Service) allowance(kind Passage) int64 {
 	return 4 << 20
 }
 
-// PassAlarm reports whether the broker accepts a message of the given kind and size in bytes, although an alarm may be
-// on. Without an alarm, the result is always true. During an alarm, PassAlarm counts the message against its kind's
-// allowance, and returns false once that allowance is exceeded.
-func (c *Connection) PassAlarm(kind Passage, size int) bool {
+// AcceptDespiteAlarm reports whether the broker accepts a message of the given kind and size in bytes. Without an
+// alarm, the result is always true. During an alarm, it counts the message against its kind's allowance, and returns
+// false once that allowance is exceeded.
+func (c *Connection) AcceptDespiteAlarm(kind Passage, size int) bool {
 	const overhead = 64 // A message takes memory even without a body.
 	s := c.service
 	return c.BlockState() == NoAlarm || s.passed[kind].Add(int64(size+overhead)) <= s.allowance(kind)
@@ -67,9 +76,9 @@ func (c *Connection) PassAlarm(kind Passage, size int) bool {
 // IsBlocking reports whether the client's next publish would block it. It takes no lock.
 func (c *Connection) IsBlocking() bool { return c.alarm.blocking.Load() }
 
-// WillPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
+// ExpectPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
 // client at its next Pause.
-func (c *Connection) WillPublish() { c.alarm.willPublish() }
+func (c *Connection) ExpectPublish() { c.alarm.expectPublish() }
 
 // BlockAtEachAlarm makes each alarm block the client at once, even if the client publishes nothing. It serves a
 // protocol that stops publishers with its own flow control, and so must hear of the alarm before the next publish:

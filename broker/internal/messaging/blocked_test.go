@@ -12,7 +12,7 @@ func TestEachAlarmLetsOnlyAnAllowancePass(t *testing.T) {
 	expect := func(kind Passage, want int, when string) {
 		t.Helper()
 		passed := 0
-		for passed < 100 && c.PassAlarm(kind, 400_000) {
+		for passed < 100 && c.AcceptDespiteAlarm(kind, 400_000) {
 			passed++
 		}
 		if passed != want {

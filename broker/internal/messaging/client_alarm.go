@@ -29,8 +29,8 @@ func (a *clientAlarm) block(reason string) {
 	a.outbox.Broadcast()
 }
 
-// willPublish is like setPublishing, but takes the lock only if this publish is the one that blocks the client.
-func (a *clientAlarm) willPublish() {
+// expectPublish is like setPublishing, but takes the lock only if this publish is the one that blocks the client.
+func (a *clientAlarm) expectPublish() {
 	if a.blocking.Load() {
 		a.setPublishing()
 	}

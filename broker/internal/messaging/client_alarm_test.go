@@ -18,7 +18,7 @@ func TestAnAlarmBlocksOnlyAClientThatPublishesDuringIt(t *testing.T) {
 	for i, step := range []struct {
 		do   func()
 		want BlockState
-	}{{a.willPublish, NoAlarm}, {begin, Blocking}, {a.willPublish, Blocked}, {end, NoAlarm}, {begin, Blocking}, {a.blockAtEachAlarm, Blocked}} {
+	}{{a.expectPublish, NoAlarm}, {begin, Blocking}, {a.expectPublish, Blocked}, {end, NoAlarm}, {begin, Blocking}, {a.blockAtEachAlarm, Blocked}} {
 		step.do()
 		if got := a.blockState(); got != step.want {
 			t.Fatalf("after step %d, the client is %s, want %s", i, got, step.want)

@@ -69,7 +69,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.alarm = clientAlarm{outbox: out, peer: peer}
 	c.inFlight = inFlight{outbox: out, counters: &c.counters, windows: outbox.Windows{Monitor: &out.Monitor}}
 	c.consumers = consumerSet{outbox: out, counters: &c.counters, client: info, crowd: &s.held.Consumers}
-	c.life = lifecycle{peer: peer, outbox: out, log: info.log, settled: &c.cpu.settled}
+	c.life = lifecycle{peer: peer, outbox: out, log: info.log, flushed: &c.cpu.flushed}
 	c.holding = holding{service: s}
 	c.stalls = stalls{service: s, life: &c.life, outbox: out, alarm: &c.alarm, holding: &c.holding}
 	c.supervisor = supervisor{service: s, client: info, peer: peer, life: &c.life, outbox: out, consumers: &c.consumers, channels: &c.channels}
@@ -266,10 +266,9 @@ func (c *Connection) TakeRefused() bool { return c.inFlight.takeRefused() }
 // publishes, such as STOMP's receipt. REQUIRES: Client.PromisesAll.
 func (c *Connection) TakeUnrefreshed() bool { return c.producers.takeUnrefreshed() }
 
-// SetSettled declares that each publish of an MQTT client up to the given sequence number is stored already, or will
-// never be repeated. The queues remember sequence numbers to recognize retries, and may now forget these. Despite
-// the name, this has nothing to do with settling deliveries.
-func (c *Connection) SetSettled(sequence uint64) { c.producers.setSettled(sequence) }
+// SetResolvedUpTo declares that each publish of an MQTT client up to the given sequence number is stored already, or
+// will never be repeated. The queues remember sequence numbers to recognize retries, and may now forget these.
+func (c *Connection) SetResolvedUpTo(sequence uint64) { c.producers.setResolvedUpTo(sequence) }
 
 // Hold adds n bytes to the memory that the client holds with unfinished requests; n may be negative. The sum must
 // return to 0. If all clients hold too much, the service closes some connections. Safe from any goroutine.
@@ -293,6 +292,6 @@ func (c *Connection) SendHeartbeat() { c.outbox.SendIfIdle(c.peer.AppendHeartbea
 // keeps in memory; they count as unread output. Safe from any goroutine.
 func (c *Connection) SendInOrder(size int, encode Encode) { c.outbox.SendInOrder(size, encode) }
 
-// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. Despite its
-// name, RecheckStale retries all held-back deliveries, whatever the reason. Safe from any goroutine.
-func (c *Connection) Resume() { c.outbox.RecheckStale() }
+// Resume makes the writer retry the deliveries that it has held back because Puller.HasRoom returned false. Safe from
+// any goroutine.
+func (c *Connection) Resume() { c.outbox.RetryHeldBack() }

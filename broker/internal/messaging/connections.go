@@ -170,7 +170,7 @@ func (s *Service) VhostCounters() map[string]figures.Counters {
 // that received them.
 func (s *Service) RecheckStale() {
 	for _, c := range s.connections.list() {
-		c.outbox.RecheckStale()
+		c.outbox.RetryHeldBack()
 	}
 }
 

@@ -33,7 +33,7 @@ type readerSlot struct {
 	// flag "idle" tells the relocation that this reader has no buffered publish. The reader clears the flag before
 	// it routes the next one.
 	idle    atomic.Bool
-	settled base.Signal // wakes a relocation that waits for this connection
+	flushed base.Signal // wakes a relocation that waits for this connection
 }
 
 // wait calls f, which blocks on something inside this broker. Meanwhile it gives the slot up, and a timer checks
@@ -51,7 +51,7 @@ func (t *readerSlot) waitIdle(f func()) {
 
 func (t *readerSlot) beginIdle() {
 	t.idle.Store(true)
-	t.settled.Notify()
+	t.flushed.Notify()
 }
 
 func (t *readerSlot) isIdle() bool { return t.idle.Load() }

@@ -40,7 +40,7 @@
 //		if no input is buffered { c.Flush() }
 //		read the next request; if Peer.Interrupt ends the read, call c.Attend()
 //		if c.State() != Running { c.Release(); leave the loop, perhaps after late publishes }
-//		if the request is a publish, or a piece of one { c.WillPublish() }
+//		if the request is a publish, or a piece of one { c.ExpectPublish() }
 //		if c.MustPause() { c.Pause(…) }
 //		ch.Await(), then call the request's method on ch, ch.Publisher or ch.Declarer
 //	}

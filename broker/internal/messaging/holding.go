@@ -123,7 +123,7 @@ func (h *holding) isQuiet(now time.Duration) bool {
 func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 	contents := h.contents.Load()
 	least := max(leastProgress, uint64(contents)/progressParts)
-	return h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !stalled)
+	return h.receives.sinceGrowth(h.arrived.Load(), least, now, contents > 0 && !stalled)
 }
 
 func (h *holding) beginWrite() { h.writeSteps.Add(1) }
@@ -133,7 +133,7 @@ func (h *holding) endWrite()   { h.writeSteps.Add(1) }
 // the first call of writeBlockedFor that saw this write.
 func (h *holding) writeBlockedFor(now time.Time) time.Duration {
 	steps := h.writeSteps.Load()
-	return h.writes.stalledFor(steps, 1, now, steps%2 == 1)
+	return h.writes.sinceGrowth(steps, 1, now, steps%2 == 1)
 }
 
 // progress records when a counter last grew significantly.
@@ -142,9 +142,9 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since count last grew by minGrowth or more. Unless expectsGrowth is set, the
-// measurement restarts. Despite the name, this measures a client's slowness, not a connection's wait for the broker.
-func (p *progress) stalledFor(count, minGrowth uint64, now time.Time, expectsGrowth bool) time.Duration {
+// sinceGrowth returns the time since count last grew by minGrowth or more. Unless expectsGrowth is set, the
+// measurement restarts.
+func (p *progress) sinceGrowth(count, minGrowth uint64, now time.Time, expectsGrowth bool) time.Duration {
 	if !expectsGrowth || count >= p.count+minGrowth || p.since.IsZero() {
 		p.count, p.since = count, now
 	}

@@ -71,5 +71,5 @@ func (b inputBudget) SetIncomplete(is bool) { b.c.holding.input.isIncomplete.Sto
 func (c *Connection) frameTrickledFor(now time.Time) time.Duration {
 	own := &c.holding.input
 	received, _ := c.peer.Traffic()
-	return own.receives.stalledFor(received, leastProgress, now, own.isIncomplete.Load())
+	return own.receives.sinceGrowth(received, leastProgress, now, own.isIncomplete.Load())
 }

@@ -29,7 +29,7 @@ type lifecycle struct {
 	peer    Peer
 	outbox  *output
 	log     *slog.Logger
-	settled *base.Signal // notified at the end, so that a relocation stops waiting for this connection
+	flushed *base.Signal // notified at the end, so that a relocation stops waiting for this connection
 
 	state          atomic.Uint32
 	forced         atomic.Bool            // the broker closed the connection, and the client is not at fault
@@ -117,7 +117,7 @@ func (l *lifecycle) abandon() {
 
 func (l *lifecycle) end() {
 	l.state.Store(Ended)
-	l.settled.Notify()
+	l.flushed.Notify()
 }
 
 // setCause records why the connection ends. Only the first cause is kept.

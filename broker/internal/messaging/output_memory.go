@@ -82,7 +82,7 @@ func (s *Service) holdOutput(n int) {
 	}
 }
 
-var errStalled = errors.New("client has stopped reading, and the memory of its output is needed")
+var errNotReading = errors.New("client has stopped reading, and the memory of its output is needed")
 
 // closeNonReaders ends the connections whose clients have stopped reading. It runs every
 // watchInterval while the budget Output is exceeded.
@@ -90,7 +90,7 @@ func (s *Service) closeNonReaders() {
 	now := time.Now()
 	for _, c := range s.connections.list() {
 		if c.holding.writeBlockedFor(now) >= quietTime && !s.held.Output.HasRoom() {
-			c.GiveUp(errStalled) // The client wouldn't read the reason.
+			c.GiveUp(errNotReading) // The client wouldn't read the reason.
 		}
 	}
 	s.held.isOutputWatched.Store(false)

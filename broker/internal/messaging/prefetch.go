@@ -44,7 +44,7 @@ func (p *prefetch) setShared(n uint32, held *unacked) {
 func (p *prefetch) free() {
 	if p.awaitsRoom.Load() {
 		p.awaitsRoom.Store(false)
-		p.outbox.RecheckStale() // This makes the writer retry all held-back deliveries, not only stale ones.
+		p.outbox.RetryHeldBack()
 	}
 	n := p.freed
 	p.freed = 0

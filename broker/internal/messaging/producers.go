@@ -21,8 +21,8 @@ type producers struct {
 	service *Service
 	client  *clientInfo
 
-	unrefreshed bool   // a publish without a confirm may have missed a queue: see Connection.TakeUnrefreshed
-	settled     uint64 // an MQTT client repeats no publish up to this sequence number, so queues may forget those
+	unrefreshed  bool   // a publish without a confirm may have missed a queue: see Connection.TakeUnrefreshed
+	resolvedUpTo uint64 // an MQTT client repeats no publish up to this sequence number, so queues may forget those
 
 	// One publish may pass through all three buffers, so they can't share their memory.
 	linkProperties    []byte // see withoutLinkProducer
@@ -30,7 +30,7 @@ type producers struct {
 	sectionProperties []byte // see withSections
 }
 
-func (p *producers) setSettled(sequence uint64) { p.settled = sequence }
+func (p *producers) setResolvedUpTo(sequence uint64) { p.resolvedUpTo = sequence }
 
 func (p *producers) noteUnrefreshed() { p.unrefreshed = true }
 
@@ -76,7 +76,7 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	// An op before the name may say how the group recognizes a retry: for MQTT by each queue's own record, and for a
 	// link also by the message's checksum.
 	if p.isTracked(o) {
-		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.settled)
+		ops = queue.AppendTracked(ops, topology.StableHash(o.Producer), p.resolvedUpTo)
 	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}

@@ -36,7 +36,7 @@ func (p *Publisher) Expects() (next Part, got, size uint64) {
 // arguments. After an error in one of them, the channel must fail. REQUIRES: the channel expects NoPart.
 func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 	c := p.parts
-	c.alarm.willPublish()
+	c.alarm.expectPublish()
 	// Submit the buffered acks that free deduplication keys, because this publish may use such a key again.
 	c.submitter.flushFreedKeys()
 	r, err := p.parts.verifier.Find(exchange, key, p.isAnswered())

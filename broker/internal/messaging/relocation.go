@@ -15,7 +15,7 @@ import (
 // sets the queue's field Next. Connections then:
 //   - keep back their publishes to the queue while the hold lasts (submitter.AwaitRelocation);
 //   - report when they have submitted all publishes that they routed before the relocation
-//     (Service.SettleRelocations);
+//     (Service.AwaitFlushed);
 //   - reattach the queue's consumers to the new group (supervisor.attend).
 //
 // Unacked messages normally stay with the former group, so their acks, nacks and rejects go there. But that group may
@@ -26,15 +26,14 @@ import (
 // again, in case the queue was deleted meanwhile.
 const relocationRecheck = 50 * time.Millisecond
 
-// SettleRelocations waits until all connections have submitted the publishes that they routed while
-// Metadata.Relocations was below the given value, or until ctx ends. That counter rises at each step of a
-// relocation. ("Settle" has nothing to do with acks here.) It also reattaches the consumers of the relocated queues
-// to the new groups.
-func (s *Service) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
+// AwaitFlushed waits until all connections have submitted the publishes that they routed while Metadata.Relocations
+// was below the given value, or until ctx ends. That counter rises at each step of a relocation. AwaitFlushed also
+// reattaches the consumers of the relocated queues to the new groups.
+func (s *Service) AwaitFlushed(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
-		isDone := func() bool { return c.submitter.isSettled(count) || c.State() == Ended }
-		if base.Await(ctx, c.cpu.settled.Next, isDone) != nil {
+		isDone := func() bool { return c.submitter.hasFlushed(count) || c.State() == Ended }
+		if base.Await(ctx, c.cpu.flushed.Next, isDone) != nil {
 			return
 		}
 	}

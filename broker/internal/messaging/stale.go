@@ -13,7 +13,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 //     Reassigned, the delivery is skipped. If the answer is Unknown, the delivery and all later
 //     deliveries to that consumer are held back. Other output is still sent.
 //  3. When the leader has answered the gateway, Service.RecheckStale wakes the writers, and
-//     they recheck the held-back deliveries (writeStale).
+//     they recheck the held-back deliveries (writeHeldBack).
 //
 // Data that the socket accepted before the pause can't be held back. Nor can the rest of a write in
 // progress. A write is in progress from step 1 on, because a pause can begin between any check and the
@@ -21,8 +21,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // large body.
 //
 // The list of held-back deliveries (writer.heldBack) also takes deliveries that are not stale: those that exceed their
-// consumer's prefetch, and those that the flow control of a client that pulls doesn't allow yet. RecheckStale and
-// writeStale retry them too.
+// consumer's prefetch, and those that the flow control of a client that pulls doesn't allow yet.
 
 // stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
 // holds the delivery back or skips it.
@@ -87,9 +86,9 @@ func (w *writer) encodeEnd(d *delivery) {
 	w.encoded = append(w.encoded, e)
 }
 
-// writeStale goes through all held-back deliveries in order, and writes those that need not wait any longer. It takes
-// linear time, so it runs only on request: after a leader has answered, or when the client can take more deliveries.
-func (w *writer) writeStale() error {
+// writeHeldBack goes through all held-back deliveries in order, and writes those that need not wait any longer. It
+// takes linear time, so it runs only on request: after a leader has answered, or when the client can take more.
+func (w *writer) writeHeldBack() error {
 	// Start with nothing held back. encode holds a delivery back again if it must still wait.
 	waiting := w.heldBack
 	w.heldBack = nil
@@ -146,7 +145,7 @@ func (w *writer) removeStale() {
 	clear(w.encoded)
 	w.encoded = w.encoded[:0]
 	if len(w.heldBack) > 0 {
-		w.outbox.RecheckStale() // The leader may have answered already.
+		w.outbox.RetryHeldBack() // The leader may have answered already.
 	}
 }
 

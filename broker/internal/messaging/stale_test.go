@@ -108,7 +108,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u.owner = gateway.Unknown
 	u.expect("qos-ok")
 	u.owner = gateway.Owned
-	u.conn.outbox.RecheckStale()
+	u.conn.outbox.RetryHeldBack()
 	u.expect("1 ended")
 
 	// The same must hold if the pause comes after the frames were encoded.
@@ -122,7 +122,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	testsupport.Must(t, u.flush())
 	u.expectWritten("")
 	u.owner = gateway.Owned
-	u.expect("2 ended") // The writer rechecks without a call of RecheckStale.
+	u.expect("2 ended") // The writer retries without a call of RetryHeldBack.
 
 	// If no deliveries are held back, cancel-ok is sent at once.
 	u.cancel(u.a)
@@ -168,7 +168,7 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 		t.Errorf("the group was asked %d times, want at most 10", u.asked)
 	}
 	u.owner = gateway.Reassigned
-	u.conn.outbox.RecheckStale()
+	u.conn.outbox.RetryHeldBack()
 	u.expect("")
 	if u.credits != n || len(u.heldBack) > 0 {
 		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.heldBack))

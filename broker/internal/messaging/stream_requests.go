@@ -80,7 +80,7 @@ func (ch *Channel) DeclareProducer(ctx context.Context, q *topology.Queue, p *St
 // REQUIRES: the channel has confirms.
 func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, entries []chunks.Published) {
 	c, size, messages := p.parts, 0, uint64(0)
-	c.alarm.willPublish()
+	c.alarm.expectPublish()
 	for i := range entries {
 		size += len(entries[i].Entry)
 		messages += uint64(entries[i].Entry.Records())

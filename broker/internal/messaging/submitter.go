@@ -168,12 +168,12 @@ func (s *submitter) takeProvisional() []*groupBuffer {
 }
 
 // AdoptRelocations submits the publishes that were routed before the latest step of a relocation. It then wakes the
-// relocations that wait for those publishes: see isSettled.
+// relocations that wait for those publishes: see hasFlushed.
 func (s *submitter) AdoptRelocations() {
 	if count := s.service.metadata.Relocations(); count != s.adopted.Load() {
 		s.flush()
 		s.adopted.Store(count)
-		s.cpu.settled.Notify()
+		s.cpu.flushed.Notify()
 	}
 }
 
@@ -202,14 +202,13 @@ func (s *submitter) beginCommit() { s.committing.Add(1) }
 // endCommit undoes beginCommit. It is safe from any goroutine.
 func (s *submitter) endCommit() {
 	s.committing.Add(-1)
-	s.cpu.settled.Notify()
+	s.cpu.flushed.Notify()
 }
 
-// isSettled reports whether the connection has submitted all publishes that it routed while Metadata.Relocations was
+// hasFlushed reports whether the connection has submitted all publishes that it routed while Metadata.Relocations was
 // below the given value. A relocation waits for that before the queue switches groups. An idle reader has no such
-// publishes, because it flushes before it becomes idle. Despite its name, the method has nothing to do with the
-// settlement of deliveries. Safe from any goroutine.
-func (s *submitter) isSettled(count uint64) bool {
+// publishes, because it flushes before it becomes idle. Safe from any goroutine.
+func (s *submitter) hasFlushed(count uint64) bool {
 	return (s.cpu.isIdle() || s.adopted.Load() >= count) && s.committing.Load() == 0
 }
 

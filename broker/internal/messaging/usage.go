@@ -40,15 +40,6 @@ func (s *Service) use(of topology.LimitOf) topology.Use {
 	return topology.Use{Connections: here.Connections + elsewhere.Connections, Channels: here.Channels + elsewhere.Channels}
 }
 
-// SetMemoryAlarm records whether any broker of the cluster is low on memory.
-func (s *Service) SetMemoryAlarm(on bool) { s.memoryAlarm.Store(on) }
-
-// IsLowOnMemory reports whether any broker has a memory alarm, or this one is close to one. The callers then
-// disconnect subscribers that have stopped reading.
-func (s *Service) IsLowOnMemory() bool {
-	return s.memoryAlarm.Load() || (s.config.IsNearWatermark != nil && s.config.IsNearWatermark())
-}
-
 // LimitedUses returns this broker's counts for the vhosts and users that have connection or channel
 // limits.
 func (s *Service) LimitedUses() map[topology.LimitOf]topology.Use {

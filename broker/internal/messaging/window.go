@@ -61,6 +61,6 @@ func (cs *consumerSet) liftWindow(s *consumer) {
 	}
 	w.lifted.Store(true)
 	if s.channel.prefetch.awaitsRoom.Load() {
-		cs.outbox.PutRecheck()
+		cs.outbox.PutRetry()
 	}
 }

@@ -120,14 +120,13 @@ func (w *writer) write(out *outgoing) error {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
-	// RecheckStale asks the writer to retry the output that it has held back. That output is older than the batch,
-	// so it goes first.
+	// The held-back output is older than the batch, so it goes first.
 	var err error
-	if out.RecheckStale {
+	if out.RetryHeldBack {
 		err = w.writeUnfinished()
 	}
-	if out.RecheckStale && err == nil {
-		err = w.writeStale()
+	if out.RetryHeldBack && err == nil {
+		err = w.writeHeldBack()
 	}
 	w.bodies.Expect((*upcoming)(&out.Deliveries)) // Announce the bodies, so that they can be read ahead.
 	if err == nil {

@@ -12,20 +12,20 @@ const (
 	endBytes = 256
 	// idleControl bounds the capacity for control bytes that an idle connection keeps.
 	idleControl = 512
-	// IdleDeliveries bounds the capacity for deliveries that an idle connection keeps.
+	// IdleDeliveries bounds the capacity for deliveries, and that for segments, that an idle connection keeps.
 	IdleDeliveries = 8
 )
 
 // Batch holds the output that the writer takes at once.
 type Batch[D, B any] struct {
-	Control      []byte       // output that the protocol has encoded already
-	Deliveries   []D          // the writer encodes these
-	Segments     []Segment[B] // the order in which the two are written
-	RecheckStale bool         // the writer must first retry the deliveries that it has held back
+	Control       []byte       // output that the protocol has encoded already
+	Deliveries    []D          // the writer encodes these
+	Segments      []Segment[B] // the order in which the two are written
+	RetryHeldBack bool         // the writer must first retry the deliveries that it has held back
 
-	// ends counts the unread output that is neither control bytes nor messages, in units of endBytes. Each consumer's
-	// end adds 1. Despite the name, the InOrder and Body segments add their memory here too.
-	ends int
+	// otherUnits counts the unread output that is neither control bytes nor messages, in units of endBytes. Each
+	// consumer's end adds 1. An InOrder segment adds its memory. A Body segment adds only the bytes before its body.
+	otherUnits int
 }
 
 // Segment is one step of a batch. Invariant: exactly one field is set.
@@ -38,14 +38,14 @@ type Segment[B any] struct {
 
 // uncredited returns the bytes of the output that no consumer's credit bounds: everything but the delivered
 // messages.
-func (out *Batch[D, B]) uncredited() int { return len(out.Control) + out.ends*endBytes }
+func (out *Batch[D, B]) uncredited() int { return len(out.Control) + out.otherUnits*endBytes }
 
 // reset empties the batch and keeps its memory.
 func (out *Batch[D, B]) reset() {
 	clear(out.Deliveries)
 	clear(out.Segments)
 	out.Control, out.Deliveries, out.Segments = out.Control[:0], out.Deliveries[:0], out.Segments[:0]
-	out.ends, out.RecheckStale = 0, false
+	out.otherUnits, out.RetryHeldBack = 0, false
 }
 
 // trim frees memory that an idle connection need not keep. A large slice of deliveries goes into the pool "spare", so

@@ -99,7 +99,8 @@ func (o *Outbox[D, B]) SendInOrder(size int, encode func([]byte) []byte) {
 	o.putSegment(Segment[B]{InOrder: encode}, size)
 }
 
-// SendBody queues a large body, unless the connection is closed. The size gives the bytes that it keeps in memory.
+// SendBody queues a large body, unless the connection is closed. The size gives the bytes that are sent before the
+// body. Only they count toward MaxControlBytes.
 func (o *Outbox[D, B]) SendBody(size int, body *B) {
 	o.Lock()
 	defer o.Unlock()
@@ -114,9 +115,8 @@ func (o *Outbox[D, B]) putSegment(s Segment[B], size int) {
 		return
 	}
 	o.next.Segments = append(o.next.Segments, s)
-	// The segment's memory must count toward MaxControlBytes, at which the reader pauses. Despite its name, the field
-	// "ends" counts all such memory besides the control bytes, in units of endBytes.
-	o.next.ends += 1 + size/endBytes
+	// The segment's memory must count toward MaxControlBytes, at which the reader pauses.
+	o.next.otherUnits += 1 + size/endBytes
 	o.checkUncredited()
 	o.signal()
 }
@@ -168,7 +168,7 @@ func (o *Outbox[D, B]) PutEnd(d D) {
 	if o.dead || o.ending {
 		return
 	}
-	o.next.ends++
+	o.next.otherUnits++
 	o.checkUncredited()
 	o.PutDelivery(d)
 }

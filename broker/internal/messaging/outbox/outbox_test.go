@@ -242,8 +242,8 @@ func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
 				o.Send(text("a"))
 				synctest.Wait()
 			}
-			if written.Len() != 2*batches || o.writer.rests != wantRest {
-				t.Errorf("wrote %q and rests: %v, want %d words and %v", &written, o.writer.rests, batches, wantRest)
+			if written.Len() != 2*batches || o.writer.isResting != wantRest {
+				t.Errorf("wrote %q and rests: %v, want %d words and %v", &written, o.writer.isResting, batches, wantRest)
 			}
 		}
 		send(2, true)
@@ -251,7 +251,7 @@ func TestAWriterRestsOnlyWhileItHasLittleToWrite(t *testing.T) {
 		<-time.After(time.Minute)
 		send(1, true)
 		o.End()
-		o.RecheckStale()
+		o.RetryHeldBack()
 		o.writer.running.Wait()
 	})
 }

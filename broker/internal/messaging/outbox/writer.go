@@ -13,11 +13,11 @@ type writerState struct {
 	ready   sync.Cond      // there is something to write, or the outbox ends
 
 	// The lock guards these fields.
-	takes        uint64 // the number of batches that Take has returned
-	writing      bool   // the latest of those batches is being written
-	unwritten    int    // the bytes of that batch, without its deliveries
-	recheckStale bool   // the writer must retry the deliveries that it has held back: see RecheckStale
-	rests        bool   // the writer has no goroutine. Invariant: no output waits, and neither End nor Kill was called
+	takes         uint64 // the number of batches that Take has returned
+	writing       bool   // the latest of those batches is being written
+	unwritten     int    // the bytes of that batch, without its deliveries
+	retryHeldBack bool   // the writer must retry the deliveries that it has held back: see RetryHeldBack
+	isResting     bool   // the writer has no goroutine. Invariant: no output waits, and End and Kill were not called
 }
 
 // StartWriter runs the writer's loop on a goroutine: now, and again whenever a resting writer gets work.
@@ -28,8 +28,8 @@ func (o *Outbox[D, B]) StartWriter(run func()) {
 
 // signal tells the writer that it has work. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) signal() {
-	if o.writer.rests {
-		o.writer.rests = false
+	if o.writer.isResting {
+		o.writer.isResting = false
 		o.writer.restart()
 	}
 	o.writer.ready.Signal()
@@ -63,7 +63,7 @@ func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[
 		last.trim(o.spare)
 		o.next.trim(o.spare)
 		if o.mayRest() {
-			o.writer.rests = true
+			o.writer.isResting = true
 			return Batch[D, B]{}, false
 		}
 		o.writer.ready.Wait()
@@ -73,7 +73,7 @@ func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[
 	}
 	o.appendConfirms()
 	taken := o.next
-	taken.RecheckStale, o.writer.recheckStale = o.writer.recheckStale, false
+	taken.RetryHeldBack, o.writer.retryHeldBack = o.writer.retryHeldBack, false
 	o.next = last
 	o.writer.unwritten, o.writer.writing = taken.uncredited(), true
 	o.writer.takes++
@@ -82,20 +82,20 @@ func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[
 
 // isIdle reports whether the writer has nothing to do. REQUIRES: the lock is held.
 func (o *Outbox[D, B]) isIdle() bool {
-	return len(o.next.Segments) == 0 && len(o.confirms) == 0 && !o.dead && !o.writer.recheckStale
+	return len(o.next.Segments) == 0 && len(o.confirms) == 0 && !o.dead && !o.writer.retryHeldBack
 }
 
-// RecheckStale asks the writer to retry the deliveries that it has taken but could not write yet. Despite the name,
-// this covers every reason for holding a delivery back, such as the client's flow control.
-func (o *Outbox[D, B]) RecheckStale() {
+// RetryHeldBack asks the writer to retry the deliveries that it has taken but could not write yet, for example because
+// they are stale, or because of the client's flow control.
+func (o *Outbox[D, B]) RetryHeldBack() {
 	o.Lock()
 	defer o.Unlock()
-	o.PutRecheck()
+	o.PutRetry()
 }
 
-// PutRecheck is like RecheckStale. REQUIRES: the lock is held.
-func (o *Outbox[D, B]) PutRecheck() {
-	o.writer.recheckStale = true
+// PutRetry is like RetryHeldBack. REQUIRES: the lock is held.
+func (o *Outbox[D, B]) PutRetry() {
+	o.writer.retryHeldBack = true
 	o.signal()
 }
 
@@ -142,7 +142,7 @@ func (o *Outbox[D, B]) AwaitQueued() bool {
 // drainTime is the timeout of AwaitDrained. After that, the client counts as not reading.
 const drainTime = 2 * time.Second
 
-// AwaitDrained is like AwaitQueued, but also waits for a retry that RecheckStale has asked for. It returns false if
+// AwaitDrained is like AwaitQueued, but also waits for a retry that RetryHeldBack has asked for. It returns false if
 // that takes longer than drainTime.
 func (o *Outbox[D, B]) AwaitDrained() bool {
 	until := time.Now().Add(drainTime)
@@ -150,7 +150,7 @@ func (o *Outbox[D, B]) AwaitDrained() bool {
 	o.Lock()
 	defer o.Unlock()
 	last := o.writer.takes // the last batch to wait for
-	if len(o.next.Segments) > 0 || o.writer.recheckStale {
+	if len(o.next.Segments) > 0 || o.writer.retryHeldBack {
 		last++
 	}
 	for isUnwritten(&o.writer, last) {
@@ -165,7 +165,7 @@ func (o *Outbox[D, B]) AwaitDrained() bool {
 // End lets the writer drain the outbox and then exit. Anything queued later is dropped.
 func (o *Outbox[D, B]) End() {
 	o.Lock()
-	o.ending, o.writer.rests = true, false
+	o.ending, o.writer.isResting = true, false
 	o.writer.ready.Broadcast()
 	o.room.Broadcast()
 	o.Unlock()
@@ -181,7 +181,7 @@ func (o *Outbox[D, B]) Drain() {
 // Kill makes the writer exit at once, and makes the reader stop waiting.
 func (o *Outbox[D, B]) Kill() {
 	o.Lock()
-	o.dead, o.writer.rests = true, false
+	o.dead, o.writer.isResting = true, false
 	o.next = Batch[D, B]{}
 	o.closingSignal.Notify()
 	o.writer.ready.Broadcast()

@@ -118,7 +118,8 @@ func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	return err != nil || varies || len(now) != int(r.Fanout) || slices.ContainsFunc(now, isNew)
 }
 
-// routeList holds routes. The reader may still change Route.Relocations, so other goroutines must not read that field.
+// routeList holds routes. CheckAhead and CheckNames read them on another goroutine, while the reader may update
+// Route.Relocations. So these checks must not read that field.
 type routeList struct {
 	last    *Route // most submissions have only one route, and so need no slice
 	earlier []*Route

@@ -84,7 +84,7 @@ func (c *connection) read(ctx context.Context) error {
 			return c.unreadable(err)
 		}
 		if c.IsBlocking() && c.publishes(frame) {
-			c.WillPublish()
+			c.ExpectPublish()
 		}
 		if c.MustPause() {
 			c.ending.Pause(nextOf(frame), len(frame.Payload))

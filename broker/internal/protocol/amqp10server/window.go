@@ -96,7 +96,7 @@ func (s *session) countDuringAlarm(size int) (overflows bool) {
 	switch {
 	case c.alarmBytes <= maxAlarmBytes:
 	case s.grant.allows(s.nextIncoming):
-		return !c.PassAlarm(messaging.WithinWindows, size)
+		return !c.AcceptDespiteAlarm(messaging.WithinWindows, size)
 	default:
 		c.ReadDuringAlarms(false)
 	}

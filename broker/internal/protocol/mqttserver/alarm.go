@@ -13,8 +13,8 @@ import (
 // During an alarm, a connection's reader stops at the client's next PUBLISH. The client may hang up and reconnect
 // meanwhile. If the old connection's unread messages and its will waited for the alarm's end, the new connection's
 // messages could then overtake them. So the broker accepts unread messages and wills despite the alarm. Each of the
-// two kinds has a budget of bytes that all clients share. PassAlarm charges a budget, and reports whether the bytes
-// fit. Unread messages are accepted in two cases:
+// two kinds has a budget of bytes that all clients share. AcceptDespiteAlarm charges a budget, and reports whether
+// the bytes fit. Unread messages are accepted in two cases:
 //
 //   - The client has hung up, and has left only a little unread input (afterLeaving).
 //   - The client has reconnected, and its new connection has taken the session (dropsAsReplaced).
@@ -39,7 +39,7 @@ func (c *connection) afterLeaving(ctx context.Context) {
 	c.cancelWillEarly(ctx, rest)
 	// Rest reads ahead only a limited number of bytes, so isAll means that little input remains. That input excludes
 	// the packet at which the reader has stopped, whose size is packetSize. Both count against the budget.
-	if isAll && c.packetSize < transport.LargeInput && c.PassAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
+	if isAll && c.packetSize < transport.LargeInput && c.AcceptDespiteAlarm(messaging.LatePublishes, c.packetSize+len(rest)) {
 		c.ReadDuringAlarms(true)
 	}
 }
@@ -55,7 +55,7 @@ func (c *connection) dropsAsReplaced(p *mqtt.Publish) bool {
 		return !c.holdsSession()
 	}
 	isLate := c.State() != messaging.Running && !c.holdsSession()
-	return isLate && !c.PassAlarm(messaging.LatePublishes, p.Size(c.version))
+	return isLate && !c.AcceptDespiteAlarm(messaging.LatePublishes, p.Size(c.version))
 }
 
 // countUnread discards the unread input of a connection that has lost its session while an alarm blocked it. It

@@ -102,7 +102,7 @@ func (c *connection) read(ctx context.Context) error {
 		c.Take(size)
 		c.packetSize = size
 		if size == 0 && c.isWithinPublish() {
-			c.WillPublish() // Announce that a publish comes next, so that Admit blocks during an alarm.
+			c.ExpectPublish() // This makes Admit block during an alarm.
 		}
 		if err == nil {
 			if !c.Admit(nextOf(p.Kind), size) { // The connection is closing, and must handle no further packet.
@@ -238,10 +238,10 @@ func (c *connection) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	// The queues remember the sequence numbers of QoS 2, to drop repeats. SetSettled tells them up to which number
-	// they may forget. That number can include a message of this batch, if the client has sent its PUBREL without
-	// waiting for PUBREC. So this call must follow the publishes above.
-	c.SetSettled(c.inbound.settled)
+	// The queues remember the sequence numbers of QoS 2, to drop repeats. Tell them up to which number they may forget.
+	// That number can include a message of this batch, if the client has sent its PUBREL without waiting for PUBREC. So
+	// this call must follow the publishes above.
+	c.SetResolvedUpTo(c.inbound.resolvedUpTo)
 	return cmp.Or(c.sender.finish(ctx, chores), refusal)
 }
 

@@ -17,7 +17,7 @@ const maxInbound, maxOldInbound = 1024, 8192
 // until its queues have confirmed it.
 type inbound struct {
 	producer, last uint64            // the producer's random id, and its latest sequence number
-	settled        uint64            // no message up to this number is in doubt, so the queues may forget those numbers
+	resolvedUpTo   uint64            // no message up to this number is in doubt, so the queues may forget those numbers
 	sequences      map[uint16]uint64 // by packet id; 0 once the message is stored, and always in a clean session
 }
 
@@ -42,16 +42,16 @@ func (in *inbound) receive(id uint16, version mqtt.Version, persistent bool) (se
 
 // noteStored takes the sequence numbers of the messages that the queues have confirmed, and marks those messages as
 // stored. If the client repeats such a message, the broker only answers it. Publishing it again could duplicate it,
-// because the queues may have forgotten its number by then. noteStored also sets the field "settled" to the number
+// because the queues may have forgotten its number by then. noteStored also sets resolvedUpTo to the number
 // before the first message that is still in doubt.
 func (in *inbound) noteStored(stored []uint64) {
 	slices.Sort(stored)
-	in.settled = in.last
+	in.resolvedUpTo = in.last
 	for id, sequence := range in.sequences {
 		if _, is := slices.BinarySearch(stored, sequence); is {
 			in.sequences[id] = 0
 		} else if sequence > 0 {
-			in.settled = min(in.settled, sequence-1)
+			in.resolvedUpTo = min(in.resolvedUpTo, sequence-1)
 		}
 	}
 }

@@ -19,15 +19,15 @@ func TestAnAliasStandsForTheTopicThatDefinedIt(t *testing.T) {
 	}
 }
 
-func TestAMessageInDoubtKeepsLaterOnesUnsettled(t *testing.T) {
+func TestAMessageInDoubtKeepsLaterOnesUnresolved(t *testing.T) {
 	var in inbound
 	for id := range uint16(3) {
 		_, err := in.receive(id+1, mqtt.V5, true)
 		testsupport.Must(t, err)
 	}
 	in.noteStored([]uint64{3, 1})
-	if in.settled != 1 {
-		t.Errorf("the messages up to %d are settled, want 1", in.settled)
+	if in.resolvedUpTo != 1 {
+		t.Errorf("the messages up to %d are resolved, want 1", in.resolvedUpTo)
 	}
 }
 

@@ -42,8 +42,8 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 		if mine.Will, err = c.encodeWill(p.Will); err != nil {
 			return false, err
 		}
-		// During an alarm, the broker accepts wills only within a budget of bytes. PassAlarm charges that budget.
-		if !c.PassAlarm(messaging.Wills, len(mine.Will)) {
+		// During an alarm, the broker accepts wills only within a budget of bytes.
+		if !c.AcceptDespiteAlarm(messaging.Wills, len(mine.Will)) {
 			return false, errTooManyWills
 		}
 		mine.WillDelay = p.Will.Properties.Number(mqtt.WillDelay, 0)

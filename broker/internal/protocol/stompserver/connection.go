@@ -96,7 +96,7 @@ func (c *connection) read(ctx context.Context) error {
 		f, used, err := c.parser.Cut(c.Input.Unread())
 		c.Input.Discard(used)
 		if c.IsBlocking() && c.commitsMessages(f) {
-			c.WillPublish()
+			c.ExpectPublish()
 		}
 		switch {
 		case err != nil:

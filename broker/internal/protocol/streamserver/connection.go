@@ -100,7 +100,7 @@ func (c *connection) read(ctx context.Context) error {
 			c.Fail(&amqp.Error{Code: amqp.CodeSyntaxError, Text: err.Error()})
 		}
 		if used == 0 && c.isWithinPublish() {
-			c.WillPublish()
+			c.ExpectPublish()
 		}
 		if !c.Admit(c.next(used), used) || c.State() != messaging.Running {
 			return nil

@@ -149,7 +149,7 @@ func (c *Conn) Leave() {
 // on for the late publishes on Plain (see Ending).
 func (c *Conn) Admit(next Next, size int) bool {
 	if next == Message {
-		c.WillPublish()
+		c.ExpectPublish()
 	}
 	if c.MustPause() {
 		c.ending.Pause(next, size)
