@@ -131,7 +131,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 func (b *Broker) startSteward(server *mqttserver.Server) {
 	config := mqttsteward.Config{
 		Broker: b.config.Name, Store: b.metadata, Partitioned: b.life.Partitioned, Logger: b.logger,
-		Sessions: server.Sessions, PublishWill: server.PublishWill, RouteWill: server.RouteWill, Room: b.room,
+		Sessions: server.Sessions, PublishWill: server.PublishWill, QueuesOfWill: server.QueuesOfWill, Room: b.room,
 	}
 	b.life.Spawn(func() { mqttsteward.Run(b.life.Context(), config) })
 }

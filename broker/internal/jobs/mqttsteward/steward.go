@@ -56,9 +56,9 @@ type Config struct {
 	Sessions *mqttsessions.Registry
 	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
 	PublishWill func(ctx context.Context, vhost string, held *mqttstate.Session) error
-	// RouteWill is such a method too. It returns the queues that would get a session's will.
-	RouteWill func(vhost string, session *mqttstate.Session) []*topology.Queue
-	Room      *room.Gate // may be nil, and RouteWill with it
+	// QueuesOfWill is such a method too. It returns the queues that would get a session's will.
+	QueuesOfWill func(vhost string, session *mqttstate.Session) []*topology.Queue
+	Room         *room.Gate // may be nil, and QueuesOfWill with it
 	// Partitioned returns an error while this broker has no majority.
 	Partitioned func() error
 	Logger      *slog.Logger
@@ -162,7 +162,7 @@ func (s *steward) publishesWill(session *mqttstate.Session) bool {
 // admitsWill reports whether the brokers have room for a will. Until then the will stays in its session, which has no
 // holder, so that its client can return.
 func (s *steward) admitsWill(ctx context.Context, vhost string, session *mqttstate.Session) bool {
-	return s.Room == nil || s.Room.Admit(ctx, &room.Message{To: s.RouteWill(vhost, session), NewSize: len(session.Will)})
+	return s.Room == nil || s.Room.Admit(ctx, &room.Message{To: s.QueuesOfWill(vhost, session), NewSize: len(session.Will)})
 }
 
 // dueOf returns when this broker has to work on a session, in Unix milliseconds. It notes the brokers that are absent.

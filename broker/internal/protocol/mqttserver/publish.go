@@ -172,13 +172,10 @@ func (c *connection) retain(m *message, a *answer) error {
 		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
 		c.batch.ticket = t
 	}
-	// Number the message, so that a refusal can be matched with it, and add it to the ticket's size. The condition
-	// always holds, because the batch's first ops always begin a ticket.
-	if c.batch.ticket != nil {
-		a.retained = c.tickets.nextNumber()
-		replaced := r.Size() - growth // the size of the topic's former retained message
-		c.batch.ticketBytes += r.Size() + replaced
-	}
+	// Number the message, so that a refusal can be matched with it, and add it to the ticket's size.
+	a.retained = c.tickets.nextNumber()
+	replaced := r.Size() - growth // the size of the topic's former retained message
+	c.batch.ticketBytes += r.Size() + replaced
 	// The commit may refuse the message because of a limit. The batch then drops its waiting work (batch.then) from
 	// this message on, and frees the packet id at QoS 2. So record that position and that id.
 	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}

@@ -12,6 +12,9 @@ import (
 )
 
 // takeoverStep is one step of a CONNECT that replaces a session's holder. Most CONNECTs need only the first step.
+//
+// A session with the expiry 0 ends with its connection. If the old session's queues must be deleted first,
+// replaceHolder stores that expiry provisionally, whatever the client asked for: see takeover.withholdsExpiry.
 type takeoverStep uint8
 
 const (
@@ -71,8 +74,8 @@ func (c *connection) planTakeover(old predecessor, mine mqttstate.Session, clean
 	t.endsOld = cleanStart || hasExpired
 	t.willIsDue = len(old.Will) > 0 && (t.endsOld || delayIsOver)
 	t.withholdsExpiry = t.endsOld && mayHaveQueues && mine.Expiry > 0
-	// A resumed session keeps the names of its queues. A new session gets the same names, unless release 0.4.0 has
-	// named the old queues in another way: see errBorrowedQueues.
+	// A resumed session keeps the names of its queues. A new session gets old.newNames, which normally equal old.names.
+	// They differ only if release 0.4.0 has named the old queues in another way: see errBorrowedQueues in claim.go.
 	c.queues = old.names
 	if t.endsOld {
 		c.queues = old.newNames

@@ -131,9 +131,9 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 	return err
 }
 
-// RouteWill returns the queues that would get a session's will now. The steward uses them to check that the brokers
-// have room for the will. Unlike routeWill, RouteWill publishes nothing, and ignores the will's properties.
-func (s *Server) RouteWill(vhost string, session *mqttstate.Session) (queues []*topology.Queue) {
+// QueuesOfWill returns the queues that would get a session's will now. It ignores the will's properties. The steward
+// uses the result to check that the brokers have room for the will.
+func (s *Server) QueuesOfWill(vhost string, session *mqttstate.Session) (queues []*topology.Queue) {
 	w := s.parseWill(vhost, session)
 	if w == nil {
 		return nil
