@@ -234,7 +234,7 @@ func (b *Broker) newRelocator() *relocation.Worker {
 			quorums := b.metadata.AckQuorums()
 			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // At least a majority, because no publisher would resend a lost message.
 		},
-		IsFlushed: b.metadata.Flushes.IsFlushed, Finish: b.metadata.Relocator.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
+		CheckFlushed: b.metadata.Flushes.CheckFlushed, Finish: b.metadata.Relocator.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
 	})
 }
 

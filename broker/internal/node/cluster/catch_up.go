@@ -20,7 +20,7 @@ type catchUps struct {
 // AnnounceCatchUp tells the other brokers that this broker sends a catch-up, and how much time is left until its
 // next rest. The announcement uses the gateway lanes, because the catch-up itself keeps the transfer lanes full.
 func (u *catchUps) AnnounceCatchUp(left time.Duration) {
-	for _, name := range u.peers.Others() {
+	for _, name := range u.peers.LivingOthers() {
 		u.lanes.Tell(name, peermsg.CatchUp{Left: left})
 	}
 }

@@ -83,7 +83,7 @@ func (c *Cluster) connect(ctx context.Context) (lanes.Backbone, error) {
 	config.Line, config.Compresses = c.Sites.line, c.Layout.StandsBy()
 	config.Incarnation, config.Handler = c.Layout.Incarnation(), c
 	// A broken gateway lane refuses messages until LaneBroken reopens it, so that no message overtakes a lost one.
-	config.HoldBroken, config.Window = []backbone.Class{backbone.Gateway}, lanes.GatewayWindow
+	config.HoldBroken, config.Window = []backbone.Class{backbone.Gateway}, lanes.Window
 	return c.Connect(ctx, config)
 }
 

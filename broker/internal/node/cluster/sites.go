@@ -35,9 +35,9 @@ func (s *Sites) line(peer string) backbone.Line {
 
 // HasRoom reports whether a leader may send more entries now to the standby with the given raft id. It implements
 // replicate.Config.HasRoom. Entries may fill only half of the replication lane's flow control window, so that the
-// heartbeats of all groups still get through. Despite its name, lanes.GatewayWindow is the size of that window too.
+// heartbeats of all groups still get through.
 func (s *Sites) HasRoom(id uint64) bool {
-	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.GatewayWindow/2)
+	return s.lanes.Backbone().Writable(backbone.Replication, s.peers.BrokerOf(id), lanes.Window/2)
 }
 
 // isFullStandby reports whether this broker is a standby with a disk alarm. A standby's alarm blocks no publisher,

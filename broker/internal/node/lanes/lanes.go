@@ -15,9 +15,9 @@ import (
 // Lanes owns the running backbone, and this broker's sending ends of the gateway lanes. It is safe for concurrent use.
 type Lanes struct {
 	startsAlone bool
-	started     atomic.Pointer[Backbone]  // nil until Use
-	links       base.Table[string, *link] // the sending ends, by the receiving broker's name
-	room        base.Signal               // see NextRoom
+	started     atomic.Pointer[Backbone]    // nil until Use
+	senders     base.Table[string, *sender] // the sending ends, by the receiving broker's name
+	room        base.Signal                 // see NextRoom
 
 	mu struct {
 		sync.Mutex
@@ -39,8 +39,8 @@ func (l *Lanes) Use(b Backbone) { l.started.Store(&b) }
 
 // Add creates the sending end of the lane to a broker, unless it exists. It must not be called concurrently.
 func (l *Lanes) Add(name string) {
-	if l.links.Get(name) == nil {
-		l.links.Put(name, &link{})
+	if l.senders.Get(name) == nil {
+		l.senders.Put(name, &sender{})
 	}
 }
 
@@ -62,57 +62,57 @@ func (l *Lanes) Alone() bool { return l.startsAlone && l.started.Load() == nil }
 // stream of messages has a gap. It also returns false if the recipient is no member, such as "" for an unknown
 // leader.
 func (l *Lanes) SendTo(to string, direction byte, m *gateway.Message) bool {
-	link := l.links.Get(to)
-	if link == nil {
+	s := l.senders.Get(to)
+	if s == nil {
 		return false
 	}
 	buffer := encodeBuffers.Get().(*[]byte)
 	*buffer = m.Append(append((*buffer)[:0], direction))
-	return link.sendPooled(l.Backbone(), to, buffer)
+	return s.sendPooled(l.Backbone(), to, buffer)
 }
 
 // Tell is like SendTo, for a message that concerns no group.
 func (l *Lanes) Tell(to string, m peermsg.Message) bool {
-	link := l.links.Get(to)
-	if link == nil {
+	s := l.senders.Get(to)
+	if s == nil {
 		return false
 	}
 	buffer := encodeBuffers.Get().(*[]byte)
 	// Every message on this lane begins with a direction. A message of package peermsg always has ToGateway there,
 	// although it is not meant for a gateway. The receiver recognizes it with peermsg.Is.
 	*buffer = peermsg.Append(append((*buffer)[:0], gateway.ToGateway), m)
-	return link.sendPooled(l.Backbone(), to, buffer)
+	return s.sendPooled(l.Backbone(), to, buffer)
 }
 
 // TellLatest sends the status that the callback returns. The receiver keeps the last status that arrives, so an
 // older one must not overtake a newer one. One lock therefore covers the callback and the sending. REQUIRES: Add
 // was called for the recipient.
 func (l *Lanes) TellLatest(to string, current func() peermsg.Status) {
-	announcing := &l.links.Get(to).announcing
+	announcing := &l.senders.Get(to).announcing
 	announcing.Lock()
 	defer announcing.Unlock()
 	l.Tell(to, current())
 }
 
 // Drain sends the queued messages for a broker while its lane has room. It reports whether all were sent.
-func (l *Lanes) Drain(to string) bool { return l.links.Get(to).drain(l.Backbone(), to) }
+func (l *Lanes) Drain(to string) bool { return l.senders.Get(to).drain(l.Backbone(), to) }
 
 // Clear drops the queued messages for a broker whose lane has broken.
-func (l *Lanes) Clear(to string) { l.links.Get(to).clear() }
+func (l *Lanes) Clear(to string) { l.senders.Get(to).clear() }
 
-// Room reports whether the lane to a broker can take the given number of bytes of bulk data now. Bulk data are a
+// HasRoom reports whether the lane to a broker can take the given number of bytes of bulk data now. Bulk data are a
 // gateway's submissions, and message bodies. If the lane can't, the backbone calls its handler's LaneWritable once the
 // receiver has freed enough of the lane's flow control window.
-func (l *Lanes) Room(to string, size int) bool {
-	link := l.links.Get(to)
-	if link == nil {
+func (l *Lanes) HasRoom(to string, size int) bool {
+	s := l.senders.Get(to)
+	if s == nil {
 		return true // SendTo will fail.
 	}
-	link.mu.Lock()
-	defer link.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	// Bulk data may fill only bulkShare bytes of the window, so that answers always fit in. Writable knows only the
 	// whole window, so ask it for the size plus the reserved part.
-	return len(link.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+GatewayWindow-bulkShare)
+	return len(s.queue) == 0 && l.Backbone().Writable(backbone.Gateway, to, size+Window-bulkShare)
 }
 
 // NextRoom returns a channel that is closed when a full lane may have room again, or has broken.

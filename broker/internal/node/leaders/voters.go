@@ -57,7 +57,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 			e.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
 		}
 	}
-	for _, name := range e.Peers.Others() { // Others returns only the brokers that are up.
+	for _, name := range e.Peers.LivingOthers() {
 		e.elector.PeerUp(now, name) // The elector takes each voter for down until it is told otherwise.
 	}
 }

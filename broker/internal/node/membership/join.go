@@ -170,7 +170,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	case r.Member != 0:
 		answer, err = m.hasRemoved(ctx, r.Member)
 	default:
-		answer.Members, err = m.admit(ctx, r)
+		answer.Members, err = m.addMember(ctx, r)
 	}
 	if errors.Is(err, errNotForThisBroker) || ctx.Err() != nil {
 		return nil
@@ -186,9 +186,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
-// admit adds the sender of a join request to the member list, and returns the list. Despite its name, it has nothing to
-// do with the admissions of package freshness.
-func (m *Member) admit(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
+// addMember adds the sender of a join request to the member list, and returns the list.
+func (m *Member) addMember(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
 	// Only a ready member of a cluster answers.
 	if !m.Life.Ready() || m.Cluster.Alone() {
 		return nil, errNotForThisBroker

@@ -72,7 +72,7 @@ func (s *lonelyStore) answer(m *gateway.Message) {
 	s.Gateways.Get(entry.Topology).Receive("b2", m)
 }
 
-func (*lonelyStore) Room(string, int) bool { return true }
+func (*lonelyStore) HasRoom(string, int) bool { return true }
 
 func (s *lonelyStore) SendTo(_ string, _ byte, m *gateway.Message) bool {
 	if m.Kind == gateway.MsgSubmit && s.submissions < s.commits {

@@ -37,9 +37,9 @@ type Flushes struct {
 	flushed   base.Signal // an index has left that list
 }
 
-// Despite its name, Relocations counts the flushes that this broker has started. When the count changes, each
-// connection submits the publishes that it has already routed. Every step of a queue's relocation starts a flush.
-// So does a new binding of an exchange that keeps its recent messages: see Histories.
+// Relocations counts the flushes that this broker has started. Every step of a queue's relocation starts a flush. So
+// does a new binding of an exchange that keeps its recent messages: see Histories. When the count changes, each
+// connection submits the publishes that it has already routed.
 func (m *Store) Relocations() uint64 { return m.Flushes.count.Load() }
 
 // NextRelocation returns a channel that is closed when that counter changes.
@@ -133,9 +133,9 @@ func (f *Flushes) awaitHere(ctx context.Context, index uint64) (flushed bool) {
 	return flushed
 }
 
-// IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index are no longer in
-// flight. A standalone broker waits for its own flush before it answers.
-func (f *Flushes) IsFlushed(index uint64) bool {
+// CheckFlushed reports whether, on all brokers, the publishes that were routed before the entry at index are no longer
+// in flight. On a standalone broker, it blocks until that flush has ended.
+func (f *Flushes) CheckFlushed(index uint64) bool {
 	if f.isAlone() {
 		return f.awaitHere(f.Context, index)
 	}

@@ -87,7 +87,7 @@ func (j *Journal) withAuthor(ctx context.Context, ops []byte) []byte {
 }
 
 // tellJournaled tells the context's requester if the topology has entered one of its changes into the journal. The HTTP
-// API records an operator's request itself unless it is told so, and would otherwise add a second entry.
+// API otherwise records the request itself (httpserver/change.go), and the journal would have the change twice.
 func tellJournaled(ctx context.Context, results []topology.OpResult) {
 	if slices.ContainsFunc(results, func(r topology.OpResult) bool { return r.Journaled }) {
 		journal.RequesterOf(ctx).Journaled() // Only a submission with an author has such a result.
@@ -103,7 +103,7 @@ func (j *Journal) Record(ctx context.Context, e journal.Entry) {
 		return
 	}
 	e.By = author
-	journal.RequesterOf(ctx).Journaled() // The requester need not record the change again.
+	journal.RequesterOf(ctx).Journaled() // Otherwise the HTTP API records the request too: see tellJournaled.
 	if j.recording.Add(1) > maxRecording {
 		j.recording.Add(-1)
 		j.onUnrecorded(1)

@@ -60,6 +60,8 @@ type replica struct {
 	version atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
+	// caughtUp is true once this replica has applied an entry of the leader's term: see isCurrent.
+	caughtUp atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
 	// linksChanged is described at Store.LinksChanged. linksVersion is the version of the links and
@@ -228,12 +230,11 @@ func (r *replica) AfterRound() {
 	if applied := r.mu.state.Applied(); applied != r.announced {
 		r.announce()
 	}
-	if r.node != nil && !r.quorums.known.Load() {
-		// Applying an entry of the leader's term proves that this replica has caught up. The flag quorums.known
-		// records that for the whole replica, not only for the ack quorums. Apply has left out the policies so far
-		// (see isCurrent), so they are applied to all queues now.
+	if r.node != nil && !r.caughtUp.Load() {
+		// Applying an entry of the leader's term proves that this replica has caught up. Apply has left out the
+		// policies so far (see isCurrent), so they are applied to all queues now.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
-			r.quorums.known.Store(true)
+			r.caughtUp.Store(true)
 			queues := r.mu.state.Registry().All()
 			r.jobs.policies.Apply(queues)
 			r.jobs.policies.WarnOfDrops(queues...)
@@ -253,7 +254,7 @@ func (r *replica) AfterRound() {
 
 // isCurrent reports whether the local topology has caught up since this broker started. A stale
 // topology may contain deleted policies, and applying those could drop messages.
-func (r *replica) isCurrent() bool { return r.node == nil || r.quorums.known.Load() }
+func (r *replica) isCurrent() bool { return r.node == nil || r.caughtUp.Load() }
 
 // release releases the applied entries.
 func (r *replica) release() {

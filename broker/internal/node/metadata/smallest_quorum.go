@@ -19,8 +19,6 @@ type smallestQuorums struct {
 	counts map[entry.GroupID]map[int]int
 	// smallest is rebuilt whenever counts changes. Any goroutine may read smallest.
 	smallest atomic.Pointer[map[entry.GroupID]int]
-	// known is set once the local topology is up to date.
-	known atomic.Bool
 }
 
 func (u *smallestQuorums) open(state *topology.State) {
@@ -79,7 +77,7 @@ func (m *Store) SmallestQuorum(g entry.GroupID) (n int, assumed bool) {
 	switch {
 	case g == entry.Topology:
 		return 0, false // Changes of the topology are always confirmed by a majority.
-	case !m.replica.quorums.known.Load():
+	case !m.replica.caughtUp.Load():
 		return 2, true
 	}
 	n = m.replica.quorums.of(g)

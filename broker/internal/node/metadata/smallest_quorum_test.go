@@ -38,7 +38,7 @@ func TestSmallestQuorumAssumesTheWorstUntilCaughtUp(t *testing.T) {
 	if n, _ := m.SmallestQuorum(entry.Topology); n != 0 {
 		t.Errorf("SmallestQuorum of the topology = %d, want 0", n)
 	}
-	m.replica.quorums.known.Store(true)
+	m.replica.caughtUp.Store(true)
 	m.replica.quorums.change([]*topology.Queue{{Group: 1, AckQuorum: "4"}}, nil)
 	for usual, want := range map[string][2]int{"majority": {4, 0}, "leader": {4, 0}, "2": {2, 2}, "all": {4, 0}} {
 		m.AckQuorum = usual

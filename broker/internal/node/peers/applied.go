@@ -101,7 +101,7 @@ func isBehind(reached map[string]uint64, index uint64, names []string) bool {
 // data directory (see cluster.Founding).
 func (a *AppliedIndexes) Announce(index, flushed uint64, phase Phase) {
 	a.Set(a.layout.Self(), index, flushed, phase)
-	for _, name := range a.peers.Others() {
+	for _, name := range a.peers.LivingOthers() {
 		a.lanes.Tell(name, peermsg.Applied{
 			Index: index, Flushed: flushed, Phase: uint64(phase), FormatLevel: topology.FormatLevel, Replicas: a.layout.Replicas(), Groups: a.layout.Groups(),
 		})

@@ -12,8 +12,8 @@ func (t *Table) Living() []string {
 	return t.names(func(p *peer, self bool) bool { return self || p.state == peerTrusted })
 }
 
-// Others returns the brokers from Living, except this broker.
-func (t *Table) Others() []string {
+// LivingOthers returns the brokers from Living, except this broker.
+func (t *Table) LivingOthers() []string {
 	return t.names(func(p *peer, _ bool) bool { return p.state == peerTrusted })
 }
 
@@ -90,7 +90,7 @@ const LanesBreakWithin = time.Second
 // (LanesBreakWithin). That suggests that this process was paused. If a whole virtual machine is paused and resumed,
 // its clock may not show the pause, so the broken lanes are the only sign.
 func (t *Table) AllLanesBroke() bool {
-	return !slices.ContainsFunc(t.Others(), func(name string) bool {
+	return !slices.ContainsFunc(t.LivingOthers(), func(name string) bool {
 		return time.Since(t.get(name).since) > LanesBreakWithin
 	})
 }

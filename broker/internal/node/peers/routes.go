@@ -109,12 +109,12 @@ func (r *Routes) Tick(now time.Time) {
 	r.countMissed(now)
 	datagrams := make(map[string][]byte)
 	if len(r.mu.routes) > 0 {
-		for _, to := range r.peers.Others() {
+		for _, to := range r.peers.LivingOthers() {
 			datagrams[to] = r.missedFor(now, to)
 		}
 	}
 	r.mu.Unlock()
-	for _, to := range r.peers.Others() {
+	for _, to := range r.peers.LivingOthers() {
 		if len(datagrams[to]) > 0 {
 			_ = r.lanes.Backbone().Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
 		}
@@ -240,7 +240,7 @@ func (r *Routes) countMissed(now time.Time) {
 // on that broker's behalf are stale: they were sent before all brokers had noticed its death.
 // REQUIRES: mu held.
 func (r *Routes) missedByAll(name string) bool {
-	for _, by := range append(r.peers.Others(), r.layout.Self()) {
+	for _, by := range append(r.peers.LivingOthers(), r.layout.Self()) {
 		if _, misses := r.mu.routes[brokenRoute{by, name}]; by != name && !misses {
 			return false
 		}

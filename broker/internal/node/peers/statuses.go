@@ -158,7 +158,7 @@ func (s *Statuses) own() peermsg.Status {
 }
 
 func (s *Statuses) announceToAll() {
-	for _, name := range s.peers.Others() {
+	for _, name := range s.peers.LivingOthers() {
 		s.Announce(name)
 	}
 }
@@ -195,7 +195,7 @@ func (s *Statuses) ApplyAlarms() {
 	s.blocking.Lock()
 	defer s.blocking.Unlock()
 	alarm := s.alarm(s.layout.Self())
-	for _, name := range s.peers.Others() {
+	for _, name := range s.peers.LivingOthers() {
 		if alarm == apitypes.NoAlarm {
 			alarm = s.alarm(name)
 		}

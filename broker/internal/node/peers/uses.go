@@ -46,7 +46,7 @@ func (s *Statuses) setUses(name string, numbers []uint64) {
 // UseElsewhere returns the total usage of a vhost or user on the other reachable brokers, according
 // to their last announcements.
 func (s *Statuses) UseElsewhere(of topology.LimitOf) (sum topology.Use) {
-	number, others := numberOf(of), s.peers.Others()
+	number, others := numberOf(of), s.peers.LivingOthers()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range others {

@@ -89,7 +89,7 @@ func (s *Source) sendPiece(to string, piece *gateway.Message) error {
 	_, _, data := piece.Piece()
 	hasRoom := false
 	_ = base.Await(s.Context, s.Peers.NextRoom, func() bool {
-		hasRoom = s.Peers.Room(to, len(data))
+		hasRoom = s.Peers.HasRoom(to, len(data))
 		return hasRoom || !s.Peers.Trusted(to)
 	})
 	if !hasRoom || !s.Peers.SendTo(to, gateway.ToGateway, piece) {

@@ -29,7 +29,7 @@ func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
 type Link func(*gateway.Message) bool
 
 func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
-func (Link) Room(string, int) bool                              { return true }
+func (Link) HasRoom(string, int) bool                           { return true }
 
 // FromLeader passes a message to a gateway, as if the gateway's current leader had sent the message.
 func FromLeader(w *gateway.Client, m *gateway.Message) {

@@ -53,9 +53,9 @@ type Config struct {
 type Remote interface {
 	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
 	SendTo(broker string, direction byte, m *Message) bool
-	// Room reports whether the lane to a broker can take size bytes now. If not, Client.Writable is
+	// HasRoom reports whether the lane to a broker can take size bytes now. If not, Client.Writable is
 	// called when there may be room.
-	Room(broker string, size int) bool
+	HasRoom(broker string, size int) bool
 }
 
 // Client connects this broker's connections to one group, whichever broker leads it. All methods

@@ -133,4 +133,4 @@ func TestHeldAcksWaitForRoomOnTheLane(t *testing.T) {
 
 type fullLane struct{ Remote }
 
-func (fullLane) Room(string, int) bool { return false }
+func (fullLane) HasRoom(string, int) bool { return false }

@@ -150,7 +150,7 @@ func (c *Client) sendWaiting() {
 			break
 		}
 		needsRoom := m.Kind == MsgSubmit && c.mu.leader != c.Self
-		if needsRoom && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
+		if needsRoom && !c.Remote.HasRoom(c.mu.leader, len(m.SubmittedOps())) {
 			break
 		}
 		sent++

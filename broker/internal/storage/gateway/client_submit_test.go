@@ -179,7 +179,7 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 type link func(*Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *Message) bool { return l(m) }
-func (link) Room(string, int) bool                      { return true }
+func (link) HasRoom(string, int) bool                   { return true }
 
 // Both the wait before the submission and the wait for the next leader count towards a delivery time.
 func TestASubmissionThatWaitedKeepsItsDeliveryTime(t *testing.T) {

@@ -65,5 +65,5 @@ type fakeMirrors struct {
 }
 
 func (*fakeMirrors) Votes(entry.GroupID, string) bool { return true }
-func (*fakeMirrors) Room(string, int) bool            { return true }
+func (*fakeMirrors) HasRoom(string, int) bool         { return true }
 func (m *fakeMirrors) TellCommits(string)             { m.told = true }

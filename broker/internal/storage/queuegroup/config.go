@@ -79,8 +79,8 @@ type Cluster interface {
 	Alone() bool
 	// Votes reports whether a broker is a voter of the group, and so has a complete replica.
 	Votes(g entry.GroupID, broker string) bool
-	// Room reports whether the lane to a broker has room for the given number of additional bytes.
-	Room(broker string, size int) bool
+	// HasRoom reports whether the lane to a broker has room for the given number of additional bytes.
+	HasRoom(broker string, size int) bool
 	// LeaderPosition returns the last entry that the leader is known to have, or zero.
 	LeaderPosition(entry.GroupID) entry.Position
 	// ReceivesCheckpoint reports whether the leader is sending a checkpoint. Safe from any goroutine.

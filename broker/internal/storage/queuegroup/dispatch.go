@@ -141,7 +141,7 @@ func (ds *deliveries) inlineBodies(to *gateway.Session, deliveries []queue.Deliv
 		bodies[i], _ = ref.In(payload) // The receiver's own read reports an error.
 		size += int(ref.Size)
 	}
-	if size > 0 && ds.cluster.Room(to.Broker(), size) {
+	if size > 0 && ds.cluster.HasRoom(to.Broker(), size) {
 		return bodies
 	}
 	return nil

@@ -16,7 +16,7 @@ type joinableCluster struct {
 
 func (c *joinableCluster) Alone() bool                    { return !c.joined }
 func (*joinableCluster) Votes(entry.GroupID, string) bool { return true }
-func (*joinableCluster) Room(string, int) bool            { return false }
+func (*joinableCluster) HasRoom(string, int) bool         { return false }
 
 // earlyConsensus counts the early entries.
 type earlyConsensus struct {

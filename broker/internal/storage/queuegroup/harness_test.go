@@ -47,7 +47,7 @@ func (*fakeBroker) Deleted(entry.QueueID)                           {}
 type link func(*gateway.Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
-func (link) Room(string, int) bool                              { return true }
+func (link) HasRoom(string, int) bool                           { return true }
 
 func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) groupUnderTest {
 	loop.Logger, loop.OnFailure = slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }

@@ -84,7 +84,7 @@ func TestTheFormerGroupKeepsItsQueueUntilAllBrokersHaveFlushed(t *testing.T) {
 	c := newIdleCarrier(t)
 	c.phase = draining
 	for _, flushed := range []bool{false, true} {
-		c.config.IsFlushed = func(index uint64) bool { return flushed && index == c.seen }
+		c.config.CheckFlushed = func(index uint64) bool { return flushed && index == c.seen }
 		finished, err := c.advance(t.Context())
 		testsupport.Must(t, err)
 		_, err = c.from.Requests.Count(t.Context(), c.queue.ID)

@@ -32,7 +32,7 @@ type slowLeader struct {
 	messages []uint64 // the number of messages in each submission
 }
 
-func (*slowLeader) Room(string, int) bool { return true }
+func (*slowLeader) HasRoom(string, int) bool { return true }
 
 func (l *slowLeader) SendTo(_ string, _ byte, m *gateway.Message) bool {
 	if m.Kind == gateway.MsgSubmit {

@@ -164,5 +164,5 @@ func (c *carrier) announceAll(ctx context.Context) error {
 // mayGetLatePublishes reports whether a publish that was routed before the switch can still reach the
 // former group. That group would have no queue for it after the drop.
 func (c *carrier) mayGetLatePublishes() bool {
-	return time.Since(c.switched) < c.config.Keep || !c.config.IsFlushed(c.seen)
+	return time.Since(c.switched) < c.config.Keep || !c.config.CheckFlushed(c.seen)
 }

@@ -32,9 +32,9 @@ type Config struct {
 	Room   *room.Gate // may be nil
 	// Quorum returns the ack quorum for a queue's carried messages.
 	Quorum func(*topology.Queue) replicate.Quorum
-	// IsFlushed reports whether every broker has finished the publishes that it routed before the
-	// topology entry with the given index.
-	IsFlushed func(index uint64) bool
+	// CheckFlushed reports whether every broker has finished the publishes that it routed before the
+	// topology entry with the given index. It may block.
+	CheckFlushed func(index uint64) bool
 	// Finish records in the topology that no message of a queue is left in the queue's former group.
 	Finish func(context.Context, *topology.Queue) error
 	// Keep is the minimum time for which a former group keeps a queue after the switch. During that time, a broker's own
