@@ -135,7 +135,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	q.policies = newPolicies(policiesOf(q, &h.policies))
 	h.federated.noteQueue(q, q.Policies()) // If a policy federates the queue, list it as federated.
 	h.queues[q.Name] = q
-	h.ownQueues += boolInt(q.IsInternal()) // Internal queues are counted, so that the queue limit can exempt them.
+	h.internalQueues += boolInt(q.IsInternal()) // Internal queues are counted, so that the queue limit can exempt them.
 	h.additions.Add(1)
 	*h.accountOf(q) += q.size()
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
@@ -227,7 +227,7 @@ type deleteVolatile struct {
 func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
 	return s.vhosts.removeQueues(func(yield func(*Queue) bool) {
 		for _, q := range s.registry.byID {
-			if q.Volatile() && q.Broker == o.broker && q.Boot != o.boot && !yield(q) {
+			if q.inFirstVolatileGroup() && q.Broker == o.broker && q.Boot != o.boot && !yield(q) {
 				return
 			}
 		}

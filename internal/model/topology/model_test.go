@@ -386,7 +386,7 @@ func drawDelete(t *rapid.T) step {
 	case 3:
 		broker, boot := someBrokers.Draw(t, "broker"), rapid.Uint64Range(0, 2).Draw(t, "boot")
 		return step{appendDeleteVolatile(nil, broker, boot), func(m *model) Code {
-			return m.deleteQueues(func(q Queue) bool { return q.Volatile() && q.Broker == broker && q.Boot != boot })
+			return m.deleteQueues(func(q Queue) bool { return q.inFirstVolatileGroup() && q.Broker == broker && q.Boot != boot })
 		}}
 	case 4:
 		owner := someConns.Draw(t, "owner")

@@ -66,10 +66,10 @@ func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
 	return p
 }
 
-// Volatile reports whether the queue is in the memory of broker number 1, whose group for such queues is
-// entry.Volatile. Despite its name, it is false for the other brokers' in-memory queues: use InMemory to find them
-// all. The op deleteVolatile in old logs selects its queues by this narrow test, and must replay identically.
-func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
+// inFirstVolatileGroup reports whether the queue is in the memory of broker number 1, whose group for such queues is
+// entry.Volatile. The op deleteVolatile in old logs selects its queues by this test, and must replay identically.
+// InMemory covers the in-memory queues of all brokers.
+func (q *Queue) inFirstVolatileGroup() bool { return q.Group == entry.Volatile }
 
 // QueueType returns the vhost's default queue type. If the vhost has none, the broker's default applies, which the
 // caller passes (or "").

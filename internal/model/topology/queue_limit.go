@@ -21,7 +21,7 @@ func (h *vhost) limitedQueues(formatLevel uint64) int {
 	if formatLevel < OwnQueuesLevel {
 		return len(h.queues)
 	}
-	return len(h.queues) - h.ownQueues
+	return len(h.queues) - h.internalQueues
 }
 
 // CheckQueueLimit returns a result with the code Full if the vhost's queue limit leaves no room for a new queue.

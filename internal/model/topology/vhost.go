@@ -18,13 +18,13 @@ type Vhost struct {
 // vhost is a Vhost with its exchanges, queues, bindings and policies.
 type vhost struct {
 	Vhost
-	exchanges map[string]*exchange
-	queues    map[string]*Queue
-	ownQueues int // the number of internal queues
-	policies  policies.Set
-	federated federated // the queues and exchanges that a policy federates
-	additions *stamp    // counts new queues and exchanges, to invalidate cached routes; see basis.go
-	size      int64     // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+	exchanges      map[string]*exchange
+	queues         map[string]*Queue
+	internalQueues int // how many of the queues are internal
+	policies       policies.Set
+	federated      federated // the queues and exchanges that a policy federates
+	additions      *stamp    // counts new queues and exchanges, to invalidate cached routes; see basis.go
+	size           int64     // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 	// sessionQueuesSize is the memory of the MQTT sessions' queues and their bindings. size doesn't include it.
 	sessionQueuesSize int64
 }
@@ -118,7 +118,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 // removeQueue removes q with its bindings.
 func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	delete(h.queues, q.Name)
-	h.ownQueues -= boolInt(q.IsInternal())
+	h.internalQueues -= boolInt(q.IsInternal())
 	q.stamp.Add(1)
 	h.federated.noteQueue(q, nil)
 	*h.accountOf(q) -= q.size()

@@ -113,7 +113,7 @@ func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, don
 		}
 		how := byClient
 		if follows {
-			how = withBroker // The consumer goes on in another group, so auto-delete must not count it as cancelled.
+			how = notByClient // The consumer goes on in another group, so auto-delete must not count it as cancelled.
 		}
 		a.detach(m.Consumer.ID, how, done)
 	}

@@ -42,8 +42,8 @@ const (
 type parting bool
 
 const (
-	byClient   parting = false // its client has cancelled it, or has closed or lost its channel
-	withBroker parting = true  // its broker has disconnected the client, its queue is relocated, or the leader doesn't know why
+	byClient    parting = false // its client has cancelled it, or has closed or lost its channel
+	notByClient parting = true  // its broker has closed the connection, its queue is relocated, or the cause is unknown
 )
 
 // autoDelete owns the auto-delete queues that have lost their last consumer, and decides when they end.

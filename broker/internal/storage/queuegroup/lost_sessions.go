@@ -32,8 +32,7 @@ func (g *Group) Release(from *gateway.Session) {
 			}
 		}
 		g.turns.holdFor(channel)
-		// withBroker tells auto-delete that the client did not end these consumers itself.
-		g.closings.closeChannel(channel, withBroker, func() {})
+		g.closings.closeChannel(channel, notByClient, func() {})
 	}
 	closed, requeued := g.closings.removeChannels()
 	g.autoDelete.expectReconnects(func(q entry.QueueID) bool { return lost[q] })

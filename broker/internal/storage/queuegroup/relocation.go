@@ -100,8 +100,7 @@ func (rel *relocations) expel(q entry.QueueID) {
 	for _, id := range slices.Sorted(maps.Keys(rel.consumers.byID)) {
 		if c := rel.consumers.byID[id]; c.Queue == q && !c.isCarrier() && !c.detached {
 			c.expelled = true
-			// withBroker tells auto-delete that the client has not cancelled the consumer.
-			rel.attacher.detach(id, withBroker, func() {})
+			rel.attacher.detach(id, notByClient, func() {})
 		}
 	}
 }

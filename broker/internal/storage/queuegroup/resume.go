@@ -140,7 +140,7 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 		case !s.isOpen(channel): // A MsgClose has closed it already.
 		case !reports[channel].reported: // The channel was closed meanwhile.
 			delete(s.open, channel)
-			rs.closings.closeChannel(channel, withBroker, func() {})
+			rs.closings.closeChannel(channel, notByClient, func() {})
 		default:
 			resumed = append(resumed, channel)
 			rs.removeCancelled(channel, reports[channel])
@@ -186,7 +186,7 @@ func (rs *resumptions) removeCancelled(channel queue.ChannelID, r *resumingChann
 		if c.detached {
 			rs.consumers.forget(c)
 		} else {
-			rs.attachments.detach(c.ID, withBroker, func() {})
+			rs.attachments.detach(c.ID, notByClient, func() {})
 		}
 	}
 }
