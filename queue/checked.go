@@ -150,7 +150,7 @@ func withNewestChecksums(list []formerProducer) []formerProducer {
 
 // hasChecksums reports whether any of the producer's windows has checksums, which marks it as a link's producer.
 func (p *producer) hasChecksums() bool {
-	return len(p.window.checksums) > 0 || slices.ContainsFunc(p.later, func(w epochWindow) bool { return len(w.checksums) > 0 })
+	return len(p.window.checksums) > 0 || slices.ContainsFunc(p.epochWindows, func(w epochWindow) bool { return len(w.checksums) > 0 })
 }
 
 // linkOf splits a producer's key into vhost, name and user, but returns only the part of the name that all

@@ -54,11 +54,11 @@ type queueImage struct {
 }
 
 type producerImage struct {
-	key     string
-	hasUser bool
-	seen    int64
-	window  dedupWindow
-	later   []epochWindow // the windows for relocated queues and for single queues: see producer_epochs.go
+	key          string
+	hasUser      bool
+	seen         int64
+	window       dedupWindow
+	epochWindows []epochWindow // the windows for relocated queues and for single queues: see producer_epochs.go
 }
 
 // tableImage is a snapshot of a table. It shares the table's chunks.
@@ -156,7 +156,7 @@ func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.producers, producerImage.hasQueueWindows):
 		return checkpointVersion
-	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.later) > 0 }):
+	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.epochWindows) > 0 }):
 		return 11
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
 		return 10
@@ -266,7 +266,7 @@ func (ps *producers) snapshot() []producerImage {
 	ps.snapshots++
 	images := make([]producerImage, 0, len(ps.byKey))
 	for p := ps.oldest; p != nil; p = p.next {
-		images = append(images, producerImage{p.key, p.hasUser, p.seen, p.window, p.later})
+		images = append(images, producerImage{p.key, p.hasUser, p.seen, p.window, p.epochWindows})
 	}
 	return images
 }

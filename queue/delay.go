@@ -182,18 +182,18 @@ func (dl *delayer) applyDue(q *queueState, limit int, fx *Effects) {
 	d.forgetStamps(dl.current.now)
 }
 
-// makeDue appends a delayed message to its priority level. The argument "former" is the id that the message has while
-// it is delayed. The message keeps its reference to its log entry, but gets the level's next id.
+// makeDue appends a delayed message to its priority level. The message keeps its reference to its log entry, but gets
+// the level's next id in place of delayedID.
 //
 // The level can't assign that id at the publish, because it would be too low by the due time: the message would
 // overtake the waiting messages, and would lie below the high-water mark, as if it might have been delivered.
-func (dl *delayer) makeDue(q *queueState, former uint64, fx *Effects) {
-	r, details := q.delayed.take(former)
+func (dl *delayer) makeDue(q *queueState, delayedID uint64, fx *Effects) {
+	r, details := q.delayed.take(delayedID)
 	l := q.levelOf(baseOf(r.rank()))
 	l.Last++
 	id := uint64(l.Last)
 	if q.keys != nil {
-		q.keys.renumber(former, id)
+		q.keys.renumber(delayedID, id)
 	}
 	q.putRecord(id, r.record)
 	q.bytes += uint64(r.size)

@@ -111,7 +111,7 @@ func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, i
 		d.owners.assign(dq, l, id, c.slot)
 		d.owners.addUnacked(c)
 	}
-	l.delivered = max(l.delivered, id)
+	l.visited = max(l.visited, id)
 	// Have the high-water mark raised if the deliveries come near it.
 	d.marks.checkReserve(dq, l, id)
 	return d.describe(dq, l, c, id, r)

@@ -114,12 +114,12 @@ func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id u
 // removed or passed over the messages. The margin counts from that id.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	// The dispatcher has not reached the messages from l.cursor on. But a queue that is ordered by key may deliver
-	// ids above that cursor, so l.delivered counts too.
+	// ids above that cursor, so l.visited counts too.
 	reached := uint64(l.ids.Last)
 	if id, _, ok := dq.state.messages.next(l.cursor); ok {
 		reached = min(reached, id-1)
 	}
-	return max(reached, l.delivered)
+	return max(reached, l.visited)
 }
 
 // lowLevel is a priority level whose deliveries come near its high-water mark.

@@ -114,11 +114,10 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 
 // firstUnscanned returns the first message that the scan has not reached. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
-	for rank := range dq.ranks() {
-		// The loop must visit the priority levels in their order of delivery, so "rank" is really a position in that
-		// order. idAt converts the position to an id of the level that is served there. Position and rank differ only
-		// in a quorum queue: see keyOrder.placeOf.
-		l := dq.levelOf(dq.order.idAt(baseOf(rank)))
+	for position := range dq.ranks() {
+		// Visit the priority levels in their order of delivery. idAt returns an id of the level that is served at a
+		// position. A level's position differs from its rank only in a quorum queue: see keyOrder.placeOf.
+		l := dq.levelOf(dq.order.idAt(baseOf(position)))
 		// l.scanned is the level's first id that the scan has not reached.
 		if end := uint64(l.ids.Last); l.scanned <= end {
 			if id, _, ok = dq.state.messages.next(max(l.scanned, l.base)); ok && id <= end {
@@ -135,10 +134,9 @@ func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 // portions, so that it doesn't stall the group.
 func (d *Dispatcher) scan(dq *dispatchQueue, id uint64) bool {
 	l := dq.levelOf(id)
-	// The scan can't pass the high-water mark, and the leader computes the next mark from l.delivered. So l.delivered
-	// also covers the messages that were only scanned. Otherwise the scan would be stuck at the mark while all messages
-	// below it wait for their keys.
-	l.delivered = max(l.delivered, id-1)
+	// The scan can't pass the high-water mark, and the leader computes the next mark from l.visited. If only deliveries
+	// raised l.visited, the scan would be stuck at the mark while all messages below it wait for their keys.
+	l.visited = max(l.visited, id-1)
 	if !d.marks.mayDeliver(dq, l, id) {
 		return false
 	}

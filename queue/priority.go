@@ -175,7 +175,7 @@ type dispatchLevel struct {
 	ids           *Level // the replicated state of the level
 	base          uint64 // the id just before the level's first id
 	cursor        uint64 // the search for ready messages resumes at this id: see firstReady
-	delivered     uint64 // the highest id that was delivered or, with order by key, scanned: see Dispatcher.scan
+	visited       uint64 // the highest id that was delivered or, with order by key, scanned: see Dispatcher.scan
 	scanned       uint64 // with order by key, the scan has not reached this id or higher ones: see order.go
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
 

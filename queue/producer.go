@@ -40,11 +40,11 @@ type producers struct {
 // sequence numbers were enqueued. Most producers have only one window. producer_epochs.go and producer_queues.go
 // explain the additional ones.
 type producer struct {
-	key     string // its encoded vhost, name and user: see splitProducer
-	hasUser bool
-	seen    int64         // batch time of its last publish
-	window  dedupWindow   // the enqueued sequence numbers, except those in the field "later"
-	later   []epochWindow // additional windows, for publishes to relocated queues or to single queues
+	key          string // its encoded vhost, name and user: see splitProducer
+	hasUser      bool
+	seen         int64         // batch time of its last publish
+	window       dedupWindow   // the enqueued sequence numbers, except those in epochWindows
+	epochWindows []epochWindow // additional windows, for publishes to relocated queues or to single queues
 	// targets has one bit (queueBit) set for each queue that may have got a publish from this producer. A relocated
 	// queue takes along only the producers in which that queue's bit is set. The field is not part of the replicated
 	// state.
@@ -100,7 +100,7 @@ func (ps *producers) remember(op *Op, now int64) {
 	// made or last copied, copy them before they change.
 	if p.snapshots != ps.snapshots {
 		p.window.unshare()
-		p.later = cloneWindows(p.later)
+		p.epochWindows = cloneWindows(p.epochWindows)
 		p.snapshots = ps.snapshots
 	}
 	p.add(op)
@@ -153,8 +153,8 @@ func (ps *producers) forget(p *producer) {
 // count updates ps.bytes after a producer has changed.
 func (ps *producers) count(p *producer) {
 	size := producerBytes + len(p.key) + p.window.size()
-	for i := range p.later {
-		size += epochWindowBytes + p.later[i].size()
+	for i := range p.epochWindows {
+		size += epochWindowBytes + p.epochWindows[i].size()
 	}
 	ps.bytes += size - p.countedSize
 	p.countedSize = size

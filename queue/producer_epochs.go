@@ -23,9 +23,9 @@ import (
 //
 // So a retry reaches exactly the queues that lack the message, wherever they have moved.
 
-// epochWindow is one of a producer's additional windows, which producer.later lists. It holds the sequence numbers of
-// the publishes with one epoch above 0, or else of the publishes to one single queue (see producer_queues.go). The
-// window for all other publishes, those with the epoch 0, is producer.window.
+// epochWindow is one of a producer's additional windows. It holds the sequence numbers of the publishes with one epoch
+// above 0, or else of the publishes to one single queue (see producer_queues.go). The window for all other publishes,
+// those with the epoch 0, is producer.window.
 type epochWindow struct {
 	epoch uint64
 	queue entry.QueueID // 0, unless an op ForEachQueue made the window for this one queue; the epoch is then 0
@@ -79,8 +79,8 @@ func (ps *producers) hasPublish(q *queueState, op *Op) bool {
 // highest returns the producer's highest sequence number.
 func (p *producer) highest() uint64 {
 	highest := p.window.highest
-	for i := range p.later {
-		highest = max(highest, p.later[i].highest)
+	for i := range p.epochWindows {
+		highest = max(highest, p.epochWindows[i].highest)
 	}
 	return highest
 }
@@ -94,8 +94,8 @@ func (p *producer) wasEnqueued(op *Op, epoch uint64) bool {
 	if p.below(op.Sequence) || (epoch == 0 && p.window.hasPublish(op)) {
 		return true
 	}
-	for i := range p.later {
-		if w := &p.later[i]; w.queue == 0 && w.epoch >= epoch && w.hasPublish(op) {
+	for i := range p.epochWindows {
+		if w := &p.epochWindows[i]; w.queue == 0 && w.epoch >= epoch && w.hasPublish(op) {
 			return true
 		}
 	}
@@ -122,8 +122,8 @@ func (p *producer) add(op *Op) {
 
 // findWindow returns the window of an epoch or of a queue, or nil.
 func (p *producer) findWindow(epoch uint64, q entry.QueueID) *epochWindow {
-	for i := range p.later {
-		if w := &p.later[i]; w.epoch == epoch && w.queue == q {
+	for i := range p.epochWindows {
+		if w := &p.epochWindows[i]; w.epoch == epoch && w.queue == q {
 			return w
 		}
 	}
@@ -135,16 +135,16 @@ func (p *producer) findWindow(epoch uint64, q entry.QueueID) *epochWindow {
 func (p *producer) addToWindow(epoch uint64, q entry.QueueID, op *Op) {
 	w := p.findWindow(epoch, q)
 	if w == nil {
-		p.later = slices.DeleteFunc(p.later, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
-		p.later = append(p.later, epochWindow{epoch: epoch, queue: q})
-		w = &p.later[len(p.later)-1]
+		p.epochWindows = slices.DeleteFunc(p.epochWindows, func(w epochWindow) bool { return w.highest+ProducerWindow <= op.Sequence })
+		p.epochWindows = append(p.epochWindows, epochWindow{epoch: epoch, queue: q})
+		w = &p.epochWindows[len(p.epochWindows)-1]
 	}
 	w.addPublish(op)
 }
 
 // appendWindows encodes the producer's windows for a checkpoint from version 11 on.
 func (p *producerImage) appendWindows(out *blockWriter, b []byte, version byte) []byte {
-	windows := p.later
+	windows := p.epochWindows
 	if p.window.highest != 0 {
 		windows = append([]epochWindow{{dedupWindow: p.window}}, windows...)
 	}
@@ -170,7 +170,7 @@ func (p *producer) restoreWindows(in *blockReader, version uint64) {
 		if w.epoch == 0 && w.queue == 0 {
 			p.window = w.dedupWindow
 		} else {
-			p.later = append(p.later, w)
+			p.epochWindows = append(p.epochWindows, w)
 		}
 	}
 	if p.highest() == 0 {
@@ -196,7 +196,7 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 		if q.arrivalEpoch() == 0 {
 			add(p.key, p.window, ps.current.now-p.seen)
 		}
-		for _, w := range p.later {
+		for _, w := range p.epochWindows {
 			if w.queue == q.id || (w.queue == 0 && w.epoch >= q.arrivalEpoch()) {
 				add(p.key, w.dedupWindow, ps.current.now-p.seen)
 			}

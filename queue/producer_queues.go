@@ -46,5 +46,5 @@ func (p *producer) allQueuesHave(op *Op) bool {
 // hasQueueWindows reports whether the producer has a window for a single queue. Only checkpoints from version 12 on
 // can store such a window.
 func (p producerImage) hasQueueWindows() bool {
-	return slices.ContainsFunc(p.later, func(w epochWindow) bool { return w.queue != 0 })
+	return slices.ContainsFunc(p.epochWindows, func(w epochWindow) bool { return w.queue != 0 })
 }

@@ -6,11 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file enqueues messages that were in a queue before, and that bring their delivery state along. They come from a
-// backup, or from another broker in a migration. The messages of a relocated queue carry the same state, so they pass
-// through here too, on their way to arrival.go.
+// This file enqueues messages that were in a queue before, and that bring their delivery state along. It serves
+// backups, migrations from another broker, and relocations. A relocated queue's messages go on to arrival.go.
 
-// restoredFields holds a message's delivery state from a backup.
+// restoredFields holds a message's delivery state from a backup, a migration or a relocation.
 type restoredFields struct {
 	present     bool // an op Restored or Relocated precedes the enqueue
 	deliveries  uint64
@@ -33,7 +32,7 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 	return varint.AppendFlags(binary.AppendUvarint(append(dst, byte(Restored)), deliveries), of.Redelivered)
 }
 
-// enqueueRestored puts a message from a backup into its queues.
+// enqueueRestored puts a message from a backup, a migration or a relocation into its queues.
 func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 	// op.Former is the message's id in its queue's former group. It is 0 unless the queue was relocated.
 	if op.Former > 0 {

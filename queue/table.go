@@ -256,8 +256,8 @@ func (t *table[V]) insert(key uint64, v V) {
 	followsDenseChunk := cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2
 	if followsDenseChunk {
 		// c is the last chunk, or the next one is over 32 bits away, as the ids of another message priority are.
-		isLastNearby := i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)
-		if isLastNearby {
+		endsKeyRange := i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)
+		if endsKeyRange {
 			// Keys are being added in order, in the whole table or within one message priority. So the new chunk is
 			// likely to fill up too, and gets the largest size at once.
 			t.insertChunk(i+1, chunkClasses-1, key, v)

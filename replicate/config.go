@@ -13,8 +13,9 @@ import (
 
 const (
 	// A tick lasts 50 ms.
-	heartbeatTick = 1
-	electionTick  = 20 // A fallback: package elect detects a lost leader sooner.
+	ticksPerSecond = 20
+	heartbeatTick  = 1
+	electionTick   = 20 // A fallback: package elect detects a lost leader sooner.
 	// leaseTicks is how long after a mirror's response the leader assumes that the mirror has not voted for another
 	// member (see Node.HoldsLease). That is 150 to 200 ms, depending on when in a tick the response arrives. A mirror
 	// may vote once it has not heard from its leader for the LeaderTimeout of package elect (300 ms), so the

@@ -24,10 +24,10 @@ import (
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
 	lazyBytes = 32 << 10
-	// suspendTicks (one second) is how long lazy appends are off after ExpectQuorum. It is also how long a single
-	// mirror cannot be lazy after the owner has called SendCommits for it. Such a call shows that the mirror's broker
-	// has consumers, which wait for the entries.
-	suspendTicks = 20
+	// suspendTicks is how long lazy appends are off after ExpectQuorum. It is also how long a single mirror cannot be
+	// lazy after the owner has called SendCommits for it. Such a call shows that the mirror's broker has consumers,
+	// which wait for the entries.
+	suspendTicks = ticksPerSecond
 	// suspendSlowTicks is how long lazy appends are off if the other (non-lazy) mirrors have failed
 	// to commit the delayed entries in time.
 	suspendSlowTicks = 2

@@ -35,8 +35,8 @@ func (n *Node) ShareSyncs(id uint64) {
 		at = len(n.sharing)
 		n.sharing = append(n.sharing, sharedSync{id: id})
 	}
-	// suspendTicks is the number of ticks in a second. Further calls within the same tick have nothing to do.
-	if until := n.ticks + suspendTicks; n.sharing[at].until != until {
+	// Further calls within the same tick have nothing to do.
+	if until := n.ticks + ticksPerSecond; n.sharing[at].until != until {
 		n.sharing[at].until = until
 		// The leader may delay its appends to a mirror (see lazy_append.go). Stop that for the same second.
 		n.SendCommits(func(other uint64) bool { return other == id })
