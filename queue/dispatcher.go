@@ -125,7 +125,8 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	// If c was just woken to use its channel's free prefetch, scheduler.wakeNext will wake another consumer instead.
+	// c stops waiting for a message, or for room in its channel's prefetch. If it was just woken to use such room,
+	// scheduler.wakeNext will wake another consumer instead.
 	c.leaveList()
 	// The capacity is the number of messages that the queue's consumers could still receive. A queue that refuses
 	// publishes at a length limit subtracts the capacity from its ready messages. Without c the capacity shrinks, so
@@ -330,7 +331,7 @@ func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry
 			refuse(next, uint64(r.Last))
 		}
 	}
-	if !c.canReceive() {
+	if !c.canReceive() { // The restored messages may have used up its prefetch.
 		c.leaveList()
 	}
 	// The queue's first ready message may have changed. So dispatch again if the old one waited for the high-water

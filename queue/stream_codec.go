@@ -130,8 +130,8 @@ func readStreamSettings(r *varint.Reader) StreamSettings {
 	return s
 }
 
-// snapshot returns a copy of the stream's state for a checkpoint or a backup. It omits the turns and claims, which
-// snapshotEpochs copies. It costs O(segments + names).
+// snapshot returns a copy of the stream's state for a checkpoint or a backup. It omits the turns of single active
+// consumers and the claims on producers' names, which snapshotEpochs copies. It costs O(segments + names).
 func (s *streamState) snapshot() *streamState {
 	return &streamState{
 		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next, Cut: s.Cut}, lastChunk: s.lastChunk,

@@ -101,9 +101,9 @@ func Open(config Config, streams Streams, index uint64) (*Copy, error) {
 }
 
 // OpenAlone is like Open, for the last replica of a group. No checkpoint of the others can follow, so it also
-// removes what an interrupted CatchUp has fetched. It keeps the file "catch-up", so that the function Dropped can
-// still tell after a crash which segments the catch-up has removed. The caller deletes that file with DropTarget,
-// once it has stored a new checkpoint.
+// removes what an interrupted CatchUp has fetched. It keeps the file that records the catch-up's target (the
+// checkpoint to reach), so that the function Dropped can still tell after a crash which segments the catch-up has
+// removed. The caller deletes that file with DropTarget, once it has stored a new checkpoint.
 func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 	return open(config, index, func(c *Copy) error { return c.reset(streams) })
 }

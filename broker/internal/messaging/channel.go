@@ -164,7 +164,7 @@ func (ch *Channel) Fail(e *amqp.Error) {
 
 // release detaches the channel's consumers and requeues its unacked messages. When all groups have
 // finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
-// A partly received publish is kept, because it may be completed as a late publish.
+// A partly received publish is kept, because the channel may still accept its rest: see TakesLatePublishes.
 func (ch *Channel) release(done func()) {
 	wasOpen := ch.conn.channels.release(ch)
 	if wasOpen {

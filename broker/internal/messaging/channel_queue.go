@@ -191,7 +191,8 @@ func (s *channelQueue) empty() bool {
 
 // appendOps appends the ops and the settlements for the settled messages. The ops change the log, and
 // the settlements tell the leader which deliveries have ended. Rejected messages that go to the dead-letter worker
-// need neither. The slot and the tally must belong to the calling goroutine.
+// need neither. The tally counts the acks. The slot is a turn to use a CPU, which is given up while the
+// hand-over of rejected messages waits. Both must belong to the calling goroutine.
 func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, slot *slots.Slot, counted *tally) ([]byte, []gateway.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {

@@ -52,8 +52,8 @@ func (w *writer) holdBack(d *delivery) {
 	d.to.noteHeldBack()
 }
 
-// noteHeldBack tells a stream's pump that its batch waits for the client. The pump then lets the connection's other
-// pumps read meanwhile: see pump.endRead.
+// noteHeldBack tells a stream consumer's pump, the goroutine that reads the stream for it, that its batch waits for the
+// client. The pump then lets the connection's other pumps read meanwhile: see pump.endRead.
 func (s *consumer) noteHeldBack() {
 	if s.stream != nil {
 		signal(s.stream.heldBack)
@@ -116,7 +116,7 @@ func (w *writer) removeStale() {
 		e := &w.encoded[i] // Its bytes are w.buffer[e.from:e.to].
 		// Three kinds of deliveries stay in the buffer. They are counted as written here, because the list
 		// w.encoded is emptied below:
-		//   - a large one that is partly written;
+		//   - a large one that is partly written, which is recorded with an empty range;
 		//   - a stream's, because its message has no owner;
 		//   - one to a consumer that pulls, because AMQP 1.0 has numbered the transfer already.
 		isPartlyWritten := e.from == e.to

@@ -136,7 +136,8 @@ func (tr *tracer) traceAppend(q *topology.Queue, tag uint64, entries []chunks.Pu
 	}
 }
 
-// reportPublish reports a publish, and remembers it until its confirm or the end of its transaction.
+// reportPublish reports a publish, and remembers it until its confirm or the end of its transaction. Remember returns
+// false if too many messages are remembered already. The traces then miss the publish's outcome.
 func (tr *tracer) reportPublish(tx *transaction, m *traces.Traced, tag uint64, step traces.Step) {
 	t := tr.ensureTraces()
 	t.report(m, step)

@@ -63,7 +63,7 @@ func (d *describer) expectedEvents(o op) []Event {
 		return parameterEvent(o.parameter)
 	case putOwnedParameter:
 		return parameterEvent(o.parameter)
-	case deleteRevision:
+	case deleteRevision: // deletes a parameter, unless it has changed since a given revision
 		return parameterEvent(o.parameter)
 	}
 	return nil

@@ -76,9 +76,9 @@ func (h *vhost) unbind(b *binding, fx *Effects) {
 	}
 }
 
-// removeExchange removes x with its bindings and its history queue, if it has one. Then it removes every
-// auto-delete exchange that has lost its last binding as a result. It uses a list and not recursion, since a client
-// can chain any number of exchanges.
+// removeExchange removes x with its bindings, and with the queue that keeps its latest messages (x.history), if it has
+// one. Then it removes every auto-delete exchange that has lost its last binding as a result. It uses a list and not
+// recursion, since a client can chain any number of exchanges.
 func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 	for work := []*exchange{x}; len(work) > 0; {
 		x := work[len(work)-1]

@@ -34,7 +34,7 @@ func (a *Checker) Renew(token string) (renewed bool, refusal *amqp.Error) {
 	var err error
 	a.Reader.WaitFor(func() { next, err = a.identity.Renew(context.Background(), token) })
 	switch {
-	case next == a.identity:
+	case next == a.identity: // The login is not by OAuth, so it has no token.
 		return false, nil
 	case errors.Is(err, login.ErrUnavailable):
 		return false, amqp.InternalError("the new secret was not checked: the identity provider is unavailable")

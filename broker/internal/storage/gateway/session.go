@@ -12,6 +12,9 @@ import (
 // Session is the leader's state for one broker's Client. Each MsgHello creates a new Session value. If the Server
 // has an earlier one with the same ID, the new value takes over its consumers and unacked messages: the session
 // "resumes". The methods are called on the group's loop.
+//
+// A session is "suspended" when a message to or from its Client may have been lost. If it doesn't resume in time, it
+// is "dismissed": it ends, and its unacked messages are requeued.
 type Session struct {
 	server *Server
 	broker string

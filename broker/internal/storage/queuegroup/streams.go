@@ -47,7 +47,8 @@ func (s *streams) write(fx *queue.Effects, index uint64) {
 	}
 	s.files.Apply(fx.Streams, index)
 	if s.replica.Dispatcher != nil && s.hasReaders(fx.Streams) {
-		// Readers wait until their broker's replica learns of the commit. So tell all mirrors now.
+		// Only the leader has a Dispatcher. Readers wait until their broker's replica learns of the commit, so the
+		// leader tells all mirrors now.
 		s.node.SendCommits(func(uint64) bool { return true })
 	}
 }
