@@ -36,8 +36,8 @@ type Client struct {
 	// it waits for memory in the middle of a large body.
 	WholeBodies bool
 	// PromisesAll says that some answers of the protocol promise all earlier publishes, as a receipt of STOMP does.
-	// The routes of publishes without confirms must then be checked for missed queues too: see
-	// Connection.TakeUnrefreshed.
+	// A publish can miss a queue if this broker's topology is out of date. With PromisesAll, the broker checks for
+	// that even if the publish gets no confirm: see Connection.TakeUnrefreshed.
 	PromisesAll bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool

@@ -17,14 +17,15 @@ import (
 // Each large buffer counts with the largest possible size from the start. Otherwise a reader might wait for more
 // memory while it holds some, and two readers could wait for each other.
 
-// inputBuffer is a connection's part of heldMemory.Input.
+// inputBuffer is a connection's part of that budget, which is heldMemory.Input.
 type inputBuffer struct {
 	isLarge      bool        // owned by the reader
 	isIncomplete atomic.Bool // the reader waits for the rest of a frame that needs a large buffer
 	receives     progress    // when the client last sent enough bytes; guarded by heldMemory.closing
 }
 
-// InputBudget returns the budget for the buffer of the connection's reader. REQUIRES: the reader has its slot.
+// InputBudget returns the budget for the buffer of the connection's reader. The reader must hold its permit to use a
+// CPU (CPUSlot) when it calls Await, which gives that permit up while it waits.
 func (c *Connection) InputBudget() buffers.Budget { return inputBudget{c} }
 
 // inputBudget implements buffers.Budget. Await waits until the reader may have a large buffer, and counts that

@@ -12,7 +12,7 @@ import (
 // ErrMalformed is returned for a message that can't be decoded.
 var ErrMalformed = errors.New("broker: malformed message between brokers")
 
-// protocolVersion must equal the version of gateway.Message.
+// protocolVersion must equal the version of gateway.Message, because older brokers decode these messages as that type.
 const protocolVersion = 5
 
 // frame holds the fields of the encoding that these messages use. Their meaning depends on the kind.

@@ -184,8 +184,8 @@ func (s *Statuses) SetAlarm(alarm apitypes.Alarm) {
 	s.ApplyAlarms()
 }
 
-// ApplyAlarms blocks local publishers while this broker or a trusted peer has an alarm. It does
-// nothing until the broker serves clients.
+// ApplyAlarms blocks local publishers while this broker or another reachable member has an alarm. A standby's alarm
+// blocks no other broker's publishers. ApplyAlarms blocks and unblocks nothing until this broker serves clients.
 func (s *Statuses) ApplyAlarms() {
 	// An alarm may have changed, so wake the goroutines that watch the cluster's state (Table.NextChange).
 	defer s.peers.NoteChange()

@@ -114,8 +114,9 @@ func sharesOf(m *memberlist.Members) (all []*share) {
 //     least two more groups.
 //
 // Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
-// Missing groups are added first, even during a step, because a new group gives a new broker a replica without
-// copying any data.
+//
+// A cluster that has grown may have fewer groups than the default for its size (withDefaultGroups). Those groups are
+// added first, even during a step, because a new group gives a new broker a replica without copying any data.
 func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *memberlist.Members {
 	if next := withDefaultGroups(m, up); next != nil {
 		return next

@@ -4,8 +4,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 )
 
-// batch collects the changes to the topology for which the packets of one read from the socket have asked, so that
-// the changes share a commit.
+// batch collects changes to the topology, so that they share a commit. They come from the packets that one read from
+// the socket has returned.
 type batch struct {
 	ops         []byte
 	parts       mqttstate.Parts // the parts of the session that have changed

@@ -27,7 +27,9 @@ var (
 		"the broker is low on memory, and the client has taken none of its waiting messages for %v", stuckTime)
 )
 
-// sender sends a client its messages, in order and within its window. It is safe for concurrent use.
+// sender sends a client its messages, in order and within its window. The window is the number of flights that the
+// client accepts at a time, and a flight is a message of QoS 1 or 2 whose acknowledgements are not complete. A sender
+// is safe for concurrent use.
 //
 // Messages come from queues or from the hub, which serves all clean sessions of a vhost on this broker.
 //
@@ -35,7 +37,7 @@ var (
 // flights.go follows it from then on.
 type sender struct {
 	conn       *connection
-	window     int // the flights that may be active
+	window     int // in flights
 	maxAliases int
 	mu         struct {
 		sync.Mutex
@@ -105,7 +107,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 	if len(matched) == 0 { // The subscription has ended since, or an AMQP client has sent it straight to the queue.
 		wanted = true
 		o.qos = min(m.qos, ch.qos)
-		o.slashed = false // Send the topic as it is, because it need not fit a filter.
+		o.slashed = false // Keep the topic's dots. They become slashes only to fit a filter.
 	}
 	o.from = source{ch, d.Tag, d.Handout}
 	o.place = placeOf(d)

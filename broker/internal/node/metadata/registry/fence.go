@@ -33,9 +33,10 @@ func repairFence(t Topology) (f topology.Fence) {
 func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
 	var level uint64
 	r.topology.View(func(s *topology.State) { level = s.FormatLevel() })
-	// Both ops raise the epoch. The first adds one, and the second sets the epoch to the index of its own entry. The
-	// first is better, but needs the newer format level. The epoch selects one of a limited number of ranges of message
-	// ids for a recreated queue. Consecutive epochs select different ranges, whereas two indexes may select the same.
+	// NextRepairEpoch adds one to the epoch, and RaiseRepairEpoch sets it to the index of its own entry. Adding one
+	// needs the newer format level, but is better, because the epoch has another use: it selects a recreated queue's
+	// message ids, out of a limited number of ranges. Consecutive epochs select different ranges, whereas two indexes
+	// may select the same.
 	if level >= topology.CountedRepairsLevel {
 		return r.topology.Record(ctx, topology.AppendNextRepairEpoch(raftgroup.TakeOps()))
 	}
