@@ -40,7 +40,8 @@ func (d *Dispatcher) HeldKeys(q entry.QueueID) uint64 {
 	return 0
 }
 
-// noOwner stands for the owner of a ready message.
+// noOwner stands for the owner of a ready message. Any other message has an owner: a number for the consumer that has
+// the message, or for a state such as requeuing. A message has an owner, whereas a key has a holder.
 const noOwner = 0
 
 // track tells the index of keys that a message has a new owner. REQUIRES: dq.order is not nil.
@@ -115,8 +116,9 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 // firstUnscanned returns the first message that the scan has not reached. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	for position := range dq.ranks() {
-		// Visit the priority levels in their order of delivery. idAt returns an id of the level that is served at a
-		// position. A level's position differs from its rank only in a quorum queue: see keyOrder.placeOf.
+		// Visit the priority levels in their order of delivery. Each level has its own range of ids, and its rank
+		// numbers that range. Levels are served by rank, except in a quorum queue. So idAt converts the position
+		// in the order of delivery to an id of the level that is served there: see keyOrder.placeOf.
 		l := dq.levelOf(dq.order.idAt(baseOf(position)))
 		// l.scanned is the level's first id that the scan has not reached.
 		if end := uint64(l.ids.Last); l.scanned <= end {

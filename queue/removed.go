@@ -6,10 +6,10 @@ import (
 )
 
 // This file counts the messages that leave a queue, by reason. A Settle op doesn't say why its messages leave, so
-// the leader remembers the reason. Each message that is not ready has a number in dispatchQueue.owners, called its
-// owner, and the state "settling" has one such number for each reason. The leader counts the message when the op is
-// applied. Counting earlier would be wrong: the op may never be committed, a purge may come first, and a no-ack
-// delivery may be requeued.
+// the leader remembers the reason. It uses the message's owner for that: a number in dispatchQueue.owners that says why
+// the message is not ready. A message that awaits a Settle op is "settling", and has a different owner for each reason.
+// The leader counts the message when the op is applied. Counting earlier would be wrong: the op may never be committed,
+// a purge may come first, and a no-ack delivery may be requeued.
 
 // Removed says that messages have left a queue, or that the queue did not store them.
 type Removed struct {

@@ -15,8 +15,8 @@ import (
 // with Reset.
 //
 // CatchUp first removes what the checkpoint no longer has, so the files never take more disk space than they do at
-// the end. It keeps the chunks that an earlier call has fetched, even if the broker has restarted since. It leaves a
-// gap only where all other replicas have answered that they lack the chunks.
+// the end. It keeps the chunks that an earlier call has fetched, even if the broker has restarted since. It skips
+// chunks, which leaves a gap in their segment, only if all other replicas have answered that they lack them.
 func (c *Copy) CatchUp(streams Streams, index uint64) error {
 	if len(streams) == 0 {
 		return nil
@@ -28,6 +28,7 @@ func (c *Copy) CatchUp(streams Streams, index uint64) error {
 		if err := c.Flush(); err != nil {
 			return err
 		}
+		// Record the checkpoint on disk, so that a restart in the middle of the catch-up leads to resume.
 		if err := c.dir.writeTarget(streams, index); err != nil {
 			return err
 		}
@@ -133,9 +134,10 @@ func (c *Copy) dropExpired(later Streams) error {
 	return c.removeAllBut(later)
 }
 
-// resume opens a replica whose catch-up to the checkpoint t was interrupted. It takes over the lists of the group's
-// own, older checkpoint, but leaves the files as they are. It schedules a repair for each segment that is too short
-// or has a gap, except for the segments that the catch-up has removed.
+// resume opens a replica whose catch-up to the checkpoint t was interrupted. The argument "streams" holds the
+// segment lists of this replica's own, older checkpoint. resume adopts those lists, but leaves the files as they are.
+// It schedules a repair for each segment that is too short or has a gap, except for a stream's oldest segments if the
+// catch-up has removed them.
 func (c *Copy) resume(streams Streams, t target) error {
 	c.setLists(streams)
 	for q, s := range streams {

@@ -20,7 +20,7 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 	if q.IsStream() {
 		return declare.NotForStreams("basic.get", q)
 	}
-	ch.withoutAcks = ch.withoutAcks || noAck
+	ch.withoutAcks = ch.withoutAcks || noAck // A close must then wait until written messages are reported.
 	ch.run(ctx, func(ctx context.Context) error { return ch.getFrom(ctx, q, noAck) })
 	return nil
 }
@@ -47,7 +47,7 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 		if err != nil {
 			return err
 		}
-		if now.Next != 0 {
+		if now.Next != 0 { // A relocation to the group Next has begun, but has not switched groups yet.
 			return ch.getAfterHold(ctx, q, noAck)
 		}
 		if now.Group != q.Group {
@@ -60,8 +60,8 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 	return declare.OrNoSuchQueue(reply.Err, q)
 }
 
-// getAfterHold asks again once a relocation has switched the queue's group, or has been cancelled. Until then the queue
-// may be sealed, and look empty although it has messages.
+// getAfterHold asks again after a relocation's hold, which lasts until the relocation has switched the queue's group or
+// has been cancelled. During the hold the queue may be sealed, and look empty although it has messages.
 func (ch *Channel) getAfterHold(ctx context.Context, q *topology.Queue, noAck bool) error {
 	var now *topology.Queue
 	err := ch.conn.service.metadata.Await(ctx, func(s *topology.State) bool {

@@ -25,7 +25,7 @@ type stalls struct {
 	outbox  *output
 	alarm   *clientAlarm
 	holding *holding
-	look    atomic.Pointer[func()] // the reader calls it after each check while an alarm blocks the client
+	look    atomic.Pointer[func()] // a protocol's own check for a close during an alarm: see mustLook
 
 	mu struct {
 		sync.Mutex
@@ -94,7 +94,7 @@ func (s *stalls) checkHangup(n int) {
 		return
 	}
 	if s.mustLook() {
-		s.outbox.CallReader()
+		s.outbox.CallReader() // This wakes the reader, which then calls s.look.
 	}
 	if n%checksPerHeartbeat == 0 {
 		// If the client closed its socket with unsent data, this write provokes a TCP reset.

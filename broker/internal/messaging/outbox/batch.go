@@ -21,10 +21,11 @@ type Batch[D, B any] struct {
 	Control       []byte       // output that the protocol has encoded already
 	Deliveries    []D          // the writer encodes these
 	Segments      []Segment[B] // the order in which the two are written
-	RetryHeldBack bool         // the writer must first retry the deliveries that it has held back
+	RetryHeldBack bool         // the writer must first retry the deliveries that it could not write earlier
 
 	// otherUnits counts the unread output that is neither control bytes nor messages, in units of endBytes. Each
-	// consumer's end adds 1. An InOrder segment adds its memory. A Body segment adds only the bytes before its body.
+	// consumer's end adds 1. An InOrder or Body segment adds 1, plus the size that Outbox.SendInOrder or
+	// Outbox.SendBody was given, converted to units.
 	otherUnits int
 }
 

@@ -46,7 +46,7 @@ func (m *Member) DeleteMemoryQueues(name string, group entry.GroupID) {
 		// results can't be older than the term.
 		term := m.Metadata.LeadingTerm() // 0 unless this broker leads
 		removed := !slices.Contains(m.Layout.Names(), name) || m.Layout.VolatileGroup(name) != group
-		if !removed && m.Cluster.Peers.Trusted(name) {
+		if !removed && m.Cluster.Peers.Trusted(name) { // The broker is reachable again.
 			return
 		}
 		gone := removed || m.isGone(name, &waited)

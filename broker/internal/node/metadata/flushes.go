@@ -78,10 +78,10 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
-	// Wait for the old groups first, and then for the destinations. A destination matters if the queue returns to a
-	// group that it has just left: it was relocated from A to B, and now goes back to A. The first relocation may still
-	// be carrying messages. It enqueues each in B, and submits the message's removal from A only once B has answered.
-	// The flush must cover those removals too, and a wait for A that came first could end before they are submitted.
+	// Wait for the old groups first, and then for the destinations. A destination matters if a queue was relocated from
+	// A to B, and is going back: B is then the old group, and A the destination. The first relocation may still be
+	// carrying messages. It enqueues each in B, and submits the message's removal from A only once B has answered. The
+	// flush must cover those removals too, so it waits for B's answers before it waits for A.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.

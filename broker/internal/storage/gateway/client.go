@@ -36,7 +36,8 @@ type Config struct {
 	// Now and AfterFunc default to those of package time. A simulation supplies its own.
 	Now       func() time.Time
 	AfterFunc func(time.Duration, func())
-	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
+	// Pause detects pauses of this broker's process, such as a SIGSTOP. During one, the leader may give this broker's
+	// deliveries to other consumers. Pause is nil for a standalone broker.
 	Pause *pause.Detector
 	// RequestTick requests an early call of Client.Tick. It is needed because Tick is called only
 	// rarely after it has reported that the Client is idle. RequestTick must not block. It may be nil

@@ -49,7 +49,7 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	_, c.ofStream = a.replica.State.Stream(spec.Queue, "")
 	a.consumers.add(c)
 	a.autoDelete.noteConsumer(c)
-	// Reattach sets the number of unwritten deliveries, which limits how many more the consumer may get.
+	// Reattach gives inFlight to the dispatcher, because that count limits how many more deliveries the consumer gets.
 	a.replica.Dispatcher.Reattach(c.ID, uint32(inFlight))
 	// A session that is still resuming gets no deliveries until FinishResume.
 	if !s.gateway.Ready() {
@@ -112,9 +112,10 @@ func (a *attachments) restoreUnacked(
 	if len(held) == 0 {
 		return nil
 	}
-	// A session that a leader has dismissed normally gets back the messages that are still ready. There are two
-	// exceptions. A queue that has departed for another group may already have copied the messages there. And if
-	// another channel has the queue's single active consumer, only that consumer may hold messages.
+	// A leader may have given up on this session and requeued its messages (MayBeReassigned). Such a session normally
+	// gets back the messages that are still ready. There are two exceptions. A queue that has departed for another
+	// group may already have copied the messages there. And if another channel has the queue's single active consumer,
+	// only that consumer may hold messages.
 	servedElsewhere := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
 	if servedElsewhere && a.sessions.MayBeReassigned(s.gateway.ID()) {
 		refused = held

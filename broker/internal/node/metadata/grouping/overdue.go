@@ -11,7 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ReleaseAfter is how long a queue may be held before the topology's leader lets its publishers continue.
+// ReleaseAfter is how long a relocation may hold a queue, that is, make its publishers wait. The topology's leader then
+// cancels the hold.
 const ReleaseAfter = 5 * time.Second
 
 // Loop is the topology's loop. raftgroup.Loop implements it.

@@ -32,7 +32,7 @@ type Expiries struct {
 func (e *Expiries) Expired(id entry.QueueID) {
 	e.Spawn(func() {
 		q := e.topology.QueueByID(id)
-		if q == nil { // The queue's declare may still be registering it. The method Deleted looks again later.
+		if q == nil { // The queue's declare may still be registering it, so look again after removalTimeout.
 			e.Deleted(id)
 			return
 		}
@@ -97,7 +97,7 @@ func (e *Expiries) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	ctx, cancel := context.WithTimeout(e.Context, gateway.CallTimeout)
 	defer cancel()
 	if e.topology.CatchUp(ctx) != nil {
-		return // The next run of Reconcile recreates the queue.
+		return // The queue stays registered, so the Reconciler will recreate it in its group.
 	}
 	q := e.topology.QueueByID(id)
 	if q != nil && q.Group == g {

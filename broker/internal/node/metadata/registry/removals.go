@@ -21,7 +21,8 @@ const (
 	removalInterval = time.Second
 	removalTimeout  = 3 * time.Second
 	// maxQueryTime limits the time spent asking a group about its queues, before those that it lacks are unregistered.
-	// The longer that takes, the likelier a repair comes between, which makes the attempt fail.
+	// The longer that takes, the likelier the Reconciler repairs a queue meanwhile, which fails the attempt: see
+	// Removals.
 	maxQueryTime = 300 * time.Millisecond
 	// maxOwners limits how many closed connections wait for the deletion of their exclusive queues. A connection
 	// that owns a queue in the local topology is always added. The others are added only up to this limit, as a
@@ -41,7 +42,7 @@ const maxUnregistered = 1000
 // attempt has a short timeout, and asks the group again whether it has the queue.
 //
 // The ops of an attempt may still reach the topology late, so they carry a condition, called a fence. They take effect
-// only if no queue was repaired since the attempt began.
+// only if the Reconciler has repaired no queue since the attempt began.
 type Removals struct {
 	base.Runtime
 	topology Topology
