@@ -50,7 +50,7 @@ type queueImage struct {
 	expirations tableImage[int64]
 	sizes       tableImage[uint32]
 	dead        tableImage[loggedDeath]
-	sections    []section
+	sections    []section // one for each optional feature that has state in the queue, such as delayed messages
 }
 
 type producerImage struct {
@@ -181,6 +181,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 	default:
 		b = q.arrival.append(out, append(b, 1))
 	}
+	// Each priority level has its own range of ids, which starts just above the level's base.
 	q.eachLevel(func(l *Level, base uint64) {
 		b = out.flush(b)
 		for _, id := range [...]entry.MessageID{l.Last, l.HighWater, l.RedeliverTo} {

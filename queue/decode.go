@@ -286,8 +286,8 @@ func (o *Op) readEnqueue(r *varint.Reader) {
 		if o.Delay.Dated {
 			o.Delay.At = int64(r.AtMost(uint64(lastMillisecond)))
 		} else {
-			// An op Delayed has no field for a due time. AppendDueTime writes that time in place of the stamp, and
-			// marks this with a delay of 0.
+			// An op Delayed has no field for Delay.At, the due time. AppendDueTime writes that time in place of
+			// Delay.Stamp, which otherwise orders messages that are due together. A delay of 0 marks such an op.
 			o.Delay.decodeDueTime()
 		}
 		o.Kind = Kind(r.Byte())

@@ -4,9 +4,9 @@
 // decides which entries are committed and which member leads.
 //
 // A Node has no goroutine, no clock and no I/O of its own. It is owned by one goroutine, the
-// group's loop (package raftgroup), which makes all calls except for Ring.Get. Package
-// cluster carries messages and controls elections with package elect; package snapshot
-// transfers snapshots and implements Feeder.
+// group's loop (package raftgroup). Any goroutine may call LastLandmark, and Get on the Ring,
+// which caches the newest entries. Package cluster carries messages and controls elections with
+// package elect; package snapshot transfers snapshots and implements Feeder.
 //
 // # The path of an entry
 //

@@ -94,7 +94,8 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 }
 
 // Install makes raft adopt a snapshot at a position that the group has committed. The owner has
-// already received the snapshot's state, members, history and live message bodies. The history may be empty.
+// already received the snapshot's state, members, live message bodies and history. The history says where each of the
+// group's latest terms begins, and may be empty.
 //
 // If Install returns true:
 //  1. The state machine now has the snapshot's state: the next entry to be applied is

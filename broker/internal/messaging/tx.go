@@ -38,11 +38,11 @@ type transaction struct {
 	fansOut     bool   // some publish is routed to more than one relocatable queue: see redirect
 	carriesAcks bool   // there is one part, with acks that its group applies only if it stores the publishes
 	precedes    bool   // acks on other channels will follow the commit: see Channel.PrecedeAcks
-	// fewestGroups concerns the publishes that go to several groups. It is the smallest number of groups among them, or
-	// 0 if there is no such publish. See mayHaveLostFanOut.
+	// fewestGroups is the smallest number of groups that one publish goes to, among the publishes that go to several.
+	// It is 0 if there is no such publish. See mayHaveLostFanOut.
 	fewestGroups int
-	unproved     routing.UnprovedRoutes
-	traced       []*traces.Traced // the publishes that traces follow
+	unproved     routing.UnprovedRoutes // routes that may be outdated, and are checked before the commit is answered
+	traced       []*traces.Traced       // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
 	// The commit then submits nothing, and fails.
 	refusal error

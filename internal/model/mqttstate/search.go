@@ -47,9 +47,10 @@ func IsFilter(filter string) bool {
 	return filter != ""
 }
 
-// Matching is like Retained, but takes an MQTT topic filter, with which an operator lists or deletes messages. In
-// MQTT, a level "*" is ordinary text, but Retained treats it as a wildcard. Deleting the topic a/* would then delete
-// a/b too. So Matching drops the keys that don't have a literal "*" there. REQUIRES: IsFilter(filter).
+// Matching returns the retained messages that match an MQTT topic filter, so that an operator can list or delete
+// them. A message is stored under its topic's routing key, such as a.b for a/b, so the filter is converted too. In
+// MQTT, a level "*" is ordinary text, but State.Retained treats it as a wildcard. Deleting the topic a/* would then
+// delete a/b too. So Matching drops the keys that don't have a literal "*" there. REQUIRES: IsFilter(filter).
 func (s *State) Matching(form KeyForm, filter string) iter.Seq[*Retained] {
 	all := s.Retained(form.Key(filter))
 	if !strings.Contains(filter, "*") {

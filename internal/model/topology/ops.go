@@ -65,7 +65,7 @@ const (
 	opFence              opCode = 51
 	opRaiseRepairEpoch   opCode = 52
 	opRelocationStep     opCode = 53
-	opRelocation         opCode = 54 // only in checkpoints: when a queue's latest relocation began, and more (checkpointHome)
+	opRelocation         opCode = 54 // only in checkpoints: the details of a queue's latest relocation
 	opMQTTLimits         opCode = 55 // sets the limits on MQTT's state for the whole submission
 	opBeginTicket        opCode = 56 // only after opIfHolder, like the next two
 	opEndTicket          opCode = 57

@@ -7,7 +7,8 @@ import (
 
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize includes the
 // queue's state in its group and in the HTTP server. The sizes of queues and bindings decide whether an op exceeds
-// MQTT's limits, so changing them needs a new format level: see mqtt_limits.go.
+// MQTT's limits (mqtt_limits.go). All replicas must refuse the same ops, so a change of those two sizes needs a new
+// format level.
 const (
 	vhostSize      = 4096 // with the predeclared exchanges
 	queueSize      = 2048

@@ -225,8 +225,10 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	if err != nil {
 		return err
 	}
+	// The arrival becomes part of an idempotent producer's name, so that a retry reaches a relocated queue. It is 0
+	// unless the queue was relocated at an old format level: see Target.Arrival.
 	quorum, arrival := rt.Broker.Quorums.Load().OfQueue(q), q.PlaceBeforeEpochs().Arrival
-	if q.Group < entry.Volatile {
+	if q.Group < entry.Volatile { // Only a queue on disk can be relocated.
 		r.Movable++
 	}
 	for i := range r.Targets {

@@ -140,7 +140,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	switch {
 	case s.state == resuming || s.state == ready:
 		s.serve(m)
-	// The session has finished its report, but is not ready yet. Its messages wait until it is.
+	// The Client has resent its state, but the leader has not finished taking it over. Later messages wait for that.
 	case len(s.backlog) < maxBacklog:
 		s.backlog = append(s.backlog, m)
 	default:
