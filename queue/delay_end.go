@@ -9,8 +9,9 @@ import (
 // This file lets operators list, cancel and release messages that wait for a time: those that were published with a
 // delay, and those that pause before a retry. Cancelling removes a message, and releasing makes it ready at once.
 
-// BrowseDelayed calls fn for a queue's paused messages and then for its delayed messages, until fn
-// returns false. It goes in id order, and starts at the given id.
+// BrowseDelayed calls fn for a queue's paused messages and then for its delayed messages, until fn returns false. It
+// starts at the id "from". The ids ascend throughout, because delayed messages have the ids from FirstDelayed on, which
+// lie above all others.
 func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {
 	more := true
 	if q := m.queues.find(id); q != nil && q.retries != nil {

@@ -18,9 +18,9 @@ import (
 // retries is a queue's state for returned messages. A returned message costs 8 bytes, and 28 more
 // while it pauses.
 type retries struct {
-	// acquired maps ids to the number of all returns. A message is added when it returns to a queue
-	// with delayed retry, or for a blameless reason. Those reasons are a consumer's timeout and the end of a link,
-	// and never raise the delivery count.
+	// acquired counts how often each message has returned, since the delivery count leaves some returns out. A message
+	// is added when it returns to a queue with delayed retry, or for a blameless reason. The blameless reasons are
+	// TimedOut and Released, which never raise the delivery count.
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]

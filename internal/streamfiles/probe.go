@@ -14,9 +14,9 @@ import (
 )
 
 // A probe is another replica's question whether this one has a chunk. If the answer is no, the asking replica may
-// finish its catch-up without that chunk, and record a gap in its place. It then counts as a full replica, so the
-// group may delete this one. A good chunk that was reported as missing would then be lost. So in any doubt, a probe
-// returns an error instead of a gap.
+// finish its catch-up without that chunk, and record a gap in its place. The asker then counts as a full replica, so
+// the group may delete the replica that answered. If that replica had reported a good chunk as missing, the chunk would
+// be lost. So in any doubt, a probe returns an error instead of a gap.
 
 var (
 	errNotReached = errors.New("this replica has not reached the chunk, or has removed its segment")
@@ -96,8 +96,8 @@ func gapByHeader(segment io.ReaderAt, gap chunks.Gap) (_ chunks.Gap, known bool)
 	return chunks.Gap{From: from, To: chunks.Edge{Place: to, Offset: header.Next()}, Time: header.Time()}, true
 }
 
-// gapByIndex ends a gap at the next chunk that has a good record and a good header. It ignores errors, because
-// checkEmpty verifies the result.
+// gapByIndex ends a gap at the next chunk that has a good header, and a good record in the segment's index file. It
+// ignores errors, because checkEmpty verifies the result.
 func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chunks.Gap) chunks.Gap {
 	index, err := files.Open(s.dir.files, s.dir.path(key)+indexSuffix)
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 // These methods of consumerSet put deliveries into the outbox. A queue's deliveries come from its group, and a
 // stream's from the consumer's pump.
 
-// deliver queues a group's deliveries. The epoch is the number of pauses of this process before their arrival: see
-// stale.go. Called on the group's goroutine.
+// deliver queues a group's deliveries. The epoch says how often this process had been paused, for example by SIGSTOP,
+// when they arrived. After a later pause, the writer must check that they are still owned: see stale.go. Called on the
+// group's goroutine.
 func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

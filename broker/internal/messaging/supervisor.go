@@ -53,8 +53,8 @@ func (v *supervisor) followRelocatedQueues() {
 			s.followQueue()
 		} else if v.service.isGone(s.queue) {
 			// The queue may have been relocated and then deleted, before the consumer was attached to the new group. No
-			// group reports that deletion to the consumer, so it is reported here. An in-memory queue may instead have
-			// been lost with its broker, so its end counts as "unseen".
+			// group reports that deletion to the consumer, so it is reported here. An in-memory queue may have been
+			// lost with its broker instead of being deleted, which the last argument says.
 			v.consumerCancelled(s.id, s.queue.InMemory())
 		}
 	}

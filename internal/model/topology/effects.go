@@ -34,8 +34,8 @@ const (
 	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
-	// Full: the vhost has reached its queue limit, or the op would exceed the limits on the memory of MQTT's state,
-	// which its submission carries (AppendMQTTLimits). The result's Name holds the error text for the client.
+	// Full: the vhost has reached its queue limit, or the op would exceed a limit on the memory of MQTT's state. The
+	// op's submission carries those limits (AppendMQTTLimits). The result's Name holds the error text for the client.
 	Full
 	// Fenced: a condition of the submission (a Fence) no longer holds, so the rest of the submission was skipped.
 	Fenced

@@ -41,8 +41,9 @@ type Reader interface {
 }
 
 // Resolve turns a start such as "next" or "last" into an offset. For a start by timestamp, the leader may know only an
-// earlier offset. The result then keeps the kind StartTime: a Reader begins at its Offset, and skips the chunks that
-// are older than its Time. Resolve asks the leader, because this broker's replica may lag.
+// earlier offset, the first of the file that holds the wanted chunk. The result then keeps the kind StartTime: a Reader
+// begins at its Offset, and skips the chunks that are older than its Time. Resolve asks the leader, because this
+// broker's replica may lag.
 func (s Source) Resolve(ctx context.Context, start queueargs.StreamStart) (queueargs.StreamStart, error) {
 	switch start.Kind {
 	case queueargs.StartOffset:

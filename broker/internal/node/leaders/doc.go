@@ -1,8 +1,9 @@
 // Package leaders decides which broker leads each group, and changes the groups' raft members.
 //
-// [Elections] has one election for each local replica. An election runs on its group's loop. It drives the
-// elector (election.go), and moves raft's members toward the group's placement (conf_change.go).
-// [Heartbeats] announces the groups that this broker leads, and [Promotions] records each change of a leader.
+// [Elections] has one election for each local replica. An election runs on its group's loop. It drives the replica's
+// elector, which watches the leader and helps to choose the next one (election.go). It also moves raft's members toward
+// the group's placement (conf_change.go). [Heartbeats] announces the groups that this broker leads, and [Promotions]
+// records each change of a leader.
 //
 // # Who decides which broker leads?
 //

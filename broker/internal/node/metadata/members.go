@@ -58,8 +58,8 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
 		defer cancel()
 		err := m.ChangeMembers(ctx, func(known *memberlist.Members) (*memberlist.Members, error) {
-			// Before lists the group's previous brokers until the rebalancing has ended. Change nothing if that end
-			// is already recorded, or if the group was assigned to other brokers meanwhile.
+			// The field Before lists the group's previous brokers until the rebalancing has ended. Change nothing if
+			// that end is already recorded, or if the group was assigned to other brokers meanwhile.
 			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
 				return nil, nil
 			}
@@ -74,8 +74,8 @@ func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 }
 
 // AnticipateMembers makes this broker use a committed member list that another broker has sent, before the topology's
-// log delivers that list. A broker that has missed a join needs that if the topology can't elect a leader until this
-// broker knows the new member.
+// log delivers that list. If this broker has missed a join, the topology may be unable to elect a leader until this
+// broker knows the new member. Without a leader, the log would never deliver the list.
 //
 // Using the list early is as safe as starting with the list in the data directory: the voters of each group still
 // change only through that group's log.

@@ -12,10 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// The form says how a topic becomes a routing key, for example whether a dot separates levels. Publishers and subscribers
-// with different forms would miss each other, so the whole cluster has one: see topology.TopicKeys. A broker whose
-// settings ask for a form commits that form to the topology, once after its start. All connections end when the form
-// changes.
+// A key form, or form for short, says how a topic becomes a routing key, for example whether a dot separates levels.
+// Publishers and subscribers with different forms would miss each other, so the whole cluster has one: see
+// topology.TopicKeys. A broker whose settings ask for a form commits that form to the topology, once after its start.
+// All connections end when the form changes.
 
 // drainTime is how long a client is assumed to need, after it has reconnected, to read the messages that its
 // session's queues got before a change of the form.

@@ -20,9 +20,10 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 // NewHelloReply accepts a greeting.
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
-// NewResumed marks the end of the Client's report of its state. The argument "paused" is true if the
-// Client's broker was paused. In the report, the Client claims the unacked messages that it holds.
-// The leader answers with a MsgReassigned for each claim that it refuses, and then with a MsgResumed.
+// NewResumed marks the end of the Client's report of its state. In the report, the Client claims the unacked messages
+// that it holds. The leader answers with a MsgReassigned for each claim that it refuses, and then with a MsgResumed.
+// The argument "paused" is true if the Client's process was paused, for example by SIGSTOP, and doesn't know yet which
+// messages it still owns. The leader then commits an entry before it answers, to prove that it still leads.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }

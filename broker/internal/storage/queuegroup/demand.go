@@ -38,6 +38,7 @@ func (d *demand) await(from *gateway.Session, m *gateway.Message) {
 	d.calls = append(d.calls, demandCall{from, m, d.replica.Loop.Now()})
 }
 
+// follow drops the waiting calls when this broker stops leading. The gateways ask the next leader again.
 func (d *demand) follow() { d.calls = nil }
 
 // answerCalls answers each waiting call if the demand of its queue has changed (see queue.Dispatcher.HasDemand), or

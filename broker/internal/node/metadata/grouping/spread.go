@@ -183,8 +183,8 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 // staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated. A
 // "client-local" queue has asked for a leader on the broker that declared it, and another group may have another
 // leader. A queue that is ordered by key (GroupHeader names the header with that key) would deliver nothing during a
-// relocation, until its slowest consumer has acked. A queue that deduplicates without a time window can move only
-// while it is empty.
+// relocation, until its slowest consumer has acked. A queue that deduplicates only against the messages that it holds
+// can move only while it is empty.
 func staysInItsGroup(q *topology.Queue) bool {
 	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
 		return true
