@@ -70,7 +70,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		default:
-			// The queue itself records the number of a tracked publish: see "Tracked publishes" in doc.go.
+			// If the publish is tracked (op Tracked), the queue records its number too. Unlike the group's record of the
+			// producer, that record follows the queue in full when it is relocated.
 			m.receipts.track(q, op)
 			m.put(q, op, 0, fx)
 			if q.deduplicates(op) {

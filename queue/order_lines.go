@@ -53,8 +53,9 @@ func newKeyOrder(permuted bool) *keyOrder {
 }
 
 // placeOf returns a number by which messages sort in their order of delivery. idAt is its inverse. The number is
-// the id itself, except in a quorum queue with priorities. There rank 0 holds the default priority, so it is served
-// after the ranks 1 to lastHighRank, which hold the higher priorities.
+// the id itself, whose high bits are the rank of the message's priority: lower ranks are served first. The exception
+// is a quorum queue with priorities. There rank 0 holds the default priority, so it is served after the ranks 1 to
+// lastHighRank, which hold the higher priorities.
 func (o *keyOrder) placeOf(id uint64) uint64 { return o.rotate(id, lastHighRank) }
 func (o *keyOrder) idAt(place uint64) uint64 { return o.rotate(place, 1) }
 

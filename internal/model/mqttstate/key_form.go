@@ -99,7 +99,7 @@ func (f KeyForm) Rekey(all []*Retained) (rekeyed []*Retained, obstacle string) {
 			moved[rekeyed[i].Key] = rekeyed[i]
 		}
 	}
-	// A new key is shared if any message other than its entry in the map has that key too.
+	// The map holds one message for each new key. If another message has that key too, two topics would share it.
 	for _, m := range rekeyed {
 		if owner := moved[m.Key]; owner != nil && (owner != m || len(m.Key) > MaxKey) {
 			return nil, owner.Topic()

@@ -16,7 +16,7 @@ type opened struct {
 func ReadOpened(data Directory) (address, secret string, err error) {
 	members, err := ReadMembers(data)
 	if err != nil || members == nil || isAlone(members) {
-		return "", "", nil // The function Peers reports the error.
+		return "", "", nil // Peers reads the member list too, and reports an error in it.
 	}
 	var o opened
 	err = data.readJSON(openedFile, &o)

@@ -21,13 +21,15 @@ func (rel *relocations) serveAdopt(m *gateway.Message, reply func(*gateway.Messa
 	reply(gateway.NewAdoptReply(rel.adoptOps(m)))
 }
 
-// adoptOps returns the ops that let another group take over queues. It also returns the queues that it leaves out. It
-// leaves out a queue that no longer exists, and all further queues once the ops have reached adoptBytes. For the op
-// TakeOver, it also leaves out a queue that is not sealed for this relocation, or whose messages hold deduplication
-// keys. Such a key is freed when its message leaves the queue, and the new group would not learn of an ack here.
+// adoptOps returns the ops that create queues in their new group, without their messages. The request asks for the op
+// TakeOver if the relocation has sealed the queues, and otherwise for the op Adopt.
+//
+// adoptOps also returns the queues that it leaves out: those that don't exist, and all further queues once the ops have
+// reached adoptBytes. For TakeOver, it also leaves out a queue that is not sealed for this relocation, or whose
+// messages hold deduplication keys. Such a key is freed when its message leaves the queue, and the new group would not
+// learn of an ack here.
 func (rel *relocations) adoptOps(m *gateway.Message) (ops []byte, missing []entry.QueueID) {
-	// The number identifies the relocation. Both ops create the queue in its new group, without its messages. The
-	// request asks for TakeOver if the relocation has sealed the queue, and otherwise for Adopt.
+	// The number identifies the relocation.
 	appendOp, number := rel.replica.State.AppendAdopt, m.AdoptNumber()
 	if m.IsTakeOver() {
 		appendOp = rel.replica.State.AppendTakeOver

@@ -12,8 +12,8 @@ import (
 
 // A queue's dead letters can wait for days, for one of two reasons. The first is a lack of "room", which is package
 // room's word for memory and disk space. The second is that the queue already has maxKept kept messages: dead messages
-// that stay in the queue, usually because their targets have refused them (kept.go). The jobs that can't start
-// meanwhile are "held back". Such a long wait has two dangers.
+// that stay in the queue, usually because their targets have refused them (kept.go). A job dead-letters a set of
+// messages that died of the same cause. The jobs that can't start are "held back". Such a long wait has two dangers.
 //
 // The first danger is a deadlock. A client's rejection is normally answered when its job has finished, and a
 // connection stops reading while too many of its rejections have no answer. Its acks would then wait too, although
