@@ -54,7 +54,8 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	return b.Err()
 }
 
-// originSize returns the size of the ops that name a publish's producer. REQUIRES: head begins with them.
+// originSize returns the size of an enqueue's prefix: the ops before it that name its producer and sequence.
+// REQUIRES: head begins with that prefix.
 func originSize(head []byte) int {
 	r := varint.NewReader(head)
 	op := Op{Kind: Kind(r.Byte())}

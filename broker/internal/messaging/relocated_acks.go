@@ -35,12 +35,14 @@ type trail struct {
 // advance returns the next group that may have the messages, or 0 if the settlement need go no further.
 func (t *trail) advance() entry.GroupID {
 	current := t.service.routing.CurrentRecord(t.queue)
-	hasSwitched := current.Arrival != t.queue.Arrival
+	hasSwitched := current.Arrival != t.queue.Arrival // Arrival changes whenever the queue enters another group.
 	switch {
 	case !hasSwitched && (current.Next == 0 || current.Epoch == t.hold):
 		return 0 // The queue has no hold, or the trail has followed it already.
 	case current.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs():
-		return 0 // The queue was relocated at an old format level, so the ids may name other messages now.
+		// This place changes only in a relocation at an old format level, after which the queue may reuse message
+		// ids. So the settlement could hit other messages.
+		return 0
 	case hasSwitched:
 		t.queue = current
 		return current.Group
@@ -71,7 +73,8 @@ func (t *trail) follow(send func(to Group, done func(error)), done func(error)) 
 	})
 }
 
-// relocatedAcks are acks, or rejections without dead letters, that must follow their queue.
+// relocatedAcks are acks that must follow their queue. A rejection counts as an ack here if the queue has no
+// dead-letter exchange.
 type relocatedAcks struct {
 	queue    *topology.Queue // the record at their delivery
 	messages []entry.Range
@@ -114,8 +117,8 @@ func (s *Service) forwardAcks(acks []relocatedAcks) error {
 	return failure
 }
 
-// forwardRejections lets rejections follow their queue, and then calls done. REQUIRES: their own group has
-// answered, so no message is still on its way from there.
+// forwardRejections lets the rejections of a queue with a dead-letter exchange follow that queue, and then calls done.
+// REQUIRES: the delivering group has answered them, so none of the messages is still on its way to the next group.
 func (s *Service) forwardRejections(q *topology.Queue, messages []entry.Range, done func(error)) {
 	send := func(to Group, done func(error)) {
 		// The channel id is 0, because this group has not delivered the messages to the rejecting channel.

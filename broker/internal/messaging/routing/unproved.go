@@ -106,9 +106,9 @@ func isReplaced(state *topology.State, vhost string, r *Route) bool {
 	return len(now) > 0 && !r.reaches(now[0])
 }
 
-// leadsElsewhere reports whether a route has other queues now. A route for a single message can't be computed
-// again, because the message's headers are gone. Such a route counts as changed if its basis has changed. The basis
-// is the part of the topology that the route depends on.
+// leadsElsewhere reports whether a route has other queues now. A route that depends on more than the key, such as
+// the headers, was computed for one message (isOfMessage). It can't be computed again, because that message is gone.
+// So it counts as changed if its basis has changed: the part of the topology that the route depends on.
 func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	if r.isOfMessage {
 		return !r.basis.IsCurrent()
@@ -118,8 +118,8 @@ func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	return err != nil || varies || len(now) != int(r.Fanout) || slices.ContainsFunc(now, isNew)
 }
 
-// routeList holds routes. CheckAhead and CheckNames read them on another goroutine, while the reader may update
-// Route.Relocations. So these checks must not read that field.
+// routeList holds routes. CheckAhead and CheckNames read them on another goroutine, while the goroutine that reads
+// the connection's socket may update Route.Relocations. So these checks must not read that field.
 type routeList struct {
 	last    *Route // most submissions have only one route, and so need no slice
 	earlier []*Route

@@ -12,7 +12,8 @@ import (
 )
 
 // A stream consists of chunks, a chunk of entries, and an entry of messages. A run is the chunks that one read
-// returns. A mark is a delivery without a message, which tells a consumer its position.
+// returns. A batch is the deliveries that are taken from a run at one time. A Cursor holds a run, the position in it,
+// and the latest batch. A mark is a delivery without a message, which tells a consumer its position.
 
 // Selection says what a consumer gets of a stream.
 type Selection struct {
@@ -34,7 +35,7 @@ type Scanner struct {
 	Reader  Reader
 	Offset  uint64              // the consumer needs no message before this one
 	OnReach func(offset uint64) // reports the consumer's progress
-	Replay  Replay
+	Replay  Replay              // counts the work of each batch, so that a reader of old messages can be slowed
 
 	// A consumer may wait for credit in the middle of a run, and for any time. The pointer is weak, so that the
 	// garbage collector may take the run meanwhile. The flag "partial" says that the run was not scanned to its end;
@@ -54,8 +55,8 @@ func (s *Scanner) Await(ctx context.Context) error {
 // needsRun reports whether Next must read from the stream: no run is partly scanned, and no mark is due.
 func (s *Scanner) needsRun() bool { return !s.partial && !s.Marks.IsDue(s.Offset) }
 
-// Next returns a cursor with up to n items, or nil if there are none. The batch is valid until the next call.
-// limitNow returns how much memory the batch may keep.
+// Next returns a cursor whose batch has up to n items, or nil if there are none. The batch is valid until the next
+// call. limitNow returns how much memory the batch may keep.
 func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cursor, error) {
 	at := s.kept.Value()
 	if at == nil {

@@ -25,7 +25,7 @@ const joinTimeout = 20 * time.Second
 
 // joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both are encoded as
 // JSON. The same pair carries two other questions: whether the sender was removed (see the field Member), and a
-// survey (see the field Founders).
+// survey, by which an empty broker asks whether a cluster exists before it founds one (see the field Founders).
 type joinRequest struct {
 	Name string `json:"name"`
 	// Backbone is the address at which other brokers reach the sender.

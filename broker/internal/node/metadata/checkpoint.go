@@ -62,7 +62,7 @@ func (r *replica) adopt(state *topology.State) {
 	// have started a flush since, which asks the connections to submit their routed publishes. A connection with cached
 	// routes looks for a flush only when it sees a new version, so raise the version again.
 	r.version.Add(1)
-	if r.isCurrent() { // A replica that still catches up may have deleted policies, which could drop messages.
+	if r.isCurrent() { // A lagging replica may still hold a deleted policy, and applying that could drop messages.
 		r.jobs.policies.Apply(state.Registry().All())
 	}
 	// Two empty lists mean that any user or vhost may have been deleted.

@@ -300,8 +300,8 @@ func (r *replica) Lead(term uint64) {
 func (r *replica) Follow() { r.server.Follow() }
 
 // NextDue sets no deadline, and only reports whether the loop is idle, so that it may stop ticking. A leader is not
-// idle while an upkeep proposal is in flight, or while a queue is being relocated. The leader's periodic checks of
-// the member list and the format level are not urgent, so they can wait for the occasional tick that even a quiescent
+// idle while it proposes a new member list or format level (the job upkeep), or while a queue is being relocated. The
+// periodic checks for such a proposal are not urgent, so they can wait for the occasional tick that even a quiescent
 // loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	if !r.server.Idle() {

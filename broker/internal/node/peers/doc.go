@@ -9,10 +9,10 @@
 //
 // # What happens when the route between two brokers breaks?
 //
-// The other brokers still reach the two brokers at the ends of the lane. Each end reports that it
+// The other brokers still reach the two brokers at the ends of that route. Each end reports that it
 // can't reach the other, and the other brokers relay the report (routes.go). Both ends transfer
 // leadership of their groups to a broker that all brokers can reach. This happens before the ends
 // consider each other down, so their clients' unacked deliveries are not requeued. An in-memory queue
 // can't move to another broker. So if such a queue is at one end, clients at the other end can't reach
-// the queue until the lane is back.
+// the queue until the route works again.
 package peers

@@ -99,8 +99,8 @@ func (t *Table) Add(name string) {
 
 // Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its incarnation matches the
 // known one. If no incarnation is known, this method persists the given one and then trusts the broker. The exception
-// is a replacement, whose incarnation itself shows that the broker has lost its data. The second result is the
-// incarnation that was expected, or 0.
+// is a replacement: it announces its new raft id as its incarnation, and that id's top bits show the loss of its data.
+// The second result is the incarnation that was expected, or 0.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
 	listed := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
 	t.mu.Lock()

@@ -50,7 +50,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if !routed {
 		a.reason = mqtt.NoSubscribers
 	}
-	// At QoS 2, a known packet id marks a repeat. The id's sequence number says what to do with it:
+	// At QoS 2, a known packet id marks a repeat. Each id is kept with a sequence number, which says what to do:
 	//
 	//   - 0: the message is known to be stored, or the session is clean. The repeat gets only its answer.
 	//   - Any other: the first attempt may have failed. The message is published again under that number, by which
@@ -66,7 +66,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 			return err
 		}
 		if c.persistent {
-			c.batch.parts |= mqttstate.FlightsPart
+			c.batch.parts |= mqttstate.FlightsPart // The commit must store the session's unfinished handshakes.
 		}
 	} else if isRepeated && sequence == 0 {
 		repeated := a // The closure takes a copy, so that the variable a need not move to the heap.
@@ -155,8 +155,8 @@ func (c *connection) release(id uint16) {
 // retain adds a retained message to the batch, and notes that in its answer.
 func (c *connection) retain(m *message, a *answer) error {
 	// If a queue refuses the message, the connection withdraws the retained message that has the same bytes. That must
-	// not hit an equal, later message. So a message without a uid gets a stamp as its uid: a number that differs for
-	// each open ticket.
+	// not hit an equal, later message. A message of QoS 2 differs by its random uid. Any other gets the stamp as its
+	// uid: a number that differs for each of the connection's open tickets.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)

@@ -37,7 +37,7 @@ func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client
 }
 
 // Assign chooses the group of a new queue. The caller must call the returned function once the queue is registered
-// or the declare has failed. A queue that is not stored goes to this broker's in-memory group. For other queues,
+// or the declare has failed. A queue that needs no disk goes to this broker's in-memory group. For a queue on disk,
 // the queue's leader locator (a setting known from RabbitMQ) decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
@@ -68,14 +68,14 @@ func (a *Assigner) Assign(q *topology.Queue) (chosen entry.GroupID, done func())
 	}
 }
 
-// AssignAll sets the field Group of each queue, by the rules of Assign. REQUIRES: all the queues are stored.
+// AssignAll sets the field Group of each queue, by the rules of Assign. REQUIRES: all the queues need a disk.
 func (a *Assigner) AssignAll(queues []*topology.Queue) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.eachAssigned(queues, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
 }
 
-// eachAssigned chooses a group for each stored queue, and calls fn with the queue and the group. Each
+// eachAssigned chooses a group for each queue on disk, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: mu held.
 func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	// A group is a candidate only if it has had a leader. Otherwise the declare would wait for its first election.
