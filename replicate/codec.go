@@ -177,7 +177,7 @@ func (b *messageBox) message() *raftpb.Message {
 
 // parseEntries decodes the headers of the given number of entries, and then their payloads. The entries
 // are allocated together, so their memory is freed only when none of them is in use. That is
-// acceptable, because they also enter and leave the Ring together.
+// acceptable, because they also enter and leave the Ring, the cache of a group's newest entries, together.
 func parseEntries(r *varint.Reader, after uint64, count int) []*raftpb.Entry {
 	boxes := make([]entryBox, count)
 	entries := make([]*raftpb.Entry, count)

@@ -11,8 +11,8 @@ import (
 const maxPage = 128
 
 // retainedList holds retained messages, sorted by compareKeys, and split into slices called pages. It takes about 9
-// bytes for each message, while a Tree would take about 250 for each word of a key. A page is never modified, only
-// replaced, so a copy of the outer slice is a snapshot.
+// bytes for each message, while a trie such as Tree would take about 250 for each word of a key. A page is never
+// modified, only replaced, so a copy of the outer slice is a snapshot.
 //
 // Invariant: no page is empty.
 type retainedList [][]*Retained
@@ -135,8 +135,9 @@ func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
 	}
 }
 
-// matchKey reports whether a pattern matches a key. The other two results let the caller skip later keys of the
-// sorted list. If skipTo is not "", no later key below skipTo matches. If more is false, no later key matches at all.
+// matchKey reports whether a pattern matches a key. In the pattern, "*" stands for one word, and a final "#" for any
+// number of words. The other two results let the caller skip later keys of the sorted list. If skipTo is not "", no
+// later key below skipTo matches. If more is false, no later key matches at all.
 func matchKey(pattern []string, key string) (matches bool, skipTo string, more bool) {
 	start := 0 // the offset of the key's next word; len(key)+1 after the last word
 	for i, wanted := range pattern {

@@ -218,7 +218,8 @@ func (o unbind) apply(s *State, fx *Effects) OpResult {
 }
 
 // deleteVolatile deletes a broker's volatile (in-memory) queues, except those declared during the given boot (one
-// run of the broker). No broker writes this op any more, but old logs have it. O(queues).
+// run of the broker). No broker writes this op any more, but old logs have it. They must replay identically, so the op
+// covers only the first in-memory group, entry.Volatile. O(queues).
 type deleteVolatile struct {
 	broker string
 	boot   uint64

@@ -47,7 +47,7 @@ func (h *Heartbeats) Interval() time.Duration {
 // because a broker without a replica needs heartbeats only to find the leader.
 //
 // A new mirror that this broker's layout doesn't list yet gets only every fourth heartbeat. That mirror still
-// starts no election, because four heartbeats take less than the electors' LeaderTimeout.
+// starts no election: its elector, which watches the leader, waits for LeaderTimeout, and four heartbeats take less.
 const beatsToAllEvery = 4
 
 // beatAudience chooses the recipients of a busy leader's heartbeats. Only Heartbeats.Send uses it.

@@ -10,9 +10,9 @@ import (
 )
 
 // This file holds the election code that takes part in quiescing a group, that is, in stopping the ticks of an idle
-// group. Without ticks, a mirror's elector can't notice that its leader has died. So one watch for all groups
-// (Heartbeats.watch) follows the leaders' heartbeats meanwhile, and a group is roused (woken) if its heartbeats
-// stop.
+// group. Each replica has an elector, which watches the group's leader. Without ticks, a mirror's elector can't notice
+// that the leader has died. So one watch for all groups (Heartbeats.watch) follows the leaders' heartbeats meanwhile,
+// and a group is roused (woken) if its heartbeats stop.
 //
 // MayQuiesce, Quiesced and Roused implement raftgroup.Elections. Packages raftgroup and elect explain the design.
 

@@ -80,7 +80,8 @@ type Site struct {
 	// hasListened is true once the active site has had the time to connect to this standby.
 	hasListened atomic.Bool
 
-	// The groups' loops read these fields. They change only while mu is held.
+	// The groups' loops read these fields. They change only while mu is held. The record is what this broker keeps on
+	// disk about its role, such as the newest cut that it has in full.
 	record    atomic.Pointer[Record]
 	isLimited atomic.Bool  // the groups apply nothing beyond the record's cut, and nothing at all without a cut
 	transfers atomic.Int32 // the number of checkpoints that are being received

@@ -28,7 +28,8 @@ const (
 	lingerTime = 10 * time.Millisecond
 	// maxOpenBytes bounds the memory of a connection's open tickets. Above it, the reader waits before it opens another.
 	maxOpenBytes = 1 << 20
-	// ticketOps is the number of ops before a batch's first retained message: see openTickets.begin.
+	// ticketOps is the number of ops before a batch's first retained message. One ends the finished tickets, and one
+	// begins the new ticket: see openTickets.begin.
 	ticketOps = 2
 )
 
@@ -40,8 +41,8 @@ type openTickets struct {
 	messages uint32       // the number of the latest retained message: see nextNumber
 	// stamp makes equal messages of different open tickets differ in their bytes. If a queue refuses a message, the
 	// topology withdraws the retained message that has the same bytes, and must not hit a later ticket's message. So
-	// a retained message without a uid gets the stamp as its uid. The stamp counts the tickets modulo MaxTickets,
-	// because no more than that many are open at once.
+	// a retained message without a uid (the random id of a message of QoS 2) gets the stamp as its uid. The stamp
+	// counts the tickets modulo MaxTickets, because no more than that many are open at once.
 	stamp uint64
 	// finished is the number of the latest finished ticket. A batch that ends this ticket resets the field to 0, so
 	// that the ticket's goroutine doesn't end it too.

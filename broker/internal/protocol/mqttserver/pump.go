@@ -118,7 +118,9 @@ func (s *sender) hasRoomFor(o *outgoing) bool {
 	s.mu.stuck = time.Time{} // The wait is not the client's fault, so isStuck must not blame the client for it.
 	if !s.mu.awaitsRoom {
 		s.mu.awaitsRoom = true
-		s.conn.AfterRoomForHeaders(func() { // A callback, because the caller may be the hub, which must not block.
+		// Use a callback instead of waiting. The caller may be the hub, which passes messages to all clean sessions of
+		// a vhost, and so must not block.
+		s.conn.AfterRoomForHeaders(func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.mu.awaitsRoom = false
@@ -138,7 +140,8 @@ func (s *sender) holdProperties(o *outgoing) {
 	}
 }
 
-// isLarge reports whether a payload is sent without a copy, after its packet's head.
+// isLarge reports whether a payload is sent without a copy, after its packet's head. o.kept stands for a large payload
+// that is still in its queue.
 func (s *sender) isLarge(o *outgoing) bool {
 	return o.message != nil && (o.kept != nil || len(o.payload) >= s.mu.writeSize)
 }

@@ -39,7 +39,8 @@ func (d *Discarder) Discard(queues []*topology.Queue, vhosts []string) {
 		if d.leads(q) {
 			d.counters.QueuesDeleted.Add(1)
 		}
-		// An unused Next or Former is 0, which is also the id of the topology's group.
+		// During a relocation, a queue also has state in its next or its former group. Otherwise those fields are 0,
+		// which is also the id of the topology's group.
 		for _, id := range []entry.GroupID{q.Group, q.Next, q.Former} {
 			if g := d.groups.Get(id); g != nil && id != entry.Topology {
 				g.Deletions.Discard(q)
