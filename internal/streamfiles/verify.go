@@ -24,15 +24,16 @@ type Report struct {
 	Damaged []error // the first *Damage of each file
 }
 
-// Verify compares the files of a stopped broker's group with the lists of its checkpoint at an index, and
-// adds to the report. It changes nothing, and ignores what the lists don't have: Open removes that.
+// Verify checks the stream files of a stopped broker's group, and adds to the report. The group's checkpoint at the
+// given index lists the segments that each stream should have, and "streams" holds those lists. Verify changes
+// nothing. It ignores the data that the lists don't have, because Open removes that data.
 //
 // The flag "outdated" says that the log has entries after the checkpoint. Those entries may have removed a stream's
 // oldest segments.
 func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index uint64, outdated bool) {
 	dir := newDirectory(Config{Files: files.OS, Data: data, Group: group, Logger: slog.New(slog.DiscardHandler)})
 	reader := newSegmentReader(dir)
-	t := dir.readTarget()
+	t := dir.readTarget() // the checkpoint whose segments the last catch-up began to fetch; zero if there is none
 	for q, s := range base.InKeyOrder(streams) {
 		// absent counts the stream's oldest segments that are missing for a good reason. They are not checked.
 		absent := 0

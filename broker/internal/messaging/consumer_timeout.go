@@ -23,7 +23,7 @@ import (
 //  4. The channel requeues the consumer's deliveries, and forgets their tags (takeBack).
 //  5. The consumer is detached. Only now can another consumer become the single active consumer, and
 //     that consumer gets the requeued messages first.
-//  6. The client gets a cancel. The protocol closes the channel if the client overlooks that (CancelWatcher).
+//  6. The client gets a cancel. Some clients ignore cancels, so the protocol may close the channel (CancelWatcher).
 
 // subscription identifies a consumer, or a channel's Get from one queue. It stays the same when the
 // queue is relocated.
@@ -120,8 +120,8 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 	}
 }
 
-// whyLost serves a consumer whose queue is gone. It returns nil after an ordinary deletion, for which a cancel is
-// enough. If the queue was lost, it returns the error for watchCancel, with which the protocol may close the channel.
+// whyLost tells whether a consumer's vanished queue was deleted or lost. It returns nil after a deletion, for which a
+// cancel is enough. After a loss it returns the error for watchCancel, with which the protocol may close the channel.
 //
 // The flag "unseen" says that the queue ended while the consumer's group had no leader to report a deletion. That
 // counts as a loss: either this broker was out of touch, or the queue ended with the broker that had it in memory. A

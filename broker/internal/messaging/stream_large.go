@@ -6,9 +6,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 )
 
-// A batch of a stream waits for its client, and that may take any time. So it must not keep a large chunk in
-// memory. Such a batch gets copies of its small messages, and only weak pointers to the large ones. The writer
-// reserves memory for a large message as for a queue's, and reads it again if the garbage collector has taken it.
+// Each consumer of a stream has a goroutine, its pump, that reads chunks and turns them into batches of deliveries.
+// A batch waits for its client, and that may take any time. So it must not keep large chunks in memory. A batch from
+// such chunks gets copies of its small messages, and only a weak pointer to the large ones. The connection's writer
+// reserves memory for a large message, as it does for a queue's message, and reads the message again if the garbage
+// collector has taken it.
 
 // batchLimit returns how much memory a pump's next batch may keep. Limit.Run bounds the bytes of the chunks that the
 // batch may keep as they were read. If the chunks are larger, the batch gets copies of its small messages instead, and

@@ -2,10 +2,10 @@ package messaging
 
 import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 
-// A closing channel may hold messages that its client has never seen. They wait in the outbox, for a prefetch that
-// several consumers share, or for the flow control of AMQP 1.0. The close requeues them. If that counted as a failed
-// delivery, a client that reconnects a few times would use up their delivery limit, and the queue would drop them
-// unseen.
+// A closing channel may hold messages that its client has never seen. They are still in the outbox, or they are held
+// back by a prefetch that several consumers share, or by the flow control of AMQP 1.0. The close requeues them. If
+// that counted as a failed delivery, a client that reconnects a few times would use up their delivery limit, and the
+// queue would drop them unseen.
 //
 // So only a delivery that has got its tag, and awaits an ack, counts as failed. A delivery to a no-ack consumer
 // never counts as failed: it is settled once it is written. All messages are still marked as redelivered, because

@@ -14,12 +14,12 @@ func (m *Members) PresentReplicas() int {
 	return max(min(int(m.Replicas), present), 1)
 }
 
-// QuorumVoters returns the number of voters by which a group's gateway judges whether an ack quorum is below the
-// majority, and so may be confirmed before the commit.
+// QuorumVoters returns the number of voters that a group's gateway assumes. If a publish's ack quorum is less than a
+// majority of that number, the publish may be confirmed before the commit.
 //
-// After the number of replicas is lowered, the groups shrink one at a time. Transactions, links and full queues must
-// wait for the commit, and so ask for a majority of PresentReplicas. That must not count as a minority in a group
-// that is still larger.
+// The number is capped at PresentReplicas, because the groups shrink one at a time after Replicas is lowered. Suppose
+// that it goes from 5 to 3. A publish that must wait for the commit, such as a transaction's, may then ask for 2 disks,
+// the majority of 3. If the gateway still assumed 5 voters, it would take 2 for a minority, and confirm too early.
 func (m *Members) QuorumVoters(g entry.GroupID) int {
 	return min(len(m.Groups[g].Brokers), m.PresentReplicas())
 }

@@ -13,8 +13,8 @@
 //
 // A broker has two ways to learn that its topology is current:
 //
-//   - A proof shows that it has all answered changes. That takes one round trip: see package freshness.
-//   - A refresh waits until it has all committed changes. That is slower.
+//   - A proof shows that it has every change that was answered. That takes one round trip: see package freshness.
+//   - A refresh waits until it has every change that was committed. That is slower.
 //
 // The difference matters for names. A broker answers a redeclaration from its own topology, so a client may know of a
 // queue or an exchange whose creation is committed, but not answered yet. A name that may be new therefore needs a refresh.
@@ -29,6 +29,6 @@
 //     would still accept publishes to such a queue, so those take the third way.
 //  2. The publish goes ahead of its proof: it is submitted at once, and only its answer waits, in
 //     UnprovedRoutes.CheckAhead. This is the usual way through an exchange.
-//  3. The reader waits for a proof or a refresh, and routes the publish afterwards. If the wait fails, the publish is
-//     unrefreshed, and the broker promises nothing for it.
+//  3. The goroutine that reads the connection waits for a proof or a refresh, and routes the publish afterwards. If
+//     the wait fails, the publish is called "unrefreshed", and the broker promises nothing for it.
 package routing

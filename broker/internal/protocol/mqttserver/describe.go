@@ -20,8 +20,9 @@ func (c *connection) login() (l mqttstate.Login) {
 	return l
 }
 
-// Connected describes the connections that this broker has for the given holders. If the flag "details" is set, it
-// adds each connection's name and filters.
+// Connected describes the connections on this broker that hold sessions. A session's record names its connection by a
+// holder id (mqttstate.Holder.ID), and "holders" lists the wanted ids. If the flag "details" is set, Connected adds
+// each connection's name and filters.
 func (s *Server) Connected(holders []uint64, details bool) map[uint64]apitypes.MQTTConnected {
 	found := make(map[uint64]apitypes.MQTTConnected, len(holders))
 	for _, id := range holders {
@@ -49,8 +50,9 @@ func (c *connection) describe(details bool) apitypes.MQTTConnected {
 	return d
 }
 
-// countUnqueued counts the waiting and the unacknowledged messages that no queue holds: retained messages, and
-// messages from the hub. Only a delivery from a queue has a channel (ch). REQUIRES: mu held.
+// countUnqueued counts the waiting and the unacknowledged messages that are in none of the session's queues. These are
+// retained messages, and messages from the hub, which serves all clean sessions of a vhost on this broker. Only a
+// delivery from a session's queue has a channel (ch). REQUIRES: mu held.
 func (s *sender) countUnqueued() (n uint64) {
 	for i := range s.mu.waiting {
 		if o := &s.mu.waiting[i]; o.message != nil && o.from.ch == nil {
@@ -58,8 +60,8 @@ func (s *sender) countUnqueued() (n uint64) {
 		}
 	}
 	for _, f := range s.mu.list {
-		// An orphan is a flight whose message a queue may deliver again. From awaitsComp on, the client has
-		// acknowledged the message.
+		// f is a flight: a message of QoS 1 or 2 that the client has not finished with. It is an orphan if a queue
+		// may deliver the message again. From the step awaitsComp on, the client has acknowledged the message.
 		isQueued := f.isOrphan || slices.ContainsFunc(f.sources, func(from source) bool { return from.ch != nil })
 		if f.isWritten && f.step < awaitsComp && !isQueued {
 			n++

@@ -50,7 +50,8 @@ func (r Requests) CountNow(ctx context.Context, queues []entry.QueueID) ([]Queue
 		if err == nil {
 			err = m.Counts(counts[start:end])
 		}
-		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // A lost in-memory group answers so, and its queues count as empty.
+		// ErrNoQueue comes from an in-memory group that is lost with its broker. Its queues count as empty.
+		if err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return nil, err
 		}
 	}

@@ -11,7 +11,7 @@
 //	raftgroup   Loop appends to the log. It batches submissions into entries, and passes the
 //	            committed entries to its StateMachine, which is the Group.
 //	gateway     Server receives the requests of all brokers' gateways, and passes them to
-//	            its Handler, which is the Group with three of its parts.
+//	            its Handler, which this package implements (requests.go).
 //	queue       Machine is the replicated state. Dispatcher decides, on the leader, which
 //	            consumer gets the next message.
 //	deadletter  Worker publishes dead messages to their dead-letter exchange.

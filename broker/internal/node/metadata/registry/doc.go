@@ -11,8 +11,8 @@
 //
 // In this order, a new queue exists in its group before any publish can be routed to it. The Reconciler repairs the
 // effects of a crash between the two steps. It runs when a standalone broker starts, and once a minute on each
-// group's leader. A broker may only have been slow, and its step 2 must fail after such a repair. So step 2 carries
-// a fence, which is the condition that no repair has happened since before step 1: see fence.go.
+// group's leader. It may mistake a slow broker for a crashed one, and undo that broker's step 1. Step 2 must then fail.
+// So step 2 carries a fence, which is the condition that no repair has happened since before step 1: see fence.go.
 //
 // If a broker can't unregister a queue because the topology has no majority, the broker retries
 // later. Each retry first checks that the queue is still absent from its group: see Removals.

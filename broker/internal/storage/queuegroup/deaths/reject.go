@@ -23,7 +23,7 @@ func NewRejections(tracker *Tracker) *Rejections {
 	return &Rejections{replica: tracker.replica, tracker: tracker}
 }
 
-// Follow drops the rejections that wait. Their gateways repeat them to the next leader.
+// Follow drops the waiting rejections when this broker stops leading. Their gateways repeat them to the next leader.
 func (r *Rejections) Follow() { r.late = nil }
 
 // Reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It calls the
@@ -48,8 +48,8 @@ func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
 	}
-	// A message may seem to be gone only because this broker has lost the lead, and has not seen a relocation bring
-	// that message from another group. So confirm leadership, and then look again.
+	// This broker may have lost the lead without knowing it, and so may lack messages that a relocation has since
+	// brought from another group. They would seem to be gone. So confirm leadership, and then look again.
 	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
 }
 
