@@ -16,8 +16,8 @@ type Delivery struct {
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
 	// Acquired counts all returns of the message to its queue, also those that Deliveries leaves out. Deliveries leaves
-	// out the reasons TimedOut and Released, and in a queue with delayed retry it counts only failures. Acquired is kept
-	// only from the first return for one of those two reasons, or to such a queue. Until then it is 0.
+	// out the reasons TimedOut and Released, and in a queue with delayed retry it counts only failures. Acquired is 0
+	// until the message returns for one of those two reasons, or to such a queue.
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written

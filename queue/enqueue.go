@@ -70,8 +70,7 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 			fx.Duplicates++
 			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
 		default:
-			// If the publish is tracked (op Tracked), the queue records its number too. Unlike the group's record of the
-			// producer, that record follows the queue in full when it is relocated.
+			// After an op Tracked, the queue records the number too, so that a relocation takes the number along.
 			m.receipts.track(q, op)
 			m.put(q, op, 0, fx)
 			if q.deduplicates(op) {
