@@ -228,7 +228,7 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 }
 
 // depart applies a Depart. The messages that pause before a retry become ready, so that the consumer that copies the
-// queue to its next group gets them too. They keep their count of returns and the rest of their pause, which that
+// queue to its next group gets them too. They keep their count of requeues and the rest of their pause, which that
 // consumer reads with Machine.RetryState.
 func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
 	q.departed = q.departed || q.number() == op.Number

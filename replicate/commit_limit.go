@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A standby is a learner that stores its group's log, but must apply it only as far as its owner allows. Holding
-// back the committed entries would not be enough, because a restart replays the log up to the stored commit index.
-// So the Node lowers the commit index in each message before raft sees it. Neither a replay nor a checkpoint can
+// A standby is a learner that stores its group's log, but must apply it only up to a limit that the Node's owner sets.
+// Holding back the committed entries would not be enough, because a restart replays the log up to the stored commit
+// index. So the Node lowers the commit index in each message before raft sees it. Neither a replay nor a checkpoint can
 // then pass the limit.
 
 // limitCommit lowers the commit index in a leader's message to Config.CommitLimit.

@@ -38,7 +38,7 @@ type segmentKey struct {
 
 func compareFirst(g chunks.Segment, first uint64) int { return cmp.Compare(g.First, first) }
 
-// appendRecords appends the index's records for a run.
+// appendRecords appends one record of the index for each chunk of a run. A run is consecutive chunks of one segment.
 func appendRecords(dst []byte, run chunks.Run) []byte {
 	rest, position := run.Data, run.Position
 	for len(rest) > 0 {
@@ -142,9 +142,9 @@ func (c *Copy) Bytes() (size int64) {
 	return size
 }
 
-// removeAllBut removes the files and directories that the lists don't have.
+// removeAllBut removes the files and directories that belong to none of the given streams and their segments.
 func (c *Copy) removeAllBut(streams Streams) error {
-	// The file "catch-up", at targetPath, always stays.
+	// The file at targetPath always stays. It records the checkpoint that this replica last began to fetch.
 	wanted := map[string]bool{c.dir.targetPath(): true}
 	for q, s := range streams {
 		wanted[c.dir.streamDirectory(q)] = true

@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// channelSet holds a connection's channels. A channel is open from add until release, and stays in the set until
-// forget. The set has its own lock, under which it takes no other. Safe from any goroutine.
+// channelSet holds a connection's channels. A channel is open from add until release. The client may still refer to it
+// after that, so it stays in the set until forget. The set has its own lock, under which it takes no other. Safe from
+// any goroutine.
 type channelSet struct {
 	mu struct {
 		sync.Mutex

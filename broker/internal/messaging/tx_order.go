@@ -44,8 +44,8 @@ func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
 // takeDependent moves the settlements that must wait for the publishes to a transaction of their own, "later". It
 // returns nil if none must wait. If the settlements fit into the publishes' entry, it also appends them there as
-// dependent acks. In that case, commitBefore submits "later" only if the group skips those acks. REQUIRES: the parts
-// hold only publishes.
+// dependent acks. In that case, commitBefore submits "later" only if the group skips those acks.
+// REQUIRES: tx.parts, which has the ops for each group, holds only publishes so far.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
 		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel

@@ -76,7 +76,7 @@ func (t attempt) rank() int {
 //  1. pairs each delivery with the next outcome on the same connection,
 //  2. pairs each requeue with the reason BrokerLost with a delivery that is still open (the queue's leader records
 //     such a requeue when it loses the consumer's broker, and the step names no connection),
-//  3. sorts these attempts by rank, and then by their positions in the stream.
+//  3. sorts these attempts by rank, and then by their positions in the stream that stores the trace.
 func (h *hop) inOrder() []*record {
 	base.SortStable(h.steps, func(a, b *record) int { return a.Time.Compare(b.Time) })
 	var attempts []attempt

@@ -146,7 +146,8 @@ func (s *search) findMatches() (uint64, error) {
 }
 
 // collect is the second pass. It notes the gaps that a record reports, and adds the record to its bundle if the viewer
-// may see it. A viewer who may see a publish may also see its refusal.
+// may see it. A viewer who may see a publish may also see its refusal. The argument "dropped" counts the steps that the
+// record's broker has dropped before this record, which is a gap too.
 func (s *search) collect(position uint64, encoded []byte, dropped uint64) error {
 	fingerprint := fingerprintOf(encoded)
 	b := s.bundles[fingerprint]

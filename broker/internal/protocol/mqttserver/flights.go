@@ -59,7 +59,7 @@ type flight struct {
 type flights struct {
 	list      []*flight // oldest first
 	active    int       // how many of them count towards the window
-	lastSpare uint16    // the packet id that freeID has last chosen from the ids that belong to no queue
+	lastSpare uint16    // the last packet id that freeID chose outside the queues' ranges of ids: see packet_id.go
 	orphaned  time.Time // when the wait for the orphans' copies began; zero unless there may be orphans
 	chores    chores
 }
@@ -184,7 +184,7 @@ func (s *sender) earlierFlightOf(o *outgoing) *flight {
 	return nil
 }
 
-// rejoin continues a flight with another delivery of its message. A new flight would give the client a second copy.
+// rejoin continues a flight with another delivery of its message. With a new flight, the client would get it twice.
 // Setting o.message to nil keeps the delivery from being sent.
 func (s *sender) rejoin(o *outgoing, f *flight) {
 	switch {
