@@ -28,9 +28,9 @@ func (c Cause) String() string {
 }
 
 // Removable calls fn, by queue and cause, with the messages that must be removed without a
-// consumer's ack. From then on these messages are in the state "settling". The caller must
-// dead-letter them if the queue has a dead-letter exchange, and must propose a Settle op for them.
-// fn may keep the ranges, which are unordered.
+// consumer's ack. From then on these messages are in the state "settling": still in their queue, but
+// not ready for delivery. The caller must dead-letter them if the queue has a dead-letter exchange,
+// and must propose a Settle op for them. fn may keep the ranges, which are unordered.
 //
 // Call Removable after each dispatch, and periodically while idle, since messages expire. A new
 // leader must first restore all unacked messages with RestoreUnacked. Removable takes O(1) time if

@@ -86,8 +86,8 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 		cover = v.coverByRefresh()
 	default:
 		cover = v.coverByProof()
-		// A publish may go ahead of an unfinished proof only if this broker has an admission. The proof covers only
-		// routes that were computed after it began, so the publish is routed again.
+		// The publish may "go ahead", that is, be submitted while its proof is still running, only if this broker has
+		// an admission. Its present route may be older than that admission, so it is routed again first.
 		if cover.proof.Admission() != 0 && !base.IsClosed(cover.done) {
 			if err := v.routeAgain(in, more, properties); err != nil {
 				return err

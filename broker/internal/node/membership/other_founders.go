@@ -13,11 +13,11 @@ import (
 // foundersInterval is the pause between two rounds of watchFounders.
 const foundersInterval = 10 * time.Second
 
-// watchFounders finds the listed brokers that run in a cluster with other founders, such as a cluster that began as
-// a standalone broker. The backbone never connects brokers with different founders, so without this check the
-// operator would only see those brokers as down.
+// watchFounders finds the brokers in the member list that run in a cluster with other founders, such as a cluster that
+// began as a standalone broker. A cluster's founders are the brokers that created it. The backbone never connects
+// brokers with different founders, so without this check the operator would only see those brokers as down.
 //
-// watchFounders surveys an unreachable broker only while a second cluster is likely: this broker has no majority,
+// watchFounders asks an unreachable broker only while a second cluster is likely: this broker has no majority,
 // or has never met the unreachable broker. It asks no broker through external NATS, where a broker of any cluster
 // might answer.
 func (m *Member) watchFounders(ctx context.Context) {
@@ -34,7 +34,8 @@ func (m *Member) watchFounders(ctx context.Context) {
 // returns false without a clear answer.
 func (m *Member) hasOtherFounders(ctx context.Context, name string) bool {
 	own := m.Layout.Members().Founders
-	// A joinRequest with Founders is a survey. The id noMember keeps old releases from taking it for a real join.
+	// A joinRequest with Founders only asks, and joins nothing. The id noMember keeps old releases from taking it for
+	// a real join.
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Founders: own}) // It always encodes.
 	reply, err := backbone.AskOnce(ctx, m.Endpoint.Config(), []string{m.Cluster.Roster.Address(name)}, request)
 	var answer joinAnswer

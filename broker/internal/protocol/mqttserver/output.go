@@ -116,7 +116,7 @@ func (p peer) Describe(d *apitypes.Connection) {
 	p.DescribeTLS(d)
 }
 
-// keepAlive returns the client's keep-alive in seconds.
+// keepAlive returns the client's keep-alive in seconds. Heartbeat.In holds keepAliveShare for each of those seconds.
 func (c *connection) keepAlive() int64 { return int64(c.Heartbeat.In / keepAliveShare) }
 
 // AppendHeartbeat is called while the broker does not read from the client. A PINGREQ may be waiting unread, so
@@ -172,7 +172,7 @@ func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 }
 
 // AppendCancelled is called when the broker has cancelled the consumer of a queue. It ends the connection, because
-// MQTT can't say that a subscription has ended.
+// MQTT can't say that a subscription has ended. The consumer's tag is the name of its queue.
 //
 // This method and the next call fail in a new goroutine, because package messaging holds its lock on the output here,
 // and fail needs that lock.

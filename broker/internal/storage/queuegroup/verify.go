@@ -26,7 +26,7 @@ func VerifyStreams(data string, states []log.State) (report streamfiles.Report, 
 	return report, nil
 }
 
-// readState loads a group's queues from a checkpoint, and skips the checkpoint's head.
+// readState loads a group's queues from a checkpoint. It skips the checkpoint's head, which is raft's part of it.
 func readState(s log.State) (*queue.Machine, error) {
 	r, err := s.Open()
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"sync"
 )
 
-// hold is the set of log entries that are kept for a capture (see Capture), even after their messages are consumed.
-// Keeping these entries makes the capture a consistent snapshot. A message is "live" while it is in a queue. The
-// hold keeps only entries that had a live message when the capture began, or that were applied before
+// hold is the set of log entries that are kept for a capture, a snapshot of the group's messages for a backup. They are
+// kept even after their messages are consumed, so the capture is consistent. A message is "live" while it is in a
+// queue. The hold keeps only entries that had a live message when the capture began, or that were applied before
 // Capture.Complete. Entries are released as the capture's reader advances.
 type hold struct {
 	mu sync.Mutex
