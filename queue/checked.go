@@ -63,7 +63,7 @@ func (o *Op) readChecked(r *varint.Reader) {
 
 // hasPublish reports whether a publish was enqueued. If the publish has no checksum, or the window has none for its
 // number, the number alone decides. So a retry is recognized even if only one of the two attempts has a checksum, as
-// happens during an upgrade. REQUIRES: !below(op.Sequence).
+// happens during an upgrade. REQUIRES: op.Sequence is not below the window.
 func (w *dedupWindow) hasPublish(op *Op) bool {
 	if !w.has(op.Sequence) {
 		return false
@@ -75,7 +75,7 @@ func (w *dedupWindow) hasPublish(op *Op) bool {
 	return known == 0 || known == op.checksum
 }
 
-// addPublish records that a publish was enqueued. REQUIRES: !below(op.Sequence).
+// addPublish records that a publish was enqueued. REQUIRES: op.Sequence is not below the window.
 func (w *dedupWindow) addPublish(op *Op) {
 	w.add(op.Sequence)
 	if op.checksum == 0 {
@@ -131,8 +131,8 @@ func (ps *producers) limitLink() {
 	}
 }
 
-// withNewestChecksums limits the checksums that a relocated queue takes along to maxMovedChecksums. Among the windows
-// that have checksums, it drops those of the least recently active producers. The new group will then store a
+// withNewestChecksums limits the checksums that a relocated queue takes along to maxMovedChecksums. It drops whole
+// windows that have checksums, beginning with the least recently active producer's. The new group will then store a
 // repeated publish of such a producer a second time. Dropping only a window's checksums would be worse: a new message
 // with a reused number would be lost.
 func withNewestChecksums(list []formerProducer) []formerProducer {

@@ -152,10 +152,10 @@ func (s *SeenKeys) Age(d time.Duration) {
 	s.Keys = kept
 }
 
-// AppendRemember appends an op that adds keys to a window of a queue. For keys from a backup, the number is 0. For
-// a relocation, it is the number in the op Adopt or TakeOver that created the queue in its new group. The op is
-// ignored if the queue has another number, so a late op can't affect a later relocation. Brokers understand the op
-// from format level 3 on.
+// AppendRemember appends an op that adds keys to a window of a queue. The argument "number" is 0 for keys from a
+// backup. For a relocation, it is the number in the op Adopt or TakeOver that created the queue in its new group. The
+// op is ignored if the queue has another number, so a late op can't affect a later relocation. Brokers understand the
+// op from format level 3 on.
 func AppendRemember(dst []byte, s *SeenKeys, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(s.Append(append(dst, byte(Remember))), number)
 }

@@ -32,7 +32,7 @@ type groupBuffer struct {
 	published int                    // the number of publishes in ops; acks are appended after them
 	early     int                    // how many of those publishes may take effect before their fsync
 	confirms  []confirmRange         // confirm tags of the publishes in ops
-	unproved  routing.UnprovedRoutes // the routes of those publishes that still need a check
+	unproved  routing.UnprovedRoutes // those publishes' routes that may be outdated; checked before the answer
 	quorum    replicate.Quorum       // the ack quorum of those publishes
 	delays    bool                   // some of those publishes have a message with a delay
 	patient   bool                   // some of those publishes must wait for a leader however long it takes

@@ -8,7 +8,8 @@ import (
 // vhosts holds all vhosts by name, each with its exchanges, queues and bindings.
 type vhosts map[string]*vhost
 
-// queue returns the named queue, even a hidden one, or nil.
+// queue returns the named queue, even a hidden one, or nil. The hidden queues are the histories of exchanges and the
+// streams of traces, which no client can reach by name.
 func (vs vhosts) queue(vhost, name string) *Queue {
 	if h := vs[vhost]; h != nil {
 		return h.queues[name]

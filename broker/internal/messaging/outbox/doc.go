@@ -20,5 +20,5 @@
 // A client that doesn't read must not fill the broker's memory. Its consumers' credit bounds the deliveries. All other output
 // is caused by the client's requests, so the connection's reader pauses beyond MaxControlBytes (reader.go).
 //
-// Windows bounds the other direction: the submissions that wait for their groups.
+// The type Windows bounds the other direction: the submissions that wait for their groups.
 package outbox

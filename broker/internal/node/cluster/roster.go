@@ -33,8 +33,8 @@ type Roster struct {
 	settings atomic.Pointer[backbone.Config]
 	// given holds the backbone addresses that the operator has listed, by broker name.
 	given map[string]string
-	// atFormerAddress is true if this broker was started at one of its former addresses. The other brokers may then
-	// be back at theirs too, so addressOf accepts their former addresses in given.
+	// atFormerAddress is true if this broker was started at one of its former addresses. The other brokers may then be
+	// back at theirs too, so addressOf uses an address that the operator has listed even if it is a former one.
 	atFormerAddress bool
 
 	// changingPeers is held while the backbone's peers change.

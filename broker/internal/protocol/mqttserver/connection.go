@@ -28,7 +28,7 @@ type connection struct {
 	holder          uint64    // the connection's id as its session's holder
 	origin          uint64    // the hash of the client id, which marks the client's own messages for No Local
 	mechanism       string    // of the login: PLAIN or EXTERNAL
-	willUser        string    // the user whose rights are checked when the will is due; "" if the topology lacks them
+	willUser        string    // whose rights are checked when the will is due; "" for another login backend's user
 	form            mqttstate.KeyForm
 	hasOldKeys      bool // the session's queues may hold routing keys of an earlier form
 	hasDisconnected bool // the client has sent DISCONNECT

@@ -125,7 +125,8 @@ type Message struct {
 	data            []byte
 	numbers         []uint64
 
-	// epoch is the value of Config.Pause.Epoch when the Client received the message. It is not encoded.
+	// epoch says how often this process had been paused (Config.Pause) when the Client received the message. It is not
+	// encoded.
 	epoch uint32
 	// local points to the sending Client if that Client runs on the leader's own broker. The field is
 	// not encoded.

@@ -69,7 +69,8 @@ type Config struct {
 	// Inherited is 0 unless this site has taken over from a lost one. It is then the last index that the lost site
 	// wrote. The messages up to that index are marked as redelivered, because the lost site may have delivered them.
 	Inherited uint64
-	// KeepsFormerState reports whether a standby may fall back to an earlier state, and so needs its bodies. It may be nil.
+	// KeepsFormerState reports whether this broker, as a standby, has saved the group's state at its cut in a file. The
+	// group must then keep the message bodies of that earlier state. It may be nil.
 	KeepsFormerState func() bool
 }
 

@@ -43,9 +43,9 @@ func (d *Delays) afterRound() {
 	}
 }
 
-// prepareEntries reads the large entries with delayed messages once, in the background. The first Bodies.ReadPart of
-// an entry must read the whole entry, while later ones read only their message. Package queue calls such entries
-// "crowded". Without this step, each of the first thousands of due messages would pay for such a read.
+// prepareEntries reads each "crowded" entry, a large one with delayed messages, once in the background. The first
+// Bodies.ReadPart of an entry must read the whole entry, while later ones read only their message. Without this step,
+// each of the first thousands of due messages would pay for such a read.
 func (d *Delays) prepareEntries() {
 	if d.preparing {
 		return

@@ -48,7 +48,7 @@ func (c *Contents) formerCounts(ctx context.Context, q *topology.Queue) (gateway
 	return c.formerCountsAs(ctx, q, gateway.Strict)
 }
 
-// formerCountsAs is like formerCounts, but the argument r says how the group counts: see QueueCounts.
+// formerCountsAs is like formerCounts, but the argument r says how exact the counts must be.
 func (c *Contents) formerCountsAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil

@@ -64,7 +64,8 @@ type Config struct {
 	MQTTLimits mqttstate.Limits
 	// AwaitRoom waits until the topology may grow, or returns an error.
 	AwaitRoom func(context.Context, topology.Growth) error
-	// Leads reports whether this broker counts a queue in its metrics.
+	// Leads reports whether this broker leads a queue's group, or holds the queue in memory. Only that broker counts
+	// the queue in its metrics.
 	Leads func(*topology.Queue) bool
 }
 
