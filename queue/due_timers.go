@@ -82,8 +82,8 @@ type duePlanner struct {
 	delays *delayer
 	keys   *deduplicator
 
-	due      dueTimers // for delayed and paused messages
-	pace     duePace
+	due      dueTimers   // for delayed and paused messages
+	pace     duePace     // decides how many messages each op Due makes ready
 	sweeps   dueTimers   // for expired deduplication keys: see deduplication_sweep.go
 	maySweep func() bool // reports whether the format level allows the op Sweep; nil means no
 }

@@ -13,8 +13,8 @@ import (
 //
 // Every relocation begins with a hold: an entry in the topology that pauses publishing to the queue. The index of
 // that entry is the hold's epoch, so a later hold has a higher epoch. Each op of this file names its epoch. Each
-// group stores with the queue the highest epoch that it has seen, and refuses the steps of earlier holds. The ops
-// come in this order:
+// group stores with the queue the highest epoch that it has seen, and refuses the steps of earlier holds. The result
+// code Replaced means that the queue doesn't have the op's epoch. The ops come in this order:
 //
 //	the former group                 the new group
 //	Seal
@@ -86,9 +86,9 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 }
 
 // AppendTakeOver appends the op that creates a queue in its new group, with all its state except the messages. The
-// new group may still have a queue with that id from another relocation. The op replaces that queue if it has a
-// lower epoch and no messages. Otherwise the op changes nothing, and its result is Replaced unless the epochs are
-// equal.
+// new group may still have a queue with that id from another relocation. The op overwrites that queue if it has a
+// lower epoch and no messages. Otherwise the op changes nothing: it succeeds if the epochs are equal, and fails with
+// the code Replaced if they differ.
 //
 // AppendTakeOver returns false if the queue is not sealed with the given epoch. It also returns false while the queue
 // has deduplication keys that last as long as their messages are queued. An ack in the former group frees such a key,

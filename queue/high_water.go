@@ -29,7 +29,7 @@ type highWaterMarks struct {
 	needsReserve bool       // a ready message lies above its mark, and no op to raise the mark is proposed yet
 }
 
-// WidenMargins doubles the margins of the marks that must be raised again soon after the last time. Wider margins
+// WidenMargins doubles the margin of each mark that must be raised, if it was raised within rarelyRaised. Wider margins
 // make Reserve ops rarer. That matters on a standalone broker: it may apply entries before their fsync, but an
 // entry with a Reserve op must wait for the fsync. Call WidenMargins before AppendReserves if the last entry was
 // applied before its fsync.
@@ -44,8 +44,8 @@ func (hw *highWaterMarks) widenMargins(now int64) {
 }
 
 // AppendReserves appends a Reserve op for each queue whose deliveries approach its high-water mark.
-// The caller adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
-// true, the caller proposes them at once.
+// The caller adds the ops to its next proposal, in a submission with session 0, which stands for the leader itself. If
+// NeedsReserve is true, the caller proposes them at once.
 func (d *Dispatcher) AppendReserves(dst []byte) []byte { return d.marks.appendReserves(dst, d.now) }
 
 func (hw *highWaterMarks) appendReserves(dst []byte, now int64) []byte {

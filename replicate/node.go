@@ -248,8 +248,8 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.isBelowFence(message) {
 		return nil
 	}
-	// Lower the message's commit index on a standby, record that the sender has answered, and note whether the
-	// sender needs an ack even if that ack repeats the last one.
+	// Lower the message's commit index to Config.CommitLimit, beyond which a standby must not apply. Then record that
+	// the sender has answered, and note whether the sender needs an ack even if that ack repeats the last one.
 	n.limitCommit(message)
 	n.noteContact(message)
 	n.noteAckWanted(message)

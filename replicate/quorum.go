@@ -152,7 +152,8 @@ type contact struct {
 }
 
 // noteContact records a response from a member. The response proves that the member knew no leader
-// of a later term when it sent the response.
+// of a later term when it sent the response. An unsolicited response (see AskLeader) answers no message of this
+// leader, so it doesn't count.
 func (n *Node) noteContact(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp:

@@ -75,7 +75,7 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		// The consumer gets single messages, and its arguments say where it begins.
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
 		switch {
-		case m.Puller != nil: // It brings its own credit. Other consumers get theirs from a prefetch and acks.
+		case m.Puller != nil: // It pulls: its client grants credit. Others get theirs from a prefetch and acks.
 		case ch.prefetch.perConsumer.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
 		case m.NoAck:
@@ -226,7 +226,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 		return entry.Content{Properties: stored}
 	}
 	decode := (*convert.Decoder).Decode
-	if d.to.channel.pull != nil { // A client of AMQP 1.0 also gets the sections.
+	if d.to.channel.pull != nil { // A client that pulls speaks AMQP 1.0, and also gets that protocol's sections.
 		decode = (*convert.Decoder).DecodeWhole
 	}
 	m := decode(&r.decoder, stored, int64(d.message))

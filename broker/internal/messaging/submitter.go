@@ -40,7 +40,7 @@ type submitter struct {
 	dirty     []*groupBuffer // the buffers that have ops to submit
 	submitted uint64         // the number of the reader's latest submission
 	freesKeys bool           // the dirty buffers settle messages of a queue that deduplicates
-	promises  bool           // awaitStored is flushing, so no submission may linger or be early
+	promises  bool           // awaitStored is flushing, so no submission may linger or complete before its fsync
 
 	// adopted is a value of the counter Metadata.Relocations, which rises at each step of any relocation. The
 	// connection has submitted all publishes that it routed while the counter was below this value.
@@ -141,8 +141,9 @@ func (s *submitter) awaitConfirms() (done bool) {
 }
 
 // awaitStored waits until all submissions so far are on the disks of a majority, and returns false if some may be
-// lost. Each group that had a provisional submission gets a barrier, which is an empty submission. A log has no
-// gaps, so the barrier's commit proves that the earlier submissions are stored too.
+// lost. A submission is provisional if it has completed, but a failure could still undo it: see stored.go. Each group
+// that had one gets a barrier, which is an empty submission. A log has no gaps, so the barrier's commit proves that the
+// earlier submissions are stored too.
 func (s *submitter) awaitStored() (all bool) {
 	s.promises = true
 	s.flushAndCount()

@@ -6,9 +6,9 @@ import "fmt"
 // for its own work (Queue.IsInternal). The rule needs a format level, because all replicas must refuse the same
 // declarations.
 //
-// Policies skip internal queues too, and that rule needs no format level. A broker of an older release may still apply
-// a policy to an internal queue in memory, but such a queue has only one replica, so no replicas can disagree. The
-// queue of an x-recent-history exchange has several replicas, but no release applies policies to it.
+// A similar rule, that policies skip internal queues, needs no format level, because it can't make replicas disagree.
+// An older release may apply a policy to an internal in-memory queue, but such a queue has only one replica. The
+// internal queue of an x-recent-history exchange has several replicas, but no release applies policies to it.
 const OwnQueuesLevel = 5
 
 // isLimited reports whether the queue limit of q's vhost applies to q.

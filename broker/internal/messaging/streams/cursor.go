@@ -7,7 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// A run is the chunks that one read returns. A batch is the deliveries that are taken from a run at one time.
+// A run is the chunks that one read returns. A chunk holds entries, which are not the log's entries: each is one or
+// several messages. A batch is the deliveries that are taken from a run at one time. A mark is a delivery without a
+// message, which tells a consumer its position.
 
 // LargeMessage is the size in bytes from which a message is not copied when a batch gives up its run: see detach.
 const LargeMessage = 64 << 10

@@ -78,8 +78,7 @@ func (m *Store) Commit(ctx context.Context, ops []byte) (raftgroup.Outcome, erro
 	return o, err
 }
 
-// Record is like Commit, but returns only the error. It has nothing to do with the journal's method Record. Without
-// ops, it is like CatchUp.
+// Record is like Commit, but returns only the error. Without ops, it is like CatchUp.
 func (m *Store) Record(ctx context.Context, ops []byte) error {
 	_, err := m.Commit(ctx, ops)
 	return err

@@ -41,7 +41,7 @@ func (s *Site) CheckSwitch() error {
 
 // joinActiveSite makes this standby an active broker. A voter must apply all committed entries. So the standby
 // first erases the cut from its record, and lets its groups apply without a limit. Only then does it change its
-// role in the member list, which leads to its vote.
+// state in the member list to "joining", after which it becomes a voter like any joining broker.
 func (s *Site) joinActiveSite(ctx context.Context) error {
 	if err := s.conclude(func(Record) Record { return Record{} }); err != nil {
 		return err

@@ -17,8 +17,9 @@ import (
 )
 
 // This file handles SUBSCRIBE and UNSUBSCRIBE. A shared subscription gets its messages from a queue that all its
-// members consume. Any other subscription gets them from one of its session's own queues, or from the hub if the
-// session is clean. Changes to the stored session collect in c.batch, until connection.commit saves them.
+// members consume. Any other subscription gets them from one of its session's own queues. But a clean session has no
+// queues of its own: the hub passes it messages from one queue that serves the vhost's clean sessions on this broker.
+// Changes to the stored session collect in c.batch, until connection.commit saves them.
 
 const (
 	// maxSubscriptions bounds the subscriptions of a session.
@@ -300,8 +301,8 @@ func (c *connection) consume(ctx context.Context, name string, s *subscription) 
 }
 
 // declare declares a missing queue. Normally the steward deletes the queue when its session expires. The queue's
-// x-expires only removes a queue that is left over, because it applies only while no session has the queue. So it
-// need not follow this session's expiry, and is a little more than the longest expiry that any session may have.
+// x-expires is only a fallback for a queue that is left over: it applies only while no session has the queue. So its
+// value ignores this session's expiry, and is a little more than the longest expiry that any session may have.
 func (c *connection) declare(ctx context.Context, ch *channel, name string) error {
 	exists := false
 	c.server.Store.View(func(t *topology.State) { exists = t.Queue(c.vhost, name) != nil })
