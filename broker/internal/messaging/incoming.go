@@ -26,7 +26,7 @@ type incoming struct {
 	assembled []byte
 	target    *routing.Target
 
-	held  int // bytes counted in heldMemory
+	held  int // bytes that holdContent has charged to the connection's memory
 	large int // equals incoming.size if the size is at least largeContent; otherwise 0
 	// The flag reserved is true if memory was reserved for a large message. A second large message that a connection
 	// receives at the same time may have no reservation.

@@ -15,8 +15,8 @@ import (
 // publishes, and sorts them into new parts, one part for each group.
 
 // followRelocations redirects a transaction's publishes to the current groups of their queues. It does nothing
-// unless some relocation has taken a step since the first publish. If a queue is held for a relocation, it waits and
-// then starts over.
+// unless some relocation has taken a step since the first publish. A queue that is about to change its group is
+// "held": its publishes must pause. followRelocations then waits, and starts over.
 func (tx *transaction) followRelocations(c *Connection) {
 	for tx.relocations != c.service.metadata.Relocations() && len(tx.parts) > 0 {
 		tx.relocations = c.service.metadata.Relocations()

@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
 )
 
-// outgoing is a message on its way to one client.
+// outgoing is a message on its way to one client. With QoS 1 or 2, it gets a flight, which tracks it until the client
+// has acknowledged it. The window is the number of flights that the client may have at once.
 type outgoing struct {
 	*message                // nil once the sender has decided not to send it
 	ids            []uint32 // the identifiers of the subscriptions
@@ -112,7 +113,7 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 
 // appendPublish appends a message, without a large payload. Each new topic gets an alias, until the client's aliases
 // are used up. The client doesn't acknowledge a message of QoS 0, so the broker acks it in its queue as soon as the
-// payload is in memory. REQUIRES: mu held.
+// payload is in memory. If o.kept is set, the payload is still in the queue. REQUIRES: mu held.
 func (s *sender) appendPublish(dst []byte, o *outgoing) []byte {
 	p := s.packetOf(o)
 	// An alias must not make the packet too large for the client. Its property takes 3 bytes, and the encoded lengths

@@ -36,7 +36,7 @@ type idRange struct{ first, size uint16 }
 
 var ownIDs = idRange{first: spareIDs + 1, size: queuedIDs}
 
-// sharedIDs returns the range of one of a session's shared queues. The rank counts from 0.
+// sharedIDs returns the range of one of a session's shared queues. The rank is its position among them, from 0.
 func sharedIDs(rank, queues int) idRange {
 	parts := min(queues, maxSharedRanges)
 	size := queuedIDs / parts

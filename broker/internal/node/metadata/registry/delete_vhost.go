@@ -46,7 +46,8 @@ func (d *Deleter) DeleteVhost(ctx context.Context, vhost string) (existed bool, 
 // tryDeleteVhost takes both steps once. It returns topology.ErrFenced if a queue was declared, moved or recreated
 // between the two steps.
 func (d *Deleter) tryDeleteVhost(ctx context.Context, vhost string) (existed bool, err error) {
-	// Step 2 carries two fences: no repair has happened, and the vhost still has the same stored queues.
+	// Step 2 carries two fences, which are conditions that the topology checks. First, the Reconciler has begun no
+	// repair meanwhile, which could recreate a deleted queue. Second, the vhost still has the same stored queues.
 	unrepaired := repairFence(d.topology)
 	queues, unchanged := d.queuesOnDisk(vhost)
 	if err := d.deleteInGroups(ctx, queues); err != nil {
