@@ -6,9 +6,9 @@ import "encoding/binary"
 // target records which deaths it has received. "Dead letters" in doc.go explains the rules.
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
-// target queue accepts the dead letter once, however often it is retried. The argument "settled" is
-// the sequence number up to which all dead messages have left the source queue. Brokers understand
-// the op from format level 2 on.
+// target queue accepts the dead letter once, however often it is retried. The source queue numbers its
+// deaths (Death.Sequence), and all dead messages up to the number "settled" have left that queue. Brokers
+// understand the op from format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
@@ -17,8 +17,8 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 
 // enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full queue refuses the
 // dead letter, but the other queues still accept it. The refusal is permanent: the full queue records the death as
-// received, and so ignores a repeat. The op has a result only if no queue has the dead letter. That result is only
-// used for statistics, so the session doesn't remember it for a repeated submission.
+// received, and so ignores a repeat. The op reports a failure (an OpResult) only if no queue has the dead letter. That
+// result is only used for statistics, so the session doesn't remember it for a repeated submission.
 func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {

@@ -11,7 +11,8 @@ import (
 // broker's budgets (heldMemory) run short, these figures decide which connections are closed. The methods are safe
 // from any goroutine, unless they say otherwise.
 //
-// A content is a message's header and body.
+// A content is a message's header and body. A large content normally gets a reservation: room for its announced size
+// in the budget Incoming.
 type holding struct {
 	service *Service
 

@@ -37,7 +37,8 @@ func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last.messages = entry.AppendID(last.messages, message)
 }
 
-// handOver hands the pending rejections to their groups. The slot must belong to the calling goroutine.
+// handOver hands the pending rejections to their groups. The slot is the calling goroutine's turn to use a CPU, and is
+// released while handOver waits.
 func (r *rejections) handOver(slot *slots.Slot) {
 	for _, p := range r.pending {
 		if p.waits {

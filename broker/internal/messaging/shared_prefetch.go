@@ -12,7 +12,8 @@ type sharedPrefetch struct {
 	parked []delivery
 }
 
-// set changes the limit; 0 means no limit. REQUIRES: if there was no limit before, the caller has set s.sent.
+// set changes the limit; 0 means no limit. s.sent is not kept up to date without a limit.
+// REQUIRES: if this call introduces a limit, the caller has set s.sent to the consumers' unacked deliveries.
 func (s *sharedPrefetch) set(limit int, o *output) {
 	s.limit = limit
 	s.sendParked(o)
@@ -28,8 +29,8 @@ func (s *sharedPrefetch) offer(d delivery, o *output) {
 	o.PutDelivery(d)
 }
 
-// settled makes room for n more deliveries. n may include deliveries that s.sent has never counted (see set), so the
-// count stops at 0.
+// settled makes room for n more deliveries. s.sent has never counted the deliveries that were still in the outbox when
+// the limit was introduced. n may include those, so the count stops at 0.
 func (s *sharedPrefetch) settled(n int, o *output) {
 	s.sent = max(s.sent-n, 0)
 	s.sendParked(o)

@@ -13,7 +13,8 @@ import (
 const maxWaiting = 4 << 20
 
 // recorder appends the steps that this broker observes to the stream of one trace. It implements traces.Sink. Each
-// recorder has its own publisher, so a busy trace can't make another drop steps.
+// recorder has its own publisher, so a busy trace can't make another drop steps. A recorder also writes marks:
+// records that describe no message, but say that steps may be missing.
 type recorder struct {
 	broker    string
 	to        emit.Destination

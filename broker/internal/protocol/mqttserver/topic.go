@@ -13,7 +13,7 @@ import (
 )
 
 // This file holds a client's subscriptions. Each has a filter in MQTT's syntax, such as a/+/c, and a pattern for the
-// topic exchange, such as a.*.c.
+// topic exchange, such as a.*.c. The connection's field "form" is the rule that converts between the two.
 
 const maxKey = mqttstate.MaxKey
 

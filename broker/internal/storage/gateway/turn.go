@@ -17,8 +17,8 @@ const (
 	// consumer. So after the leader has lost that broker, it starts no other consumer for this time, 4 s.
 	//
 	// The partitioned broker stops its deliveries when it notices the partition. That takes 1 s, or 3 s if the broker
-	// is busy, so the lease covers both cases. The broker tells its client ReaderGrace later, which in the first case
-	// is also within the lease.
+	// is busy, so the deliveries stop within the lease. After a further ReaderGrace, the broker ends the consumer, and
+	// the client learns of it. Unless the broker is busy, that too happens within the lease.
 	//
 	// Stored offsets don't depend on the lease: the stream ignores an offset with an outdated Turn.Epoch.
 	TurnLease = ReaderGrace + 2*time.Second
@@ -34,8 +34,7 @@ type Turn struct {
 	// under every leader.
 	Joined uint64
 	Active bool
-	// Epoch numbers the consumer's latest turn: it is the log index at which that turn began. It is unrelated to the
-	// epochs of pauses.
+	// Epoch numbers the consumer's latest turn: it is the log index at which that turn began.
 	Epoch uint64
 }
 
@@ -107,5 +106,6 @@ func (c *Client) turnChanged(m *Message) {
 func (c *Client) InSession() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// This epoch counts the pauses of the process. It is unrelated to Turn.Epoch.
 	return c.mu.state == accepted && c.mu.ownerships.known(c.Pause.Epoch())
 }

@@ -178,7 +178,8 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 
 // beginTurn commits a new epoch for a consumer.
 func (ts *turns) beginTurn(key team, c *consumer) {
-	beginning := ts.consumers.teams.beginning // A later term has another map.
+	// Done may run in a later raft term, which has a new map. Keep this term's map, so that Done can't change that one.
+	beginning := ts.consumers.teams.beginning
 	beginning[key] = true
 	ts.replica.Loop.SubmitInternal(&raftgroup.Submission{
 		Ops: queue.AppendBeginTurn(raftgroup.TakeOps(), key.stream, key.name),

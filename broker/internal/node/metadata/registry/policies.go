@@ -19,7 +19,7 @@ import (
 type Policies struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	defaults queueargs.Defaults
-	boot     uint64
+	boot     uint64 // identifies this process; the queues in its memory have the same value in Queue.Boot
 	observer Observer
 	logger   *slog.Logger
 }
