@@ -89,7 +89,7 @@ const (
 	Nacked                 // basic.nack or basic.recover
 	TimedOut               // the consumer held the message for too long
 	Lost                   // the delivery or the consumer's broker was lost; the message never pauses
-	Released               // a link's channel has ended; the message never pauses
+	Released               // the message is not at fault, as when a link's channel ends; it never pauses
 )
 
 // isBlameless reports whether the reason leaves the delivery count unchanged, with or without delayed retry.

@@ -187,7 +187,7 @@ func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 		delete(q.stream.offsets, string(op.name))
 	case op.Kind == CutStream:
 		q.cutStream(op.Number, fx)
-	case op.Kind == RestoreStream:
+	case op.Kind == RestoreStream: // It adds a part of a backup.
 		sw.applyPart(ordinal, q, op, fx)
 	default: // StoreOffset
 		sw.storeOffset(q, op, fx)

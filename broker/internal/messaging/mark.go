@@ -12,7 +12,8 @@ type Mark struct {
 }
 
 // Mark flushes, and returns a mark. Another goroutine can wait for it, while the reader goes on.
-// REQUIRES: the connection uses no transactions, because only the reader's submissions have numbers.
+// REQUIRES: the connection uses no transactions. Another goroutine submits those, and only the reader's submissions
+// have numbers.
 func (c *Connection) Mark() *Mark {
 	c.submitter.flushAndCount()
 	return c.inFlight.addMark(c.submitter.submitted)

@@ -17,6 +17,8 @@ import (
 //  3. It reads a batch (a streams.Cursor), and puts the deliveries into the outbox.
 //  4. It waits until the batch is written, and gives its place back.
 //  5. If it reads old messages, it may pause, so that it doesn't slow down the broker's queues.
+//
+// A pump may be stopped while its consumer lives on, for example so that a new pump can read from another offset.
 type pump struct {
 	*consumer
 	scanner streams.Scanner

@@ -18,7 +18,8 @@ type Closing interface {
 	NextClosing() <-chan struct{}
 }
 
-// Wait holds one wait for a refresh or a proof, and its time limit. Unlike a closure, it costs no allocation.
+// Wait holds one wait for a refresh or a proof, the two ways to learn that this broker's topology is current. It also
+// holds the wait's time limit. Unlike a closure, it costs no allocation.
 type Wait struct {
 	of                *Verifier
 	done              <-chan struct{}

@@ -6,7 +6,8 @@ import (
 )
 
 // This file handles the backbone's events about peers and lanes. Together with messages.go it
-// implements backbone.Handler.
+// implements backbone.Handler. A "replacement" is a broker that has lost its data, and has restarted with a new raft
+// id.
 
 // PeerUp is called when a broker becomes reachable. The broker is trusted, and may take part, if it has the incarnation
 // that this broker expects. At the first contact, any broker but a replacement is trusted.

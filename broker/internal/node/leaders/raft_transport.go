@@ -64,8 +64,8 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 	clear(t.envelopes)
 }
 
-// ReceiveRaft hands a raft message to its group. Unless it returns an error, it consumes the arrival once the
-// message is handled or dropped.
+// ReceiveRaft hands a raft message to its group. Unless it returns an error, it calls received.Consume once the
+// message is handled or dropped. That makes room on the lane for the sender's next messages.
 func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arrival) error {
 	id, n := binary.Uvarint(payload)
 	if n <= 0 {

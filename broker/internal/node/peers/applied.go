@@ -18,8 +18,10 @@ import (
 // bounded so that one unhealthy broker can't block all declares.
 const applyTimeout = time.Second
 
-// AppliedIndexes owns each broker's announced progress in the topology's log: its applied index, its flushed index and
-// its startup phase. Its methods wait until the brokers have reached a given index.
+// AppliedIndexes owns each broker's announced progress: its startup phase, and two indexes in the topology's log. The
+// broker has applied the entries up to its applied index. If a queue changed groups at or before the flushed index, the
+// broker has no publish in flight to the queue's former group. The methods wait until the brokers have reached a given
+// index.
 type AppliedIndexes struct {
 	layout *placement.Layout
 	peers  *Table
@@ -29,9 +31,7 @@ type AppliedIndexes struct {
 	changed sync.Cond
 	byName  map[string]uint64 // each broker's applied index
 	phases  map[string]Phase  // the startup phase that each peer has announced since it last connected
-	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
-	// before that index, the broker has no publish in flight to the queue's former group.
-	flushed map[string]uint64
+	flushed map[string]uint64 // each broker's flushed index
 	// overdue holds, for each broker, the index of the last wait that timed out. AwaitApplied skips a broker whose
 	// applied index is still below that index.
 	overdue map[string]uint64

@@ -24,7 +24,8 @@ import (
 //  2. The first real reading makes each leader suspend its proposals, so that its log stops growing.
 //  3. The second real reading lets the leaders resume. Each answers once its log's end is committed.
 //
-// If both real readings return the same positions, those positions are a cut.
+// If both real readings return the same positions, all logs had those ends at one instant. So those positions are a
+// cut.
 
 const (
 	// Cuts are cutInterval apart. After a slow cut the pause is longer, up to maxCutInterval, so that proposals are
