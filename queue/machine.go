@@ -37,7 +37,8 @@ type Machine struct {
 	puts uint64 // counts the calls of put, so enqueue can tell whether a queue stored its message; not replicated
 }
 
-// queueState is one queue.
+// queueState is one queue. It has a Level for each priority, which tracks the ids of that priority's messages. The
+// levels are numbered from 0, and a level's number is called its rank.
 type queueState struct {
 	// mostDeliveries is the highest delivery count that any message has had since the queue was last empty. While
 	// it is within the delivery limit, a new leader need not check each message. It is not replicated.
@@ -65,12 +66,12 @@ type queueState struct {
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
-	dropped  bool     // true if the queue might hold messages marked as dropped; stays true if the settings change
+	dropped  bool     // some message might have the count droppedCount; stays true if the settings change
 	departed bool     // the queue was relocated, and its messages are copied to its next group
 	fence    fence    // the epoch of the queue's latest relocation, and whether it is sealed: see handover.go
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
-	received [origins]received // the dead letters and tracked publishes that the queue has got
+	received [origins]received // remembers dead letters and tracked publishes, so that a retry adds no copy
 	retries  *retries          // nil unless a message has a RetryState
 	delayed  *delayedMessages  // nil until a message is delayed
 	keys     *knownKeys        // for deduplication; nil until needed

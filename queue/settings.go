@@ -39,7 +39,7 @@ type Settings struct {
 
 	// The next four fields need format level 3.
 
-	// Retry makes a returned message wait before it is delivered again.
+	// Retry makes a requeued message wait before it is delivered again.
 	Retry Retry
 
 	// QuorumPriorities gives the queue the priorities of RabbitMQ's quorum queues. The machine then sets

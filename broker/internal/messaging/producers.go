@@ -117,12 +117,14 @@ func (p *producers) withoutLinkProducer(properties amqp.RawProperties, producer 
 	return keepSmall(&p.linkProperties, queueargs.AppendWithoutProducer(p.linkProperties[:0], properties))
 }
 
-// withNegatedDelay returns the properties with the negated value of x-delay. The result is valid until the next call.
+// withNegatedDelay returns the properties with the negated value of x-delay, so that the message isn't delayed again
+// when it is passed on. The result is valid until the next call.
 func (p *producers) withNegatedDelay(properties amqp.RawProperties, header int64) amqp.RawProperties {
 	return keepSmall(&p.delayProperties, queueargs.AppendNegatedDelay(p.delayProperties[:0], properties, header))
 }
 
-// withSections returns the properties with entry.Content.Sections. The result is valid until the next call.
+// withSections encodes the properties together with the sections that a client of AMQP 1.0 has sent besides the body.
+// The result is valid until the next call.
 func (p *producers) withSections(properties amqp.RawProperties, sections []byte) amqp.RawProperties {
 	return keepSmall(&p.sectionProperties, entry.AppendWithSections(p.sectionProperties[:0], properties, sections))
 }
@@ -138,7 +140,7 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 // MayRecordForEachQueue reports whether each of the route's queues can remember the publish's sequence number itself.
 // It also adds those queues to their buffers' recordedQueues.
 //
-// The Verifier asks this before it lets a publish be submitted with a route that may be outdated. If that route lacks a
+// routing.Verifier asks this before a publish is submitted with a route that may be outdated. If that route lacks a
 // new queue, the publish fails, and the client retries it. But a group usually remembers a sequence number once for all
 // its queues, so it would drop the retry as a duplicate, also for the new queue. The op queue.ForEachQueue makes each
 // queue remember the number instead. That works for up to queue.MaxQueueWindows queues of a group. It doesn't work for

@@ -33,7 +33,8 @@ func (ch *Channel) FindStream(name string, action users.Action) (*topology.Queue
 	return q, nil
 }
 
-// CatchUp keeps the channel busy until this broker knows all changes of the topology so far. Await waits for that.
+// CatchUp starts a request that ends once this broker knows all changes of the topology so far. The request runs on
+// another goroutine, and Channel.Await waits for its end.
 func (ch *Channel) CatchUp(ctx context.Context) {
 	s := ch.conn.service
 	ch.run(ctx, func(ctx context.Context) error {
@@ -92,7 +93,7 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 	if producer.claim != 0 {
 		quorum = quorums.OfNamedProducer(q) // The confirm must wait for the commit, which may refuse a replaced producer.
 	}
-	b.prepare(true, quorum, false)
+	b.prepare(true, quorum, false) // The publish gets a confirm, and has no delay.
 	// A filter value is a label by which consumers can select an entry. Of the two ops, only AppendClaimedToStream
 	// stores such values. So a producer without a name uses that op too, with the claim 0, if an entry has a filter
 	// value.

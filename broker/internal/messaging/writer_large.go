@@ -18,8 +18,9 @@ import (
 //
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
 //
-// A client that pulls has flow control of its own (Puller.HasRoomForPiece), which may stop a body in the middle. The
-// writer then frees the body, goes on with other output, and loads the body again when the client allows more.
+// A consumer of AMQP 1.0 "pulls": its client asks for messages. That protocol has flow control of its own
+// (Puller.HasRoomForPiece), which may stop a body in the middle. The writer then frees the body, goes on with other
+// output, and loads the body again when the client allows more.
 //
 // While the broker has much unread output, writers send smaller bodies in pieces too (output_memory.go). Those
 // bodies need no reservation.

@@ -34,7 +34,8 @@ func (s *State) Vhosts() []Vhost {
 	return list
 }
 
-// Queue returns the named queue, or nil. It never returns a hidden queue, because clients must not reach one.
+// Queue returns the named queue, or nil. It never returns a hidden queue (an exchange's history, or a trace's
+// stream), because clients must not reach one.
 func (s *State) Queue(vhost, name string) *Queue { return s.vhosts.visibleQueue(vhost, name) }
 
 // RegisteredQueue is like the method Queue, but also finds hidden queues.

@@ -18,7 +18,7 @@ type Query struct {
 	Kind         traces.Kind
 	Queue        string
 	Since, Until time.Time
-	// From and Before select the steps at these positions: From <= position < Before.
+	// From and Before select steps by their positions (offsets) in the trace's stream: From <= position < Before.
 	From, Before uint64
 	// Recent searches only the stream's newest steps, as many as the constant recentSteps says, so that the search
 	// is quick.

@@ -50,7 +50,8 @@ func (s *Site) EndCatchUp() {
 }
 
 // save waits until a group has applied the cut. It then writes the group's state to a file, and lists the group in
-// the record. It writes nothing if the state was saved before an earlier transfer. REQUIRES: mu held.
+// the Record that the standby keeps on its disk. It writes nothing if the state was saved before an earlier transfer.
+// REQUIRES: mu held.
 func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
 	loop, checkpointer := s.cluster.Replica(g)
 	if loop == nil || s.mu.isOver {

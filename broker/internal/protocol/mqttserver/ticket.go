@@ -23,7 +23,7 @@ const (
 	withdrawalBytes = 1 << 20
 )
 
-// ticket names a writer's place in the line.
+// ticket names a writer's place in the line. The field holder is the id under which the writer holds its session.
 type ticket struct {
 	server         *Server
 	vhost, client  string

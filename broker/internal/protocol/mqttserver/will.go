@@ -46,8 +46,8 @@ func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 type will struct {
 	*message
 	vhost, exchange string
-	user            string // whose rights checkWill checks; "" if they are checked only at CONNECT
-	form            mqttstate.KeyForm
+	user            string            // whose rights checkWill checks; "" if they are checked only at CONNECT
+	form            mqttstate.KeyForm // the cluster's rule for turning a topic into a routing key
 	key             []byte
 
 	isRetained bool // retainWill has stored it
@@ -86,7 +86,8 @@ func (c *connection) cancelWillEarly(ctx context.Context, rest []byte) {
 		return
 	}
 	c.WaitFor(func() {
-		// Saving WillPart deletes the will. After a failure, the reader tries again when it handles the DISCONNECT.
+		// The change carries no will, so saving its WillPart deletes the stored one. After a failure, the reader tries
+		// again when it handles the DISCONNECT.
 		_ = c.server.Sessions.Change(ctx, c.vhost, c.changeOf(mqttstate.WillPart))
 	})
 }
