@@ -32,7 +32,8 @@ func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
 	if stamp == 0 {
 		return AppendDueTime(dst, due)
 	}
-	// At overrides For, but AppendDelay appends nothing unless For is positive.
+	// The due time (At) overrides the delay (For). The delay still needs a token value, because AppendDelay appends
+	// nothing unless it is positive.
 	return AppendDelay(dst, Delay{For: time.Millisecond, Stamp: stamp, At: min(max(due, 1), lastMillisecond), Dated: true})
 }
 

@@ -21,8 +21,8 @@ type restoredFields struct {
 // message that the caller enqueues next. Length limits never refuse the message, because it was in
 // its queues before. The op needs format level 1 or higher.
 //
-// If the backup marks the message as dropped (Backlogged.Dropped), a RejectPublishDLX queue again
-// holds it for dead-lettering. A drop-head queue makes it ready, and drops any excess again.
+// A message that is marked as dropped (Backlogged.Dropped) was only waiting to be dead-lettered. A RejectPublishDLX
+// queue again holds it for that. A drop-head queue makes it ready, and drops any excess again.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
 	// The special delivery count droppedCount marks a message as dropped.
 	deliveries := uint64(of.Deliveries)
@@ -56,9 +56,9 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered && op.Delay.For == 0 {
-			// A message has no redelivered flag of its own: all messages of a level up to the id RedeliverTo count as
-			// redelivered. So raise that mark to this message. That also marks the level's earlier messages, but a
-			// backup lists the redelivered messages first. So if the queue was empty before the restore, the mark
+			// A message has no redelivered flag of its own: all messages of a priority level up to the id RedeliverTo
+			// count as redelivered. So raise that mark to this message. That also marks the level's earlier messages,
+			// but a backup lists the redelivered messages first. So if the queue was empty before the restore, the mark
 			// covers exactly those. A delayed message is in no level yet.
 			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)

@@ -10,9 +10,10 @@ import (
 )
 
 // This file ends deliveries on the leader: by an ack, a requeue, a rejection or the closing of a channel. doc.go has a
-// diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner: a state such as
-// "requeuing", or, from firstSlot on, the consumer that holds the message. The set dispatchQueue.requeued holds the
-// messages that are ready again, and that the search for ready messages has passed.
+// diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner, which is a
+// number. The numbers below firstSlot are states such as "requeuing". Each other number stands for the consumer that
+// holds the message. The search for ready messages goes up the ids, so the set dispatchQueue.requeued holds the
+// messages that have become ready again behind it.
 
 // Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.
 // It returns how many of the messages the channel held. Those messages stop counting towards the

@@ -69,7 +69,8 @@ func (p *Publisher) SetProperties(properties amqp.RawProperties, size uint64) er
 	return p.SetPropertiesWith(properties, nil, size)
 }
 
-// SetPropertiesWith is like SetProperties, for a message that has entry.Content.Sections.
+// SetPropertiesWith is like SetProperties, for a message of AMQP 1.0. The sections are what its client has sent besides
+// the body: see entry.Content.Sections.
 func (p *Publisher) SetPropertiesWith(properties amqp.RawProperties, sections []byte, size uint64) error {
 	r := p.incoming.Route
 	err := p.takeProperties(properties, sections, size)
@@ -161,10 +162,10 @@ func (p *Publisher) AddBody(piece []byte) error {
 	if got < in.size {
 		return nil
 	}
-	// The enqueue below frees the body's reservation (in.large bytes, or 0 for a body below largeContent). But it may
-	// then wait, and groupBuffer.submit counts the bytes again only when it gets the message. Other clients must not
-	// take the memory of a huge body (at least hugeContent) in between, so count it a second time until this call
-	// returns. For a smaller body, these two calls do nothing.
+	// A huge body (at least hugeContent) must count toward the broker's memory without a break, or other clients would
+	// take its room. But the enqueue below frees the body's reservation of in.large bytes, and may then wait before
+	// groupBuffer.submit counts them again. So count the body a second time until this call returns. For a smaller
+	// body, these two calls do nothing.
 	p.parts.service.held.addHuge(in.large)
 	defer p.parts.service.held.removeHuge(in.large)
 	if in.target != nil { // The body was assembled inside its op.
@@ -186,8 +187,9 @@ func (p *Publisher) assemble() {
 	case len(in.Route.Targets) == 0 && !in.mandatory && p.tracer.scope() == nil:
 		// The message will be counted and dropped, so its body is not needed.
 	case len(in.Route.Targets) == 1 && p.mode.Load() != modeTx && !in.Unrefreshed && !in.Route.Relocating:
-		// enqueueAssembled will submit this op. A publish in a transaction, with an unrefreshed route or to a moving
-		// queue can't go that way, because only enqueue handles those.
+		// enqueueAssembled will submit this op. Only enqueue handles the three excluded cases: the channel uses
+		// transactions, this broker could not bring its topology up to date (Unrefreshed), or a queue is being
+		// relocated.
 		in.target = &in.Route.Targets[0]
 		in.assembled = p.appendOrigin(raftgroup.TakeOps(), in.Route, in.target)
 		in.assembled = in.Options.AppendPublish(

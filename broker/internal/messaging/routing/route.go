@@ -44,8 +44,8 @@ type Target struct {
 	// Arrival keeps a group from dropping an idempotent producer's retry that one of its queues still needs. Suppose
 	// that group A has stored a publish, group B has not, and B's queue is then relocated to A. A knows the producer's
 	// name and sequence number, and would drop the retry as a duplicate. So in a publish to several queues, the
-	// producer's name includes this number, which changes with such a relocation. A then sees the retry under a new
-	// name, and accepts it.
+	// producer's name includes this number: the index of the topology's entry that last brought one of these queues to
+	// the group. After the relocation, A sees the retry under a new name, and accepts it.
 	//
 	// The number counts only the relocations that were made while the format level was below topology.HoldEpochLevel.
 	// From that level on, a group knows which of its queues have a publish. For a queue without such an old

@@ -46,7 +46,7 @@
 //
 // # QoS 2 in a persistent session
 //
-// A packet of the broker follows the saved state that it depends on. "Saved" means on a majority.
+// The broker sends a packet only after it has saved the state that the packet depends on. "Saved" means on a majority.
 //
 //	from the client   PUBLISH: save the packet id with a new sequence number, then publish as an idempotent
 //	                  producer under that number, then PUBREC. A repeated PUBLISH has the same number.
@@ -59,7 +59,8 @@
 //
 // # Formats
 //
-// Numbers are uvarints, and texts and bytes have their lengths first.
+// Numbers are uvarints, and texts and bytes have their lengths first. The origin is a hash of the publisher's client
+// id, and "born" is the time at which the message's lifetime began.
 //
 //	envelope        0 (1 byte) | QoS | flags (1 byte): retain, expires | uid | origin | lifetime | born | topic | properties
 //	message         envelope | payload; a retained message, and the last part of a will

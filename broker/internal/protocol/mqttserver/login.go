@@ -135,7 +135,8 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 
 var errSilent = mqtt.Errorf(mqtt.KeepAliveTimeout, "the client has sent nothing for 1.5 times its keep-alive")
 
-// authenticate checks the login, and chooses the vhost as RabbitMQ does.
+// authenticate checks the login, and chooses the vhost as RabbitMQ does. Here the origin is the HTTP header Origin of a
+// WebSocket client, or "".
 func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin string) (*login.Identity, error) {
 	s, certificate := c.server, c.Socket.Certificate()
 	given := login.Credentials{User: p.User, Password: p.Password, Remote: c.Socket.Conn.RemoteAddr(), Origin: origin, Client: c.client}

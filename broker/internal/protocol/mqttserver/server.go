@@ -43,7 +43,7 @@ type Config struct {
 	Pause *pause.Detector
 }
 
-// Server serves a broker's MQTT clients. A broker without a listener needs one too, for its steward.
+// Server serves a broker's MQTT clients. Even a broker without an MQTT listener needs a Server, for its steward.
 //
 //   - A session's holder is the one connection, or steward, that may change the session.
 //   - A hub passes messages to one vhost's clean sessions on this broker.
