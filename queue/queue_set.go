@@ -14,7 +14,8 @@ type queueSet struct {
 	pools    *tablePools
 }
 
-// tablePools holds the spare chunks that the tables of all queues share.
+// tablePools holds spare memory that all queues share. A queue keeps its messages in tables, which are sorted maps
+// made of chunks, and each pool has the unused chunks for one type of value.
 type tablePools struct {
 	records pool[record]
 	counts  pool[uint32]

@@ -13,9 +13,9 @@ import (
 // and the producers' highest ids.
 
 // AppendRestoreStream appends an op that adds one part of a backup to a stream. The messages keep their offsets and
-// times. The op changes nothing, and its result is Full, unless the stream's next offset is the expected one. So it
-// is harmless when it is repeated, and never removes a message that a client has published. The code Full stands
-// for any refusal here.
+// times. The op is refused unless the stream's next offset is the expected one. So it is harmless when it is repeated,
+// and never removes a message that a client has published. A refused op changes nothing, and has the result code Full,
+// whatever the reason.
 func AppendRestoreStream(dst []byte, to entry.QueueID, expected uint64, p *chunks.Part) []byte {
 	return p.AppendFields(binary.AppendUvarint(appendOp(dst, RestoreStream, to), expected))
 }

@@ -93,7 +93,7 @@ type Service struct {
 	connections *connections
 	usage       usage
 	memoryAlarm atomic.Bool
-	passed      [passages]atomic.Int64 // for each Passage, the bytes that were accepted despite the current alarm
+	passed      [passages]atomic.Int64 // bytes accepted despite the current alarm, by kind of message (Passage)
 	counts      churn
 	slots       *slots.Slots
 	exit        slots.Door // limits how many connections with broken sockets end at a time

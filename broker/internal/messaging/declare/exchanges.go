@@ -37,7 +37,8 @@ func (d *Declarer) FindExchange(name string) error {
 	})
 }
 
-// DeclareExchange creates an exchange, or checks that the existing one is equivalent.
+// DeclareExchange creates an exchange, or checks that the existing one is equivalent. An x-recent-history exchange
+// keeps its latest messages in a queue, its history queue, which DeclareExchange declares too.
 func (d *Declarer) DeclareExchange(ctx context.Context, m ExchangeSpec, answer func()) error {
 	c := d.Client
 	m.Name = topology.StripName(m.Name)

@@ -24,7 +24,9 @@ type Marks struct {
 	removed   uint64 // the missed messages since the last mark
 	due       bool   // a mark is due, whatever the offset is
 	ended     bool   // a mark has reported the end
-	turn      *int64 // the epoch of a reader's name (see Bookmark), or nil; the client sends it back when it reconnects
+	// turn is nil unless the consumer stores its offset under a name (see Bookmark). It is then that name's epoch,
+	// which rises when an operator sets the offset, for example. The client sends it back when it reconnects.
+	turn *int64
 }
 
 // MarksFor reads a consumer's arguments.

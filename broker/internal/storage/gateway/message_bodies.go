@@ -89,7 +89,7 @@ func (m *Message) CopyRequest() CopyRequest {
 
 // NewPiece returns a MsgFetched or MsgCopied that carries one part of an answer. The part starts at
 // the given offset. The argument total is the size of the whole answer. That size is 0 in the answer
-// to a MsgFetch, because the requesting broker already knows it.
+// to a MsgFetch for bodies, because the requesting broker already knows it.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
 	if request.Kind == MsgCopy {

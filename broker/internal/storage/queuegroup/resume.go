@@ -153,7 +153,8 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	var lost []queue.Delivery
 	resend := func(d queue.Delivery) { lost = append(lost, d) }
 	// Dispatcher.Resume calls the function "resend" for each lost delivery that can be sent again. It returns the
-	// lost deliveries of detached consumers, which must be requeued.
+	// lost deliveries of detached consumers, which must be requeued. takeBack collects those, and notes which of them
+	// belonged to links.
 	unreceived := rs.requeues.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
 		return rs.replica.Dispatcher.Resume(channels, has, resend)
 	})

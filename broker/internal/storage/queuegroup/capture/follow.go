@@ -39,7 +39,8 @@ func (s *Set) unfollow(c *Capture) bool {
 		return false
 	}
 	s.followers = slices.Delete(s.followers, at, at+1)
-	// The capture gets no later messages, so it need not hold later entries.
+	// c.hold keeps the log's entries that the capture must read. The capture gets no later messages, so it needs
+	// no later entries.
 	c.hold.limit(c, s.replica.State.Applied())
 	return true
 }

@@ -29,7 +29,8 @@ type inheritedTotals struct {
 	traffic   gateway.QueueTraffic
 }
 
-// Lead takes over the totals of all queues from former leaders.
+// Lead takes over the totals of all queues from former leaders. Only a leader counts, and only in memory. But every
+// broker reads those counts every few seconds, and keeps them in Counters.Totals, so a new leader starts from there.
 func (rec *Recorder) Lead() {
 	rec.inherited = make(map[entry.QueueID]inheritedTotals)
 	for q := range rec.replica.State.UnsortedQueues() {

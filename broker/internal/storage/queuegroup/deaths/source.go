@@ -69,7 +69,8 @@ func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figu
 		for cause, n := range causes {
 			if n > 0 && l != nil && !l.kept.warned[cause] {
 				l.kept.warned[cause] = true
-				d.recorder.Changes.Note(record.ID) // Monitoring shows a full target: see Tracker.Lacks.
+				// Monitoring must read the queue again, because Tracker.Lacks reports a full target from this flag.
+				d.recorder.Changes.Note(record.ID)
 				d.recorder.WarnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
 			}
 		}
