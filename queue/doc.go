@@ -290,10 +290,11 @@
 //
 // # Tracked publishes
 //
-// The producers' records belong to the group, and below format level 5 a relocated queue takes only the newest
-// ones along. That is too little for MQTT, whose clients are many and may retry hours later. So the op Tracked makes each
-// target queue also record the publish, in the form that it uses for dead letters (see below). The queue
-// takes that whole record to its next group, and ignores a publish that it has received, even if it is full.
+// The producers' records belong to the group. A relocated queue may take only some of them along: below format level 5,
+// those of the 100 most recent producers at most. That is too little for MQTT, whose clients are many and may retry
+// hours later. So the op Tracked makes each target queue also record the publish, in the form that it uses for dead
+// letters (see below). The queue takes that whole record to its next group, and ignores a publish that it has received,
+// even if it is full.
 //
 // The group checks its own record of the producer too. Both kinds of record are limited in size. The group needs one
 // record for each producer, while the queues need one for each pair of producer and queue. So if many producers
@@ -427,13 +428,15 @@
 //	          stored offsets | producers
 //	names   = count(v) | { name size(v) | name | value(v) | index of its entry(v) }…, for each of these two
 //
-// A second section (tag 7) follows if the stream has turns or claims, or a segment whose skew is not 0:
+// A second section (tag 7) follows if the stream has turns or claims on producers' names (stream_epochs.go), or a
+// segment whose skew is not 0. The skew is the wall clock's lead over the group's clock (stream_time.go):
 //
 //	section = names, for turns | names, for claims | skew(z) for each segment
 //
 // A third section (tag 10) holds the offset(v) of the latest op CutStream, if there was one.
 //
-// The bytes of a chunk depend on package convert, so a release must not change its output.
+// Each replica encodes the messages of a chunk itself, with package convert. All replicas must get the same bytes, so a
+// release must not change that package's output.
 //
 // # Checkpoint
 //

@@ -21,7 +21,7 @@ type Losses struct {
 }
 
 // Loss is one discarded message. Ref is the place of its content in the log. If it was the last message of that log
-// entry, Effects.Released may already allow the log to drop the entry.
+// entry, Effects.Released may list the entry. The caller must then read the content before it drops the entry.
 type Loss struct {
 	Queue     entry.QueueID
 	Message   entry.MessageID // 0 if the queue has not stored it

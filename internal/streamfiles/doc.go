@@ -48,8 +48,8 @@
 //
 // A catch-up accepts a gap only if every other replica has answered that it lacks those chunks. So a gap never stands
 // in for a chunk that the group still has. The rule has no exception for a broker that is down, which may have the
-// only good copy of those chunks. Once the catch-up has succeeded, the group could drop that broker's replica without
-// a successor, for example when the number of replicas is lowered. The chunks would then be lost.
+// only good copy of those chunks. If the catch-up succeeded without that broker's answer, the group could then drop
+// that broker's replica, for example when the number of replicas is lowered. The chunks would then be lost.
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. No file stays
 // open between two calls.

@@ -76,8 +76,8 @@ func (c *Connection) AcceptDespiteAlarm(kind Passage, size int) bool {
 // IsBlocking reports whether the client's next publish would block it. It takes no lock.
 func (c *Connection) IsBlocking() bool { return c.alarm.blocking.Load() }
 
-// ExpectPublish says that the reader's next input is a publish, or a piece of one. During an alarm, that blocks the
-// client at its next Pause.
+// ExpectPublish says that the reader's next input is a publish, or a piece of one. During an alarm, the reader then
+// waits in its next call of Connection.Pause.
 func (c *Connection) ExpectPublish() { c.alarm.expectPublish() }
 
 // BlockAtEachAlarm makes each alarm block the client at once, even if the client publishes nothing. It serves a

@@ -15,7 +15,8 @@ import (
 // more parts, and each tells such messages apart in one case:
 //
 //   - the group, if the queue is relocated;
-//   - the session of a gateway, if a broker starts on old data, because it then gets a new session;
+//   - the session of a gateway that submitted to the message's log entry, if a broker starts on old data, because each
+//     start gives the broker's gateways new sessions;
 //   - the number of lost brokers, if the cluster is recovered from one survivor, which marks the others as lost.
 
 // identities is the state of a consumer that asked for the identities of its messages. It is owned

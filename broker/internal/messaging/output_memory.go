@@ -58,7 +58,7 @@ func (h *heldMemory) width() *width {
 func (c *Connection) WriteSize() int { return c.service.held.width().write }
 
 // HoldOutput adds n bytes to the messages that a protocol keeps for its client; n may be negative. The sum
-// must return to 0. Safe from any goroutine, but not within an Encode.
+// must return to 0. Safe from any goroutine, but not from a callback of type Encode.
 func (c *Connection) HoldOutput(n int) {
 	c.holding.output.Add(int64(n))
 	c.service.holdOutput(n)
@@ -129,7 +129,7 @@ func (w *writer) countBuffer() {
 }
 
 // writeBuffer writes the buffer to the socket. That may take any time, so it counts all memory that the writer keeps
-// meanwhile. The body that the writer has loaded last may be freed:
+// meanwhile. The writer may also still hold message bodies that it has loaded, and may have to free them:
 //
 //   - A large body, for which the writer has reserved memory, is freed if the write blocks for long while other
 //     writers need memory.

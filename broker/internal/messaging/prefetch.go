@@ -30,9 +30,11 @@ func (ch *Channel) SetSharedPrefetch(n uint32) {
 func (p *prefetch) setShared(n uint32, held *unacked) {
 	p.outbox.Lock()
 	defer p.outbox.Unlock()
-	p.global.Store(n) // Under the lock, so that no new delivery overtakes those that wait for the old limit.
-	// The field "sent" is not kept up to date while there is no limit, so a first limit must count the deliveries. That
-	// count lacks those that still wait in the outbox, so the client may get that many beyond the limit.
+	// Store it under the lock. Otherwise a new delivery could see the limit 0, and overtake those that are still
+	// waiting because of the old limit.
+	p.global.Store(n)
+	// shared.sent, the number of unsettled deliveries, is not kept up to date while there is no limit. So a first limit
+	// must count them. That count lacks those still in the outbox, so the client may get that many beyond the limit.
 	if p.shared.limit == 0 && n > 0 {
 		p.shared.sent = held.ofConsumers()
 	}

@@ -113,8 +113,8 @@ const FormatLevel = 7
 // because it may replay an entry that was written at a lower level, and that entry must keep its meaning.
 const LowestLevel = 6
 
-// HoldEpochLevel is the format level from which every step of a queue's relocation names the log entry that began
-// that relocation: see Home.
+// HoldEpochLevel is the format level from which every step of a queue's relocation names its epoch. The epoch is the
+// index of the log entry that began the relocation by holding the queue's publishes: see Home.
 const HoldEpochLevel = 5
 
 // ObservationLevel is the format level from which the journal, the history of changes, has only one entry for a
@@ -125,7 +125,7 @@ const ObservationLevel = 6
 // stored (the op queue.SettleIfStored).
 const DependentAcksLevel = 7
 
-// CountedRepairsLevel is the format level from which a repair may use AppendNextRepairEpoch.
+// CountedRepairsLevel is the format level from which the repair of a half-deleted queue may use AppendNextRepairEpoch.
 const CountedRepairsLevel = 7
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.

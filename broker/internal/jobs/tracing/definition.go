@@ -34,11 +34,12 @@ const (
 	maxText = 255
 )
 
-// definition is the value of a trace's parameter. It is a stored format: its fields must keep their JSON names.
+// definition describes a trace. The topology holds it as the value of a parameter, so it is a stored format: its fields
+// must keep their JSON names.
 type definition struct {
 	apitypes.Trace
 	Stream string `json:"stream"` // the name of the hidden stream that holds the steps
-	// Absent lists the brokers that were unreachable when the trace ended. They can no longer report their gaps.
+	// Absent lists the brokers that were unreachable when the trace ended. Their last steps may be missing.
 	Absent   []string `json:"absent,omitempty"`
 	Shortage shortage `json:"shortage,omitzero"` // the latest pause for lack of disk space
 

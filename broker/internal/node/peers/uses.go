@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Limits of vhosts and users apply across the cluster. Each broker's status therefore includes its
+// Limits of vhosts and users apply across the cluster. Each broker announces its status to the others, and includes its
 // local usage for every vhost and user that has a limit.
 
 // numberOf returns the hash that identifies a vhost or user in announcements.

@@ -9,9 +9,12 @@ import (
 )
 
 // A connection may have lost its session without knowing it, for example while its broker was paused. This file
-// keeps that connection from undoing the work of the client's newer connection.
+// keeps that connection from undoing the work of the client's newer connection. The topology records the id of the
+// connection that owns each session, its holder. A fence is a condition before an op: the op is applied only if the
+// session still has the given holder.
 
-// errGivenUp refuses a CONNECT that has waited, perhaps at a paused broker, until its client went elsewhere.
+// errGivenUp refuses a stale CONNECT. While it waited, perhaps at a paused broker, its client hung up and connected
+// again.
 var errGivenUp = mqtt.Errorf(mqtt.Unavailable, "the client has left, and another connection has its client id")
 
 // retainAs appends the op that retains a message, unless its session has another holder by then.

@@ -68,7 +68,7 @@ func (cl *closings) removeChannels() (closed []closingChannel, requeued []abando
 				requeued = append(requeued, abandoned{Change: queue.Change{Queue: c.Queue, Ranges: unwritten}})
 			}
 			c.unwritten = idset.Set{}
-			// The end of a detached consumer was handled when it was detached.
+			// A detached consumer has already left its queue, for example by basic.cancel. Only its record remained.
 			if !c.detached {
 				closed[i].gone = append(closed[i].gone, c)
 			}

@@ -22,8 +22,7 @@ import (
 //
 //   - A paused or partitioned broker may still have a consumer: see absent.go.
 //   - A sealed queue is being relocated, and may have consumers and messages in its new group. The client's broker
-//     then tries again. It first checks the condition against this group's counts, and then asks the new group for
-//     the deletion.
+//     notices the relocation and tries again, this time checking the condition in both groups.
 
 // Deletions owns the pending deletions of queues, and the requests that wait for their results.
 type Deletions struct {
@@ -71,7 +70,7 @@ func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply
 }
 
 // proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
-// removed. The op's own result, N, counts the unacked messages too.
+// removed. The op's result N can't be the reply as it is, because it counts the unacked messages too.
 func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
 	ready, unacked := d.replica.Dispatcher.Ready(q), d.replica.Dispatcher.Unacked(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
