@@ -1,9 +1,9 @@
 package queue
 
 // A submission with an ack quorum below the majority is confirmed before it is applied, and so without the results of
-// its ops. Its gateway asks for such a quorum only if it expects no refusal. But the gateway goes by its own copy of
-// the topology, and by the time of the routing. A policy may have limited the queue since, or the group may still
-// have a limit that the topology has dropped. So the leader checks the submission against the group's own state.
+// its ops. Its gateway asks for such a quorum only if it expects no refusal. But the gateway knows only what its own
+// copy of the topology said when the publish was routed. A policy may have limited the queue since, or the group may
+// still have a limit that the topology has dropped. So the leader checks the submission against the group's own state.
 
 // MayRefuse takes the ops of one submission, and reports whether one of them could fail if it were applied to the
 // queues with their present settings. It costs O(ops).
@@ -26,9 +26,9 @@ func (m *Machine) MayRefuse(ops []byte) bool {
 func (op *Op) hasCondition() bool {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring:
-		return op.Sequence > 0
+		return op.Sequence > 0 // A producer's sequence number may be too old.
 	case AppendClaimed:
-		return len(op.name) > 0
+		return len(op.name) > 0 // Another client may have claimed the producer's name.
 	case SettleIfStored, RestoreStream, InEpoch:
 		return true
 	}

@@ -14,7 +14,8 @@ func (p *Publisher) checkProperties(properties amqp.RawProperties) error {
 		return nil
 	}
 	c := p.parts
-	// A migration's bridge passes on other users' messages, so it may name any user, as an impersonator may.
+	// A bridge is a migration's connection, which passes on other users' messages from the old broker. So it may name
+	// any user, as a user with the tag "impersonator" may.
 	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.access.IsImpersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user).OfKind(amqp.KindWrongUserID)
 	}

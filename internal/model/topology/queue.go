@@ -40,7 +40,7 @@ type Queue struct {
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
 	// For a volatile (in-memory) queue, Broker is the broker that holds the messages, and Boot
-	// identifies that broker's process. For other queues, Broker is the broker that declared the queue.
+	// identifies that broker's process. Other queues leave both fields empty.
 	Broker    string
 	Boot      uint64
 	Arguments amqp.Table

@@ -116,9 +116,9 @@ func (c *Cluster) Run() {
 func (c *Cluster) Tick() {
 	c.Pause.Beat() // Tell the pause detector that this process is running.
 	c.heartbeats.Send()
-	c.Elections.RouseSilent(time.Now())
+	c.Elections.RouseSilent(time.Now()) // Wake the quiescent groups whose leaders may be lost.
 	c.Routes.Tick(time.Now())
-	c.Lanes.SendRefusals()
+	c.Lanes.SendRefusals() // Make the gateways that have missed a leader's message resume their sessions.
 	c.Replacements.notifyWiped()
 }
 

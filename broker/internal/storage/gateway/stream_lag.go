@@ -13,8 +13,8 @@ import (
 // says how much of the stream's limit on size or age is used up for that message: from 0 for a message that is safe,
 // to 1 for a message that is removed.
 
-// retentionFlag is the position of the bit in Message.n that marks this call, a MsgStream, and also its answer.
-// Release 0.4.0 ignores the flag, and answers with NewStreamReply.
+// retentionFlag is the position of a bit in Message.n. The call is a MsgStream with that bit set, and its answer has
+// the bit set too. Release 0.4.0 ignores the flag, and answers with NewStreamReply.
 const retentionFlag = 6
 
 // RetentionQuestion reads a MsgStream. It returns false if the message asks something else.
