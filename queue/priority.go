@@ -182,7 +182,7 @@ type dispatchLevel struct {
 	// These fields decide when and how far the high-water mark is raised: see high_water.go.
 	reserved uint64 // the high-water mark, including the Reserve ops that are only proposed
 	margin   uint64 // how many ids the mark should lie above the last delivery
-	grownAt  uint64 // "reserved" when a waiting delivery last doubled the margin, which happens once for each mark
+	grownAt  uint64 // the value of "reserved" when the margin last doubled; it doubles at most once for each mark
 	raisedAt int64  // the dispatcher's time at the last Reserve op
 	low      bool   // the mark must be raised, so the level is listed in highWaterMarks.lowLevels
 

@@ -26,7 +26,8 @@ import (
 //     precedence and gets a new number. That call ends the time in which a new leader waits for the gateways.
 //
 // Consumers reattach in any order, so the choice by rule 3 is provisional at first. It becomes final ("confirmed") at
-// the call of Recovered. In a relocated queue, it also stays provisional for as long as the queue is arriving.
+// the call of Recovered. In a relocated queue, it also stays provisional for as long as the queue is "arriving", which
+// means that it still expects messages from its former group.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63

@@ -51,6 +51,7 @@ func (c *Connection) mayHaveLeft(ctx context.Context, q *topology.Queue) bool {
 		}
 		now = c.service.routing.CurrentRecord(q)
 	}
+	// Arrival is the index of the entry that last changed Group, so it reveals a queue that has left and come back.
 	return now.Group != q.Group || now.Arrival != q.Arrival
 }
 

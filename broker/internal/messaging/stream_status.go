@@ -96,7 +96,7 @@ func (s *consumer) describeReader() LiveReader {
 		r.State, r.Position = apitypes.ReaderWaiting, NoPosition
 	}
 	r.Name, _ = s.arguments["x-stream-reader"].(string)
-	if s.stream.WholeChunks {
+	if s.stream.WholeChunks { // Only the consumers of the stream protocol get whole chunks.
 		counts, _, _ := c.counters.figuresOf(s.channel)
 		r.Name, _ = s.arguments["name"].(string)
 		r.Subscription = &apitypes.StreamSubscription{

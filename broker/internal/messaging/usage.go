@@ -27,7 +27,8 @@ func (u *usage) add(of topology.LimitOf, connections, channels int) {
 	}
 }
 
-// reportUsage notifies the other brokers of changed counts, if the vhost or user has limits.
+// reportUsage notifies the other brokers of changed counts, if the vhost or user has a limit on connections or
+// channels (Limits.OfClients).
 func (s *Service) reportUsage(l limited) {
 	if l.ofVhost.OfClients() || l.ofUser.OfClients() {
 		s.config.Cluster.AnnounceSoon()

@@ -6,7 +6,8 @@ import "github.com/mirrormq/mirrormq/internal/model/migrationstate"
 // normally leaves the twin alone. If nobody needs the twin either, as when an MQTT session has ended, these steps
 // remove it:
 //
-//  1. The code that deletes the queue first marks it with AppendMarkEnded. The mark is one of the migration's values.
+//  1. The code that deletes the queue first marks it with AppendMarkEnded. The migration keeps its progress in the
+//     topology as keys and values, and the mark is one of them.
 //  2. The migration finds the mark in EndedQueues, and deletes the twin.
 //  3. The migration removes the mark with AppendClearEnded.
 

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// writerState holds the writer's goroutine, and its progress with the output. An idle writer may end its goroutine to
-// save memory. The writer then "rests", and new output starts another goroutine for it.
+// writerState holds the writer's goroutine, and its progress with the output. The writer takes all queued output at
+// once, as a Batch. An idle writer may end its goroutine to save memory. The writer then "rests", and new output
+// starts another goroutine for it.
 type writerState struct {
 	restart func()         // starts the goroutine again; nil until StartWriter
 	running sync.WaitGroup // counts that goroutine
@@ -86,7 +87,7 @@ func (o *Outbox[D, B]) isIdle() bool {
 }
 
 // RetryHeldBack asks the writer to retry the deliveries that it has taken but could not write yet, for example because
-// they are stale, or because of the client's flow control.
+// of the client's flow control.
 func (o *Outbox[D, B]) RetryHeldBack() {
 	o.Lock()
 	defer o.Unlock()

@@ -17,9 +17,9 @@ import (
 //  2. The address belongs to a removed founder that had the same name as b. The founders are the cluster's initial
 //     brokers, and have the lowest broker numbers, so b's higher number reveals this case.
 //
-// Case 1 does not apply if the local broker has itself returned to a former address. The other brokers may then
-// have returned to their former addresses too. They can't announce their return while the brokers can't reach each
-// other.
+// Case 1 does not apply if the local broker was itself started at one of its former addresses. The whole cluster may
+// then have moved back. The member list can't show that yet, because the brokers must reach each other before they
+// can announce their addresses there.
 func (r *Roster) addressOf(b *memberlist.Member) string {
 	atStart := r.settings.Load().Peers[b.Name]
 	if b.Name == r.layout.Self() {

@@ -52,8 +52,8 @@ func (t *Table) AcceptedBy(name string, applied uint64) {
 		// another data directory. That peer has lost its data too, and may have accepted this broker while both were
 		// empty. So its acceptance proves nothing.
 		//
-		// The state peerWiped alone doesn't identify such a peer. A replacement that this broker has never met is in
-		// that state too, and does count as a broker with data. So the check also asks for a stored incarnation.
+		// Such a peer is in the state peerWiped. But so is a replacement that this broker has never met, which does
+		// count as a broker with data. The difference is whether this broker remembers an incarnation for the name.
 		wasReplaced := p.state == peerWiped && t.mu.incarnations[name] != 0
 		p.accepts, p.hasData = true, applied > 0 && !wasReplaced
 	}

@@ -47,8 +47,8 @@ func (s *Site) StandBy(ctx context.Context) error {
 	workers.Go(func() { s.hasListened.Store(base.Sleep(following, listeningTime) == nil) })
 	err := base.Await(ctx, s.cluster.NextChange, func() bool {
 		self := s.Layout.Members().Named(s.Layout.Self())
-		// Switches marks a broker whose role a planned switch will change. Serves means that the role is already
-		// active.
+		// Switches means that a planned switch is about to change this broker's role. Serves means that the broker
+		// belongs to the active site already.
 		return self != nil && (self.Switches || self.Serves())
 	})
 	stop()
