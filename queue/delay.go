@@ -14,7 +14,8 @@ import (
 const MaxDelay = maxTTL
 
 // FirstDelayed is the lowest id of a delayed message. Such ids lie above the ids of all priorities.
-// Settle and Purge remove delayed messages by these ids, and Relocated takes one as its former id.
+// The ops Settle and Purge remove delayed messages by these ids. The op Relocated carries such an id for a message that
+// was still delayed in its former group.
 const FirstDelayed entry.MessageID = maxMessage + 1
 
 // maxDelayedID is the highest id of a delayed message that an op or a checkpoint may contain.

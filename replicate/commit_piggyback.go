@@ -15,7 +15,8 @@ import (
 // is delayed until the next call of SendCommits, the next tick, or the next append with entries.
 // An append with entries also carries the commit index.
 //
-// A mirror is lazy if no commit needs it. Its small appends with entries are delayed too: see lazy_append.go.
+// A commit needs only a majority, so the leader can do without some mirrors, which are called lazy. With
+// Config.LazyAppends, their small appends with entries are delayed too: see lazy_append.go.
 
 // delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each outgoing
 // append with the delayed append for the same mirror. A probe is an append with which raft searches for the end of

@@ -34,7 +34,8 @@ const (
 )
 
 // Config configures a Node. Group, ID, Voters, Log and Notify are required. Transport is required if
-// there is more than one voter. A limit of 0 selects its default.
+// there is more than one voter. A limit of 0 selects its default. The "owner" is the code that creates the Node, and
+// calls it from one loop.
 type Config struct {
 	// Group identifies the group, and with it the group's log entries and state machine.
 	Group entry.GroupID
@@ -92,9 +93,8 @@ type Config struct {
 	// Recent bounds the memory for recent entries, across all groups that share it. By default the
 	// group gets its own 16 MiB.
 	Recent *Budget
-	// OnRecent is called from Advance when the Ring of recent entries grows beyond its idle size. The
-	// owner calls ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer
-	// entries evict them.
+	// OnRecent is called from Advance when the recent entries take more memory than an idle group may keep. The owner
+	// calls ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer entries evict them.
 	OnRecent func()
 	// MaxUncommitted bounds the payload bytes that are proposed but not yet applied. Beyond this bound,
 	// Propose returns ErrBusy. A single proposal may be of any size. 64 MiB by default.

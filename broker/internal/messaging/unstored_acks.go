@@ -48,9 +48,11 @@ func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
 	switch {
 	case v.nacksAll && len(s.relocated) > 0:
-		u.lost = true // Nothing forwards the acks to their queue's new group any more.
+		// These acks must also reach their queue's new group, but the acks of a failed submission are not forwarded.
+		u.lost = true
 	case (v.nacksAll || v.provisional) && !slices.Contains(u.doubtful, s.buffer):
-		// Even after a timeout the acks go to their group, so a barrier can prove that they are stored.
+		// A submission that has failed with a timeout still goes to its group, so a barrier can prove that its acks are
+		// stored.
 		u.doubtful = append(u.doubtful, s.buffer)
 	}
 }

@@ -62,9 +62,9 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	// s.applied must be 0 until here, or the restore would sign all users out of the web page. A user's cookies are
-	// valid only with that user's session epoch, so the restore must reproduce that number exactly. The user's record
-	// sets the epoch to s.applied, and the next record raises it to the stored value. That record can't lower it.
+	// s.applied must be 0 until here, so that users stay signed in to the web page. A user's cookies are valid only
+	// with one number, the user's session epoch. Restoring a user sets that epoch to s.applied, and a second record
+	// then raises it to the stored value. That record can't lower an epoch that began too high.
 	s.applied = applied
 	s.followPolicies(fx) // Apply the restored policies to the queues and exchanges.
 	return s, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// grants holds what a remote backend has allowed a connection. Owned by the reader.
+// grants holds what a remote backend has allowed a connection. Owned by the connection's reader goroutine.
 type grants struct {
 	// The map "given" has a key for each granted right. The value is true while the answer is fresh, and false once
 	// the backend must be asked again. All answers age together, when grants.until has passed. An old answer still
@@ -28,9 +28,10 @@ type grants struct {
 // under the topology's lock, so it can't wait.
 var errMustAsk = new(amqp.Error)
 
-// check decides a question for a user with own rights, or returns errMustAsk. A backend may revoke the vhost and
-// leave the rights on its resources. So check demands the right to the vhost first, and then the right in the
-// question. Identity.Waits tells whether a question needs the remote backend; other questions are decided at once.
+// check decides a question for a user whose rights come from a login backend, or returns errMustAsk. A backend may
+// revoke the vhost and leave the rights on its resources. So check demands the right to the vhost first, and then the
+// right in the question. Identity.Waits tells whether a question needs the remote backend; other questions are decided
+// at once.
 func (g *grants) check(id *login.Identity, vhost string, q login.Question) *amqp.Error {
 	if enter := (login.Question{Vhost: vhost}); id.Waits(enter) && !g.given[enter] {
 		g.wanted = enter

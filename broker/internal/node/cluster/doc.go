@@ -13,10 +13,10 @@
 // # When may empty brokers found a cluster?
 //
 // An empty broker doesn't vote until the other listed brokers have accepted its data directory
-// (founding.go). Package membership decides whether all of them must accept, or a majority is enough. It
-// also looks for an existing cluster: it asks the listed brokers that don't connect, and listens for
-// brokers that joined such a cluster later. Brokers of two clusters with the same list refuse each
-// other (refuseOtherCluster).
+// (founding.go). A separate package, node/membership, decides whether all of them must accept, or a majority is enough.
+// That package also looks for an existing cluster: it asks the listed brokers that don't connect, and listens for
+// brokers that joined such a cluster later. Brokers of two clusters with the same list refuse each other
+// (refuseOtherCluster).
 //
 // # How does a replaced broker get its data?
 //

@@ -10,9 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A persistent session saves its flights of QoS 2 in the topology, so that the client's next connection neither
-// loses nor duplicates their messages. The package's comment has the format. A restored flight to the client is
-// called an orphan: the new connection doesn't have its message, unless the queue delivers that message again.
+// A flight is a message whose exchange of acknowledgements is unfinished. A persistent session saves its flights of
+// QoS 2 in the topology, so that the client's next connection neither loses nor duplicates their messages.
+// The package's comment has the format. A restored flight to the client is called an orphan: the new connection doesn't
+// have its message, unless the queue delivers that message again.
 
 // appendFlights encodes the flights of QoS 2: first those from the client, then those to the client.
 func (c *connection) appendFlights(dst []byte) []byte {

@@ -15,7 +15,7 @@ import (
 type Topology interface {
 	// View runs f with the topology.
 	View(f func(*topology.State))
-	// FormatLevel never waits for the topology.
+	// FormatLevel returns the cluster's format level. Unlike View, it takes no lock.
 	FormatLevel() uint64
 }
 
