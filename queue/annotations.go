@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A consumer may annotate a message that it returns or rejects. Other queues may share the message's content, so
+// A consumer may annotate a message that it requeues or rejects. Other queues may share the message's content, so
 // the machine leaves the content unchanged, and keeps the annotations separately in memory. Enqueuing a changed
-// copy would need no memory, but would write the body again at each return.
+// copy would need no memory, but would write the body again at each requeue.
 
 // These sizes are in bytes. They decide what the op Annotate does, so only a new format level may change them.
 const (

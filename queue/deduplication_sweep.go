@@ -8,9 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file frees expired deduplication keys. Usually publishes do that: each new key makes its window drop up to
-// two expired keys. That frees nothing while no publishes come, for example during a memory alarm. So the leader
-// proposes Sweep ops, from format level 4 on.
+// This file frees expired deduplication keys. A queue lists its latest keys in windows: one for its own
+// deduplication, and one for each deduplicating exchange that routes to it. Usually publishes free the keys: each new
+// key makes its window drop up to two expired keys. That frees nothing while no publishes come, for example during a
+// memory alarm. So the leader proposes Sweep ops, from format level 4 on.
 //
 // A replica can't free expired keys by itself. Expired keys count towards MaxKeys, the limit at which a queue
 // forgets unexpired keys too. If replicas freed keys at different times, they would forget different keys at that
@@ -24,9 +25,9 @@ const (
 	sweepDelay = int64(time.Second)
 )
 
-// appendSweep appends an op that drops up to limit expired keys from a queue's windows, the lists of its latest
-// keys. In each window it begins with the oldest key, and stops at the first unexpired one. If the TTL is not 0,
-// the keys in the queue's own window expire at most that long after the op.
+// appendSweep appends an op that drops up to limit expired keys from a queue's windows. In each window it begins
+// with the oldest key, and stops at the first unexpired one. If the TTL is not 0, the keys in the queue's own window
+// expire at most that long after the op.
 func appendSweep(dst []byte, q entry.QueueID, limit int, ttl time.Duration) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(appendOp(dst, Sweep, q), uint64(limit)), milliseconds(ttl))
 }

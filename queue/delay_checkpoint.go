@@ -81,7 +81,7 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 		index := previousIndex + r.AtMost(dl.current.index-previousIndex)
 		offsetAndSize, deliveries := r.Uint64(), r.AtMost(maxDeliveries-1)
 		// A record packs its entry's index with its delivery count. The last field packs the due time with the
-		// rank.
+		// rank, the number of the message's priority level.
 		message := delayedRecord{record{index<<16 | deliveries, uint32(offsetAndSize >> 32), uint32(offsetAndSize)}, int64(r.Uint64())}
 		if r.Failed() || id <= d.last || index == 0 || message.due() <= 0 || message.due() > lastMillisecond || message.rank() > len(q.lower) {
 			in.fail("delayed message")

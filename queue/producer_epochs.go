@@ -15,8 +15,9 @@ import (
 // time. The retry must then still reach the queue.
 //
 // So each queue has an arrival epoch: the epoch of the op TakeOver that brought it, or 0. Later relocations have
-// higher epochs. The epoch of a publish is the highest arrival epoch among its target queues, and a producer has
-// one window of sequence numbers for each epoch. A queue already has a publish if the publish's number is
+// higher epochs. The epoch of a publish is the highest arrival epoch among its target queues. For each epoch, a
+// producer has one window: a record of which of its latest sequence numbers were enqueued. A queue already has a
+// publish if the publish's number is
 //
 //   - in a window whose epoch is at least the queue's arrival epoch, or
 //   - in a window that the queue brought along from a former group: see formerProducer.
@@ -209,7 +210,8 @@ func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 			add(p.key, p.window, ps.current.now-a.since+p.idle)
 		}
 	}
-	// The windows of links hold checksums, and are large. Drop the oldest of them if they take too many bytes.
+	// A link's window also holds a checksum for each publish, and so is large. Drop the oldest such windows if they
+	// take too many bytes.
 	list = withNewestChecksums(list)
 	slices.SortStableFunc(list, func(a, b formerProducer) int { return strings.Compare(a.key, b.key) })
 	return list

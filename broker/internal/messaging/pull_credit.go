@@ -14,6 +14,8 @@ import "math"
 // far as the client has some left.
 //
 // A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit.
+//
+// The writer "holds back" a delivery that has arrived but can't be sent yet, for example because of flow control.
 
 // Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). It stores the remaining credit, not the
 // count at which the credit ends: a credit may use all 32 bits, but the difference of two counts that wrap around

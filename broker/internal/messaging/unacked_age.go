@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the methods of the type unacked that only the consumer timeout needs.
+// This file has the methods of the type unacked that only the consumer timeout needs. That type keeps a channel's
+// deliveries in chunks of 64 (unackedChunk) consecutive tags. A tag's word is tag/64, and its bit is tag%64.
 
 // each calls fn for each unacked delivery, in the order of the tags. The delivery is c.entries[bit], and its tag is
 // word*unackedChunk+bit. fn may remove that delivery. REQUIRES: mu held.

@@ -44,8 +44,8 @@ func (s *Service) Search(ctx context.Context, vhost, name string, q Query, viewe
 	job := search{Query: q, rights: rights{Viewer: viewer, vhost: vhost}, scan: s.scannerOf(ctx, stream)}
 	job.exists = func(queue string) bool { return s.Metadata.Queue(vhost, queue) != nil }
 	job.known = s.knownGaps(d)
-	// With AnyID, the filter's MessageID also matches an MQTT client's id. The stories of such a match lack the
-	// steps of other clients, and the search needs the id to warn of that.
+	// With AnyID, the MessageID in the trace's own filter may be an MQTT client's id. The trace has then recorded only
+	// that client's steps. The search needs the id to recognize this case, and to note it in each story.
 	if d.AnyID {
 		job.selectedID = d.MessageID
 	}

@@ -33,8 +33,8 @@ const (
 //  1. Check the will, and that a new session fits the limits.
 //  2. Replace the former holder: see claim.
 //  3. Register the connection with the server, which from then on closes it if it loses the session.
-//  4. Check that the form is unchanged, and that the connection has not lost the session between steps 2 and 3. The
-//     server would have missed such a loss.
+//  4. Check that the form (the cluster's rule for turning a topic into a routing key) is unchanged, and that the
+//     connection has not lost the session between steps 2 and 3. The server would have missed such a loss.
 //  5. Resume the subscriptions.
 func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present bool, err error) {
 	mine := mqttstate.Session{Client: c.client, Login: c.login()}
