@@ -176,6 +176,7 @@ func (r *run) judge() Counts {
 	defer cancel()
 	r.load.drainTime = bound(drainTime)
 	drained := r.load.Drain(ctx)
+	r.cluster.noteHandBacks(ctx)
 	counts, problems := r.cluster.Ledger.Judge()
 	problems = append(problems, r.cluster.Problems()...)
 	r.t.Log(counts)

@@ -98,8 +98,8 @@ type Ledger struct {
 		counts   Counts
 		shares   losses.Shares
 		problems []string
-		// suspected describes the first needless redelivered flags that no transfer of leadership excuses.
-		suspected []string
+		// suspected holds the first needless redelivered flags that no transfer of leadership excuses.
+		suspected []needlessFlag
 		// A transfer may have met the messages that were published until then.
 		handsOverUntil time.Duration
 		// With only one consumer at a time, not even a fault excuses a delivery out of order.
@@ -313,8 +313,8 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) messag
 		l.again(m, r, connection, redelivered, len(body))
 	case redelivered && l.allWell(millis(r.published)):
 		l.mu.counts.Suspected++
-		if len(l.mu.suspected) < 10 && millis(r.published) > l.mu.handsOverUntil {
-			l.mu.suspected = append(l.mu.suspected, fmt.Sprintf("%9.3f  %v was flagged redelivered on its first delivery, at b%d, with all brokers healthy", now.Seconds(), m, to.broker+1))
+		if len(l.mu.suspected) < maxSuspected && millis(r.published) > l.mu.handsOverUntil {
+			l.mu.suspected = append(l.mu.suspected, needlessFlag{m, to.broker, millis(r.published), now})
 		}
 	case redelivered:
 	case m.seq > to.last[m.publisher]:
@@ -408,7 +408,10 @@ func (l *Ledger) Judge() (Counts, []string) {
 			}
 		}
 	}
-	problems := slices.Concat(l.mu.problems, l.mu.suspected)
+	problems := slices.Clone(l.mu.problems)
+	for _, f := range l.mu.suspected[:min(len(l.mu.suspected), 10)] {
+		problems = append(problems, f.String())
+	}
 	if n := l.mu.counts.bad(); n > 0 && len(problems) == 0 {
 		problems = append(problems, l.mu.counts.String())
 	}

@@ -3,15 +3,17 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 // Promotion is a broker's report of a change of a group's leader.
 type Promotion struct {
 	Group    uint32 `json:"group"`
 	From, To string
-	Term     uint64 `json:"term"`
-	Reason   string `json:"reason"`
-	Clean    bool   `json:"clean"`
+	When     time.Time `json:"when"`
+	Term     uint64    `json:"term"`
+	Reason   string    `json:"reason"`
+	Clean    bool      `json:"clean"`
 	// Leaderless is how long the group had no leader, in ms.
 	Leaderless float64 `json:"leaderless_ms"`
 	// Positions are the log positions that the election compared.
