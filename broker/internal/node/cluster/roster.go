@@ -199,6 +199,8 @@ func (r *Roster) addPeer(name string) {
 
 // backboneConfig returns the backbone's configuration with the current members as peers.
 func (r *Roster) backboneConfig() backbone.Config {
+	r.changingPeers.Lock() // The groups run already, so the topology may remove a broker meanwhile.
+	defer r.changingPeers.Unlock()
 	config, members := *r.settings.Load(), r.layout.Members()
 	config.Founders = slices.Clone(members.Founders)
 	config.Peers, config.Slots = make(map[string]string), make(map[string]uint8)
