@@ -35,7 +35,8 @@ type Delay struct {
 	// computes For from it. Ops take varying times to reach the log, so For alone could reorder messages that ask
 	// for the same time. The machine makes messages with equal stamps ready in the order of their publishes.
 	Stamp uint64
-	// At is 0, or the due time in milliseconds on the group's clock, which overrides For.
+	// At is 0, or the due time in milliseconds on the group's clock. The machine then ignores For, which must still be
+	// positive. Backups and relocations set At: see AppendDueTime. AppendDelay itself encodes At only in an op Dated.
 	At int64
 	// Dated selects the op Dated instead of the op Delayed. Only the op Dated can carry both a Stamp and At, so with
 	// it, messages with equal stamps keep their order even if their queue is relocated or restored. It needs format

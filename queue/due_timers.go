@@ -103,7 +103,7 @@ func (dp *duePlanner) scheduleDue(id entry.QueueID) {
 }
 
 // NextDue returns when AppendDue must next be called, in Unix nanoseconds. It returns false if no
-// message is delayed, and no deduplication keys will need a sweep.
+// message is delayed or pauses for a retry, and no deduplication keys will need a sweep.
 func (d *Dispatcher) NextDue() (at int64, any bool) {
 	if at = min(d.timers.due.first(), d.timers.nextSweep()); at == never {
 		return 0, false

@@ -175,9 +175,14 @@ type dispatchLevel struct {
 	ids           *Level // the replicated state of the level
 	base          uint64 // the id just before the level's first id
 	cursor        uint64 // the search for ready messages resumes at this id: see firstReady
-	visited       uint64 // the highest id that was delivered or, with order by key, scanned: see Dispatcher.scan
-	scanned       uint64 // with order by key, the scan has not reached this id or higher ones: see order.go
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
+
+	// A queue that is ordered by key scans its messages in id order, to put each in the line of its key (order.go).
+	// scanned is the first id that this scan has not reached.
+	scanned uint64
+	// visited is the highest id that was delivered, or that the scan has passed. The next high-water mark is computed
+	// from it.
+	visited uint64
 
 	// These fields decide when and how far the high-water mark is raised: see high_water.go.
 	reserved uint64 // the high-water mark, including the Reserve ops that are only proposed

@@ -54,6 +54,8 @@ func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[
 	o.Lock()
 	defer o.Unlock()
 	written(o.isIdle())
+	// The previous batch is written, so the client does read its socket. Clear the two counts that pause the reader of
+	// a client that doesn't: the unwritten bytes, and the consumers that began during the write. Then wake the waiters.
 	o.writer.unwritten, o.writer.writing = 0, false
 	o.reader.unreadConsumers = 0
 	o.room.Broadcast()
@@ -61,7 +63,7 @@ func (o *Outbox[D, B]) Take(last Batch[D, B], written func(isIdle bool)) (Batch[
 		if o.ending {
 			return Batch[D, B]{}, false
 		}
-		last.trim(o.spare)
+		last.trim(o.spare) // An idle connection frees the large buffers of both batches.
 		o.next.trim(o.spare)
 		if o.mayRest() {
 			o.writer.isResting = true
@@ -125,8 +127,8 @@ func isUnwritten(w *writerState, batch uint64) bool {
 	return w.takes < batch || (w.takes == batch && w.writing)
 }
 
-// AwaitQueued waits until the writer has written or skipped all output that is queued now. It returns false
-// if the outbox is killed first.
+// AwaitQueued waits until the writer has written or skipped the deliveries and control bytes that are queued now. It
+// doesn't wait for confirms that the writer has yet to take. It returns false if the outbox is killed first.
 func (o *Outbox[D, B]) AwaitQueued() bool {
 	o.Lock()
 	defer o.Unlock()

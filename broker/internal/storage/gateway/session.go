@@ -121,7 +121,7 @@ func (s *Session) serve(m *Message) {
 		s.state, s.greeting = applying, m.greeting()
 		if m.paused() {
 			// The Client's process was paused, and the Client asks which messages its channels still own.
-			// Only the current leader can answer, so commit an entry to prove leadership.
+			// Only the current leader can answer, so commit a submission without ops to prove leadership.
 			srv.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 		}
 		srv.loop.After(s.finishResume)
@@ -152,7 +152,7 @@ func (s *Session) finishResume() {
 		s.state = contesting
 		if !srv.othersResumed() {
 			// Server.AfterRound calls finishResume again when the others have resumed. Deliveries must wait until
-			// then, so mark this broker as awaited. It is not yet marked if it was unreachable at the election.
+			// then, so await the Client's broker too. It is not yet awaited if it was unreachable at the election.
 			srv.recovery.awaited[s.broker] = true
 			return
 		}
@@ -242,8 +242,9 @@ func (s *Session) submit(m *Message) {
 	if weak && !s.server.handler.MayRefuse(m) {
 		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
-	// If round trips are slow, let the replica on the Client's broker commit the entry before this leader does. The
-	// Client then confirms without waiting for the leader's result: see Client.AppliedAtMirror.
+	// If round trips are slow, report this leader's fsyncs to the mirror on the Client's broker. The two are a majority
+	// of three voters, so after its own fsync that mirror knows that the entry is committed. The Client then confirms
+	// without waiting for the leader's result: see Client.AppliedAtMirror.
 	if s.local == nil && mayCompleteAtMirror(sub.Quorum, m.Settlements) && s.server.loop.HasDistantMirrors() {
 		s.server.peers.ShareSyncs(s.broker)
 	}
