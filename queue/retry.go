@@ -32,7 +32,11 @@ func (r *Retry) Enabled() bool { return r.AfterFailure || r.AfterReturn }
 
 // pause returns how long a message waits. The argument "acquired" counts all returns of the message, and is named after
 // the header x-acquired-count. "failures" is its delivery count, which only the Reason Failed raises. Both include the
-// present return.
+// present return. The result is at most Max. With a Min of 1 s and a Max of 10 s:
+//
+//	Multiplier   formula                           the first four rejects   the first four nacks
+//	0            Min × max(failures, 1)            1, 2, 3, 4 s             1, 1, 1, 1 s
+//	3            Min × Multiplier^(acquired - 1)   1, 3, 9, 10 s            1, 3, 9, 10 s
 func (r *Retry) pause(failures, acquired uint32) time.Duration {
 	// times multiplies without overflow, and returns at most r.Max.
 	times := func(d time.Duration, factor uint32) time.Duration {
@@ -82,14 +86,22 @@ func readMilliseconds(r *varint.Reader) time.Duration {
 // Reason says why a message returns to its queue.
 type Reason uint8
 
-// The reasons. Their values are stored in the log, so never change them. In a queue with delayed
-// retry, only Failed raises the delivery count. In other queues, all reasons except TimedOut and Released do.
+// The reasons. Their values are stored in the log, so never change them. A reason decides whether the message's
+// delivery count rises, and which setting of Retry makes the message pause:
+//
+//	           the count rises         the count rises
+//	           without delayed retry   with delayed retry   pauses with
+//	Failed     yes                     yes                  AfterFailure
+//	Nacked     yes                     no                   AfterReturn
+//	TimedOut   no                      no                   AfterReturn
+//	Lost       yes                     no                   neither
+//	Released   no                      no                   neither
 const (
 	Failed   Reason = iota // basic.reject, or the consumer's channel was closed
 	Nacked                 // basic.nack or basic.recover
 	TimedOut               // the consumer held the message for too long
-	Lost                   // the delivery or the consumer's broker was lost; the message never pauses
-	Released               // the message is not at fault, as when a link's channel ends; it never pauses
+	Lost                   // the delivery or the consumer's broker was lost
+	Released               // the message is not at fault, as when a link's channel ends
 )
 
 // isBlameless reports whether the reason leaves the delivery count unchanged, with or without delayed retry.
@@ -133,7 +145,8 @@ func AppendRetryState(dst []byte, s RetryState) []byte {
 	return binary.AppendUvarint(dst, milliseconds(min(s.Pause, maxTTL)+time.Millisecond-1))
 }
 
-// readRetried reads the op Retried, and the op Restored or Relocated that follows.
+// readRetried reads the op Retried, and the op Restored or Relocated that follows. Retried is only a prefix: the two
+// become one Op, which has the second op's Kind and carries the RetryState.
 func (o *Op) readRetried(r *varint.Reader) {
 	state := RetryState{uint16(r.AtMost(math.MaxUint16)), readMilliseconds(r)}
 	if o.Kind = Kind(r.Byte()); o.Kind != Restored && o.Kind != Relocated {

@@ -38,7 +38,11 @@ type gap struct {
 	position uint64
 }
 
-// gaps collects the gaps that one search finds.
+// gaps collects the gaps that one search finds. The search uses it in three phases:
+//
+//  1. It calls note for each record in the stream that reports a gap.
+//  2. It calls finish with the gaps that are known from outside the stream: see Service.knownGaps.
+//  3. It calls touching for each story, to list the gaps that may concern that story.
 type gaps []gap
 
 // note adds the gaps that a record reports. dropped is the number of steps that its broker has dropped just before it.
@@ -66,6 +70,9 @@ func absenceOf(broker string) apitypes.TraceGap {
 // extendOrAdd returns the gap for a report. Reports with the same broker and cause extend one gap if they are less
 // than gapReach apart. Two starts of a broker stay separate gaps, however close they are, unless the list has
 // reached maxGaps.
+//
+// For example, a broker reports dropped steps at the seconds 20, 25 and 40. The first two reports make one gap from
+// 10 to 25. The third comes 15 s after that gap's end, so it makes a new gap from 30 to 40.
 func (all *gaps) extendOrAdd(r *record, cause traces.Kind) *gap {
 	for i, g := range slices.Backward(*all) {
 		continues := cause != brokerStarted && r.Time.Sub(g.Time) < gapReach
@@ -79,8 +86,11 @@ func (all *gaps) extendOrAdd(r *record, cause traces.Kind) *gap {
 	return &(*all)[len(*all)-1]
 }
 
-// finish adds the gaps that are known from outside the stream, and sorts all gaps by their ends. A broker that is still
-// unreachable may have a mark in the stream too. The two become one gap, which begins where the mark's gap began.
+// finish adds the gaps that are known from outside the stream, and sorts all gaps by their ends.
+//
+// A broker that is still unreachable may appear twice: as a known gap without an end, and as a mark in the stream.
+// The inner loop looks for that mark's gap, which must be the broker's latest. The known gap replaces it, and takes
+// over its beginning.
 func (all *gaps) finish(known []apitypes.TraceGap) {
 	for _, k := range known {
 		added := gap{TraceGap: k, since: cmp.Or(k.Time, time.Now()).Add(-gapReach)}
@@ -109,9 +119,17 @@ func (all gaps) list() []apitypes.TraceGap {
 	return list
 }
 
-// touching returns the gaps in which a path may lack steps. It rules out only the gaps that ended before the publish,
-// and those that began after the last step of a complete path. A clock may have been set back, so the times alone
-// don't prove that a gap ended before the publish. The gap's report must also not follow the publish in the stream.
+// touching returns the gaps in which a path may lack steps. It returns each gap that it can't rule out in one of two
+// ways:
+//
+//   - The gap is before the path. The path must begin with its publish, or earlier steps could be missing. The gap
+//     must have ended more than clockSkew before the path's earliest step. A clock may have been set back, so the
+//     gap's report must also not follow the publish in the stream.
+//   - The gap is after the path. The path must be complete, or later steps could be missing. The gap must have begun
+//     after the path's latest step.
+//
+// For example, a message is published at second 100, delivered at 101 and acked at 102. A gap from 80 to 90 is before
+// its path, and one from 110 to 120 is after it. If the path lacks the ack, the later gap touches it.
 func (all gaps) touching(p *path) (list []apitypes.TraceGap) {
 	byTime := func(a, b *record) int { return a.Time.Compare(b.Time) }
 	first, last := slices.MinFunc(p.steps, byTime).Time, slices.MaxFunc(p.steps, byTime).Time
@@ -137,7 +155,7 @@ func (p *path) isComplete() bool {
 		return false
 	}
 	for i, r := range p.steps[1:] {
-		before := p.steps[i].Kind
+		before := p.steps[i].Kind // The range starts at the second step, so this is the step before r.
 		isAnswer := r.Kind == traces.Acked || r.Kind == traces.Rejected || r.Kind == traces.Requeued
 		followsDelivery := before == traces.Delivered
 		if isAnswer != followsDelivery {

@@ -11,7 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 )
 
-// peerState says whether another broker takes part in the cluster.
+// peerState says whether another broker takes part in the cluster. That depends on its incarnation, the id of its data
+// directory, which it announces when it connects. A peer starts as peerAway. The usual changes are:
+//
+//	peerAway    -> peerTrusted   Up: it connects with the expected incarnation, or for the first time
+//	peerAway    -> peerWiped     Up: it connects with another incarnation
+//	peerWiped   -> peerTrusted   Admit: it has become a member with its new incarnation
+//	any state   -> peerAway      Down: it can't be reached
 type peerState byte
 
 const (
@@ -38,9 +44,9 @@ type peer struct {
 	isForeign bool
 	// hasOtherFounders is true if the peer is away because its cluster has other founders.
 	hasOtherFounders bool
-	// accepts matters while this broker is empty, and waits to found a cluster. It is true if the peer has accepted
-	// this broker's data directory on its current connection. hasData says whether the peer had applied any entry
-	// then.
+	// These two fields matter only while this broker has an empty log, and waits for the others to accept it: see
+	// acceptance.go. accepts is true if the peer has accepted this broker's data directory on its current connection.
+	// hasData says whether that acceptance shows that the cluster exists already: see AcceptedBy.
 	accepts, hasData bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
@@ -97,10 +103,18 @@ func (t *Table) Add(name string) {
 	}
 }
 
-// Up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its incarnation matches the
-// known one. If no incarnation is known, this method persists the given one and then trusts the broker. The exception
-// is a replacement: it announces its new raft id as its incarnation, and that id's top bits show the loss of its data.
-// The second result is the incarnation that was expected, or 0.
+// Up marks a broker as reachable, and reports whether it is trusted. The second result is the incarnation that was
+// expected, or 0. For a broker that has joined the cluster and was never replaced, the member list supplies that
+// incarnation. For any other broker, it is the one that the table has stored.
+//
+//	expected   announced         new state
+//	none       an ordinary one   peerTrusted; this is the first contact, and Up persists the incarnation
+//	none       a replacement's   peerWiped, until Admit finds the broker among the members
+//	X          X                 peerTrusted
+//	X          any other         peerWiped
+//
+// A replacement announces its new raft id as its incarnation. That id's top bits show the loss of its data, even to a
+// broker that has never met it.
 func (t *Table) Up(name string, incarnation uint64) (trusted bool, known uint64) {
 	listed := t.layout.JoinedIncarnation(name) // the incarnation in the member list, if the broker joined later; or 0
 	t.mu.Lock()

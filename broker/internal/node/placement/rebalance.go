@@ -62,7 +62,8 @@ func newGroup(m *memberlist.Members, up func(number uint64) bool) (p memberlist.
 	return p
 }
 
-// share counts the queue groups that a broker holds and leads.
+// share counts the queue groups that an active broker has a replica of, and those that have it as their preferred
+// leader. A group's preferred leader is the first of its Placement.Brokers. The topology, m.Groups[0], doesn't count.
 type share struct {
 	number          uint64
 	replicas, leads int
@@ -101,29 +102,37 @@ func sharesOf(m *memberlist.Members) (all []*share) {
 }
 
 // Rebalance returns the member list after the next step toward an even spread of queue groups over the active
-// brokers. It returns nil if the spread is even or a group is still being rebalanced. The callback up() reports
-// whether a broker is reachable; an unreachable broker gets no new replica. The callback lost() reports whether a
-// broker has been unreachable for so long that a move to it should be given up.
+// brokers, or nil if there is nothing to do at present. The callback up() reports whether a broker is reachable; an
+// unreachable broker gets no new replica. The callback lost() reports whether a broker has been unreachable for so
+// long that a move to it should be given up.
 //
-// A group is rebalanced for these reasons, in order of priority:
-//   - One of the group's brokers is draining. However, that broker keeps its replica if the broker will
-//     stay in the cluster and no other broker can take the replica.
-//   - The group has too few or too many replicas.
-//   - One zone has at least two more of the group's replicas than another zone.
-//   - One broker has at least two more replicas than another broker, or is the preferred leader of at
-//     least two more groups.
+// One call takes one step, the first of these that applies:
 //
-// Only one group's replicas move at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+//  1. Add the groups that a grown cluster lacks (withDefaultGroups). This happens even during a move, because a new
+//     group gives a new broker a replica without copying any data.
+//  2. If a group is moving, reverse the move (shouldReverse) or wait for it. So only one group moves at a time.
+//  3. Remove a leaving broker that holds no queue group any more (removeDrained).
+//  4. During a planned switch of sites, follow its rules instead of the steps below (nextOfSwitch).
+//  5. Take a replica from a draining broker, or correct a group's number of replicas (wantedReplicas).
+//  6. Move a replica if one zone has at least two more of a group's replicas than another (withZonesSpread).
+//  7. Move a replica if one broker has at least two more replicas than another (withReplicasSpread).
+//  8. Change preferred leaders if one broker is preferred by at least two more groups than another
+//     (withLeadersSpread, withLeadersPassedOn).
 //
-// A cluster that has grown may have fewer groups than the default for its size (withDefaultGroups). Those groups are
-// added first, even during a step, because a new group gives a new broker a replica without copying any data.
+// A group is moving while its Placement.Before is set. For example, broker 4 takes the replica of broker 3:
+//
+//	                       Before    Brokers
+//	at rest                          1 2 3
+//	moving                 1 2 3     1 2 4
+//	moving, if reversed    1 2 3     1 2 3
+//	at rest, if finished             1 2 4
 func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *memberlist.Members {
 	if next := withDefaultGroups(m, up); next != nil {
 		return next
 	}
 	rebalancing := false
 	for g, p := range m.Groups {
-		if len(p.Before) == 0 { // Before holds a group's former brokers while its replicas move.
+		if len(p.Before) == 0 {
 			continue
 		}
 		rebalancing = true
@@ -140,7 +149,7 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 	if next := removeDrained(m, up); next != nil {
 		return next
 	}
-	if m.IsSwitching() { // A planned switch of sites places the groups by its own rules.
+	if m.IsSwitching() {
 		return nextOfSwitch(m, up)
 	}
 	active := sharesOf(m)
@@ -167,6 +176,9 @@ func Rebalance(m *memberlist.Members, up, lost func(number uint64) bool) *member
 // withReplicasSpread moves one replica from the broker with the most replicas to the reachable broker with the
 // fewest. It returns the new member list, or nil if no move helps. A move must not spread a group worse over the
 // zones, which may rule out that pair of brokers. So a cluster with zones also tries the other pairs.
+//
+// For example, brokers with 5, 4 and 3 replicas get 4 each. Brokers with 5, 4 and 4 stay as they are, because a move
+// would only swap two counts.
 func withReplicasSpread(m *memberlist.Members, active []*share, up func(uint64) bool) *memberlist.Members {
 	sources := slices.Clone(active)
 	base.SortStable(sources, func(a, b *share) int { return byReplicas(b, a) })
@@ -223,14 +235,27 @@ func PredictBalanced(m *memberlist.Members, up func(number uint64) bool) (balanc
 }
 
 // wantedReplicas returns the next placement of a group that is on the given brokers, or nil if the current placement
-// stays. It makes one change: it replaces or removes a broker that is not active, or it brings the number of replicas
-// one closer to m.Replicas.
+// stays. It makes at most one change, which involves two roles:
+//
+//   - The giver is the broker that should give up its replica first: an unreachable broker that leaves the cluster,
+//     or else any broker that leaves, or else any that is not active.
+//   - The taker is the best reachable, active broker that has no replica of the group.
+//
+// The first matching row decides. "Too many" and "too few" compare the group's replicas with m.Replicas.
+//
+//	too many, and a broker is unreachable                drop that broker
+//	too many, and a giver                                drop the giver
+//	a giver and a taker                                  replace the giver by the taker
+//	a leaving giver; all active brokers have a replica   drop the giver, unless it has the only replica
+//	too few, and a taker                                 add the taker
+//	too many, and no giver                               drop the broker that worstPlaced picks
+//
+// So a draining broker that stays in the cluster keeps a needed replica until there is a taker.
 func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
 	}
-	// giver is the index of the broker that should give up its replica first, or -1: an unreachable broker that
-	// leaves the cluster, or else any broker that leaves, or else any that is not active.
+	// giver is an index into brokers, or -1.
 	giver := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
 	if giver < 0 {
 		giver = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
@@ -244,8 +269,8 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 	} else if len(brokers) == int(m.Replicas) {
 		return nil
 	}
-	free := sharesExcept(active, brokers)                            // the active brokers without a replica of the group
-	taker := bestReachable(free, up, byZoneThenReplicas(m, staying)) // the best broker for a new replica, or nil
+	free := sharesExcept(active, brokers) // the active brokers without a replica of the group
+	taker := bestReachable(free, up, byZoneThenReplicas(m, staying))
 	unreachable := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
 	hasGiver := giver >= 0
 	hasTooMany := len(brokers) > int(m.Replicas)
@@ -257,8 +282,6 @@ func wantedReplicas(m *memberlist.Members, active []*share, brokers []uint64, up
 		wanted = slices.Delete(wanted, giver, giver+1)
 	case hasGiver && taker != nil:
 		wanted[giver] = taker.number
-	// The broker leaves the cluster, and all active brokers have a replica already. The group shrinks, but not to
-	// nothing.
 	case hasGiver && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[giver]).Leaves:
 		wanted = slices.Delete(wanted, giver, giver+1)
 	case taker != nil && len(brokers) < int(m.Replicas):

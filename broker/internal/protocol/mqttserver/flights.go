@@ -19,6 +19,18 @@ import (
 // An orphan is a flight that expects a copy. That has two causes. The flight may come from an earlier connection,
 // whose unacked messages the queue delivers again. Or the broker has acked the message in its queue, but the ack may
 // have had no effect, for example because the queue was relocated meanwhile.
+//
+// The sender can neither settle a delivery nor save the session. It leaves both as "chores" to the reader, the
+// goroutine that reads the client's packets. In each connection.commit, the reader takes the chores, settles, saves,
+// and calls sender.finish. A message of QoS 2 in a persistent session needs two such commits:
+//
+//  1. newFlight gives the message a packet id. The PUBLISH waits, so that a later connection can use the same id.
+//  2. The reader saves the flight, and finish lets the PUBLISH go.
+//  3. PUBREC arrives, and noteReceived moves the flight to awaitsComp.
+//  4. The reader saves the flight again. finish acks the message in its queue, and then sends PUBREL.
+//  5. PUBCOMP arrives, and complete ends the flight.
+//
+// A flight of QoS 1 needs no save. Its PUBACK ends it, and leaves the ack in the queue as a chore (settleAndEnd).
 
 // step says what a flight waits for. The numbers from awaitsRec on are saved, so never change them.
 //
@@ -184,14 +196,20 @@ func (s *sender) earlierFlightOf(o *outgoing) *flight {
 	return nil
 }
 
-// rejoin continues a flight with another delivery of its message. With a new flight, the client would get it twice.
-// Setting o.message to nil keeps the delivery from being sent.
+// rejoin continues a flight with a copy of its message. With a new flight, the client would get the message twice.
+//
+//	the flight is           because                                  the copy is
+//	past awaitsRec          the client has the message               acked in its queue, and not sent
+//	an orphan in awaitsRec  an earlier connection may have sent it   sent as a duplicate, with the same id
+//	any other in awaitsRec  this connection is sending it already    not sent; the client's answer settles both
+//
+// Setting o.message to nil keeps the copy from being sent.
 func (s *sender) rejoin(o *outgoing, f *flight) {
 	switch {
-	case f.step != awaitsRec: // The client has the message. The flight stays an orphan, in case this ack is lost too.
+	case f.step != awaitsRec: // An orphan stays an orphan, in case this ack is lost too.
 		s.settleSoon(o.from, withheldCopy)
 		o.message = nil
-	case f.isOrphan: // An earlier connection may have sent it, so this one repeats it with the same id.
+	case f.isOrphan:
 		f.sources = []source{o.from}
 		f.isOrphan = false
 		f.isWritten = false // Some clients repeat PUBREC by themselves, and PUBREL must not overtake this PUBLISH.
@@ -200,7 +218,7 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 		o.flight = f
 		o.qos = 2
 		o.dup = true
-	default: // This connection is sending it already. The client's answer settles both deliveries.
+	default:
 		f.sources = append(f.sources, o.from)
 		o.message = nil
 	}
@@ -210,6 +228,9 @@ func (s *sender) rejoin(o *outgoing, f *flight) {
 // delivers a message for the first time; h describes that delivery. A queue sends its redeliveries before such a
 // message, so no copy can follow. The exception is a relocated queue whose former group may still pass older
 // messages on, which IsStillArriving reports.
+//
+// An orphan in awaitsCopy then leaves the list. One in awaitsRec can't repeat its PUBLISH, so it goes on as if its
+// PUBREC had come. One in awaitsComp becomes an ordinary flight.
 func (s *sender) endOrphans(h messaging.Handout) {
 	// While messages wait in the sender, one of them may be an orphan's copy.
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {

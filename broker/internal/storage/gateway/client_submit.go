@@ -10,6 +10,26 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// A submission passes through the Client in these steps:
+//
+//  1. Submit numbers it, and keeps it in mu.submissions. Its MsgSubmit joins mu.waiting, the messages for the leader.
+//  2. sendWaiting sends those messages in order. They may first wait for further acks (Client.hold), or for room on
+//     the lane. A disconnected Client sends nothing.
+//  3. Each time the session resumes, the Client sends all kept submissions again (client_resume.go).
+//  4. The result arrives (Client.completed), from the leader or from this broker's mirror (AppliedAtMirror). The
+//     Client drops the submission.
+//
+// The callback Done may run before step 4. If the submission is kept after that, it is "finished", and its result
+// doesn't call Done again:
+//
+//	event                                       Done gets           the submission is
+//	the result arrives                          the result          dropped
+//	a weak quorum is reached                    an empty Outcome    kept
+//	timeout, without NoTimeout                  ErrPublishTimeout   dropped
+//	timeout, with NoTimeout and WantsConfirm    ErrPublishTimeout   kept
+//	timeout, with NoTimeout alone               no call             kept
+//	Withdraw                                    no call             dropped
+
 // Submission is a list of ops that are applied as a unit, once. After Submit, the Client owns the
 // submission and sends it to each new leader until a result arrives.
 type Submission struct {
@@ -27,8 +47,7 @@ type Submission struct {
 	Done func(raftgroup.Outcome)
 	// NoTimeout makes the Client keep the submission until a leader has applied it, however long that takes. It is
 	// set if the submission holds acks, or if no client will be told the outcome. WantsConfirm is set if the
-	// submission holds publishes whose client waits for a confirm. If both are set, the timeout still calls Done, so
-	// that the publishes are nacked, but the Client keeps the submission.
+	// submission holds publishes whose client waits for a confirm, so that a timeout must nack them.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry, so that more ops share it. MayLinger is set if the
 	// submission holds only acks. MayWait allows a briefer delay, and is set if the publisher keeps sending without
@@ -40,10 +59,11 @@ type Submission struct {
 	// fsync: see raftgroup.Submission. The flag is not sent to a leader on another broker.
 	Early bool
 
-	// weak is set if Quorum is a weak quorum: one that needs fewer replicas than a commit does.
+	// weak is set if Quorum is a weak quorum: one that needs fewer replicas than a commit does. With five voters, a
+	// commit needs three, so QuorumLeader and the quorum 2 are weak.
 	weak bool
-	// finished is set if Done was already called, because the weak quorum was reached or the
-	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
+	// finished is set if Done was already called, but the submission is kept until it is applied, so that a new
+	// leader gets it.
 	finished bool
 	// resubmitted is set once a resuming session has sent the submission again. If it first went to a leader on this
 	// broker, that leader may still be reading the ops, so their buffer is not reused.
@@ -73,7 +93,8 @@ type Settlement struct {
 // Sequence returns the number that Submit has given the submission within its session.
 func (s *Submission) Sequence() uint64 { return s.seq }
 
-// complete only calls Done. The method "end" also releases the ops.
+// complete calls Done, and nothing else. The method "end" is for a submission that the Client has dropped: it calls
+// Done only if that is still due, and releases the ops.
 func (s *Submission) complete(o raftgroup.Outcome) {
 	if s.Done != nil {
 		s.Done(o)

@@ -10,6 +10,20 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// The leader keeps each consumer in two places. The dispatcher decides which consumer gets which message. The index
+// "consumers" holds the leader's record of the consumer, with its session. The record can outlive the dispatcher's
+// consumer:
+//
+//	state      in the dispatcher   the record stays until
+//	attached   yes                 the consumer is detached
+//	detached   no                  it has no unwritten message left
+//	expelled   no                  the same, and its connection has detached it too
+//
+// The record also goes when its channel closes, or when its queue is deleted under an attached consumer. A consumer
+// is expelled if a relocation of its queue has detached it. A message is unwritten if it was delivered with no-ack,
+// but the gateway has not yet reported its write to the client's socket. The leader needs that set to requeue the
+// messages that are never written.
+
 // attachments owns the start and the end of each consumer. It keeps the dispatcher and the index of consumers in step.
 type attachments struct {
 	replica     *replica.Replica
@@ -26,10 +40,12 @@ type attachments struct {
 	autoDelete  *autoDelete
 }
 
-// attach adds a consumer. The gateway reports two of the arguments: inFlight counts the deliveries that it has not
-// yet written to the consumer's socket, and held lists the messages that the consumer holds. The argument unwritten
-// comes from the leader's own earlier record of the consumer, if there was one. It holds the no-ack deliveries for
-// which the gateway has reported no write yet.
+// attach adds a consumer to the dispatcher and to the index. The consumer may be new, or may have got deliveries
+// before its session resumed. Three arguments describe such earlier deliveries, and are empty for a new consumer:
+//
+//   - inFlight counts those that the gateway has not yet written to the consumer's socket.
+//   - held lists the messages that the consumer holds, by the gateway's report.
+//   - unwritten comes from this leader's earlier record of the consumer, if there was one.
 func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if a.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -70,8 +86,13 @@ func (a *attachments) attach(s *sessionChannels, spec queue.Consumer, inFlight i
 	return nil
 }
 
-// attachOrResume attaches a consumer that a gateway reports. If the leader still has that consumer
-// from before the gateway resumed, attachOrResume reuses the existing record.
+// attachOrResume attaches the consumer of a MsgAttach. If the session is resuming, and this leader knew the consumer's
+// channel before, the leader may still have a record of the consumer:
+//
+//   - There is no record. The consumer is attached like a new one.
+//   - The record is attached. It stays, and only takes over the gateway's report of the deliveries.
+//   - The record is detached, but the gateway has not learned that. An attached record replaces it, and inherits its
+//     unwritten messages. If the gateway had asked for the detach, it repeats that request later.
 func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	c := a.consumers.byID[m.Consumer.ID]
 	// The gateway's report about the channel is nil unless the leader knew the channel before the session began to resume.
@@ -87,9 +108,6 @@ func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) err
 		return nil
 	}
 	var unwritten idset.Set
-	// If c exists, the leader has detached it, but the gateway has not learned that, and still reports it. So
-	// replace the record with an attached one. If the gateway had asked for the detach, it repeats that request
-	// later.
 	if c != nil {
 		a.consumers.remove(c)
 		unwritten = c.unwritten
@@ -102,20 +120,24 @@ func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) err
 	return err
 }
 
-// restoreUnacked assigns to a channel the unacked messages that the channel's gateway reports.
-// Messages that are gone or belong to another channel are refused: restoreUnacked reports them to the
-// gateway and returns them. The argument id names the consumer that got the messages; it is 0 for
-// basic.get.
+// restoreUnacked assigns to a channel the unacked messages that the channel's gateway reports as held. The argument id
+// names the consumer that got the messages; it is 0 for basic.get, or if that consumer has ended. It takes three steps:
+//
+//  1. The dispatcher gives the channel the messages that are still ready, and leaves it those that it has. It refuses
+//     the rest, such as messages that are gone or belong to another channel.
+//  2. The dispatcher also refuses messages that the channel has rejected or has got with no-ack. These still belong
+//     to the channel, so they are taken off the refused ones.
+//  3. The remaining refused messages are reported to the gateway (RefuseClaim), and returned.
+//
+// Step 1 refuses all messages if a leader may have given up on the session and requeued them (MayBeReassigned), and
+// the queue is served elsewhere. That has two causes. The queue has departed for another group, and may already have
+// copied the messages there. Or another channel has the queue's single active consumer, which alone may hold messages.
 func (a *attachments) restoreUnacked(
 	s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range,
 ) (refused []entry.Range) {
 	if len(held) == 0 {
 		return nil
 	}
-	// A leader may have given up on this session and requeued its messages (MayBeReassigned). Such a session normally
-	// gets back the messages that are still ready. There are two exceptions. A queue that has departed for another
-	// group may already have copied the messages there. And if another channel has the queue's single active consumer,
-	// only that consumer may hold messages.
 	servedElsewhere := a.relocations.hasDeparted(q) || a.replica.Dispatcher.ActiveElsewhere(q, channel)
 	if servedElsewhere && a.sessions.MayBeReassigned(s.gateway.ID()) {
 		refused = held
@@ -125,8 +147,6 @@ func (a *attachments) restoreUnacked(
 	if len(refused) == 0 {
 		return nil
 	}
-	// The dispatcher also refuses messages that the channel rejected or got in no-ack mode, but these
-	// still belong to the channel.
 	lost := &idset.Set{}
 	for _, r := range refused {
 		lost.AddRange(r)

@@ -37,7 +37,7 @@ type teams struct {
 	beginning map[team]bool
 }
 
-// report records a consumer's state.
+// report records a consumer's state, puts the consumer at its place in its team, and marks the team for passTurns.
 func (t *teams) report(c *consumer, turn gateway.Turn) {
 	if t.members == nil {
 		t.members = make(map[team][]*consumer)
@@ -79,7 +79,8 @@ type turns struct {
 	heldUntil int64 // no consumer starts before this time on the group's clock
 }
 
-// reportTurn handles a gateway's report. c is nil if the consumer is gone.
+// reportTurn handles a gateway's report of a consumer's state. The gateway sends one when the consumer joins its team,
+// when it has stopped reading, and when the session resumes. c is nil if the consumer is gone.
 func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 	if c == nil {
 		return
@@ -143,9 +144,21 @@ func (ts *turns) passTurns() {
 	}
 }
 
-// passTurn takes one step towards making a team's chosen member active: it stops any other member, then commits a new
-// epoch, and then starts the chosen one. It returns false if it must run again.
-// Invariant: at most one member is active.
+// passTurn takes one step towards making a team's chosen member active. It returns false if it must run again in the
+// next round. Invariant: at most one member is active. The first matching row gives the step:
+//
+//	the chosen member is active                      nothing
+//	another member is active                         tell that member to stop
+//	turns are held, or an op BeginTurn is pending    wait
+//	the chosen member lacks the team's latest epoch  commit a new epoch for it (beginTurn)
+//	otherwise                                        tell the chosen member to start
+//
+// For example, A reads partition 2 of a super stream, and B joins the team, which makes B the chosen member:
+//
+//  1. passTurn tells A to stop, and returns true. The team needs no pass until A's gateway answers.
+//  2. A's gateway reports that A has stopped. That report marks the team as changed again.
+//  3. passTurn proposes BeginTurn. Once that op is applied, B's field "granted" holds the new epoch.
+//  4. passTurn tells B to start with that epoch, and marks B as active.
 func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	active := slices.IndexFunc(members, (*consumer).isActive)
 	chosen := max(active, 0) // the active member, or else the oldest
@@ -157,14 +170,12 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	}
 	switch {
 	case active >= 0:
-		// An empty Turn tells the member to stop. Its gateway reports when it has, and passTurn then runs again.
+		// An empty Turn tells the member to stop.
 		return active == chosen || members[active].tellTurn(gateway.Turn{})
 	case ts.areHeld() || ts.consumers.teams.beginning[key]:
 		return false
 	}
 	next, epoch := members[chosen], ts.epochOf(key)
-	// Starting a member takes two passes. The first commits a new epoch, which beginTurn stores in the member's
-	// field "granted". A later pass starts the member, if that epoch is still the team's latest.
 	if next.granted == 0 || next.granted != epoch {
 		ts.beginTurn(key, next)
 		return false
