@@ -8,7 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the ops of delayed messages. doc.go explains their life.
+// This file has the ops of delayed messages. Such a message passes these steps:
+//
+//  1. The sender puts a Delay before the op that enqueues the message (AppendDelay).
+//  2. delayer.delay computes the due time, and stores the message outside the queue's priority levels, under an id
+//     from FirstDelayed on. No consumer can get it there.
+//  3. At the due time, a timer of the leader proposes the op Due: see due_timers.go.
+//  4. delayer.applyDue applies that op, and makeDue turns the message into an ordinary ready one, with a new id.
 
 // MaxDelay is the longest delay: 279 years.
 const MaxDelay = maxTTL
@@ -72,7 +78,8 @@ func RenewDelays(ops []byte, now time.Time) {
 			continue
 		}
 		// Overwrite the varint of Delay.For with "left", 7 bits in each byte. Each byte keeps its top bit, which
-		// says that another byte follows. So the varint keeps its length, and nothing behind it moves.
+		// says that another byte follows. So the varint keeps its length, and nothing behind it moves. For example,
+		// 300 ms (0xac 0x02) is shortened to 100 ms as 0xe4 0x00, not as the single byte 0x64.
 		for i, more := op.delayOffset, true; more; i++ {
 			more = ops[i] >= 0x80
 			ops[i] = ops[i]&0x80 | byte(left&0x7f)
@@ -108,7 +115,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	due := dl.dueOf(q, op)
 	// Every id of a priority level contains the level's rank, so take the rank from its last id.
 	rank := q.rankOf(uint64(q.levelForOp(op).Last))
-	// The lifetime and the body's size are stored plus 1, so that 0 means none.
+	// The details are what makeDue will need. The lifetime and the body's size are stored plus 1, so that 0 means none.
 	details := delayDetails{orderKey: dl.current.orderKeyOf(q, op)}
 	if op.Kind == EnqueueExpiring {
 		details.lifetime = milliseconds(op.Lifetime) + 1
@@ -116,6 +123,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	if q.settings.LimitsBytes {
 		details.bodySize = dl.current.bodySizeOf(op) + 1
 	}
+	// Each of these two numbers packs two values: see the types record and delayedRecord.
 	indexAndDeliveries := dl.current.index<<16 | deliveries
 	dueAndRank := due<<8 | int64(rank)
 	d.add(d.last+1, delayedRecord{record{indexAndDeliveries, op.Offset, op.Size}, dueAndRank}, details)
@@ -130,8 +138,19 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 	}
 }
 
-// dueOf returns the due time of a new delayed message in milliseconds, and records that time for the message's
-// stamp, so that no later publish with the same stamp is due earlier.
+// dueOf returns the due time of a new delayed message in milliseconds. The message's own time is Delay.At, or else
+// the batch's time plus Delay.For. A message without a stamp is due at that time.
+//
+// Messages with equal stamps must keep their order, so the queue records a due time for each stamp. There are two
+// rules:
+//
+//  1. Normally, a message is due no earlier than the previous one with its stamp. If three messages have the own
+//     times 1005, 1002 and 1007, they are due at 1005, 1005 and 1007.
+//  2. While the queue still expects delayed messages from its former group, a new publish can arrive before those
+//     older messages, and rule 1 would put them last. So for ops Dated, the first message with a stamp, old or new,
+//     fixes the time for all. Relocated messages are due 1 ms before new ones (their "lead"). If a new publish with
+//     the own time 1005 comes first, they are due at 1004. If a relocated message with the own time 1005 comes
+//     first, new ones are due at 1006.
 func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 	batchMillis := (max(dl.current.now, 1)-1)/millisecond + 1 // rounded up
 	due := min(batchMillis+op.Delay.For.Milliseconds(), lastMillisecond)
@@ -148,10 +167,7 @@ func (dl *delayer) dueOf(q *queueState, op *Op) int64 {
 		stamps.put(op.Delay.Stamp, max(due, stampDue))
 		return max(due, stampDue)
 	}
-	// The queue is being relocated to this group, and new publishes can arrive before the older messages of the
-	// former group. The rule above would then put the older messages last. So here the first message with a stamp,
-	// old or new, fixes that stamp's due time. New publishes are due at that time, and relocated messages one
-	// millisecond earlier (lead), so that they become ready first.
+	// Rule 2. stampDue is the due time of the new publishes.
 	var lead int64
 	if op.Former > 0 { // The message is a relocated one.
 		lead = 1
@@ -217,7 +233,9 @@ func (dl *delayer) makeDue(q *queueState, delayedID uint64, fx *Effects) {
 	}
 }
 
-// remove is the part of Machine.remove for a queue that has or had delayed messages.
+// remove is the part of Machine.remove for a queue that has or had delayed messages. The range of ids may cover both
+// kinds. For messages that have become ready, remove forgets when they did. For those that are still delayed, it drops
+// the messages themselves.
 func (dl *delayer) remove(q *queueState, first, last uint64, fx *Effects) {
 	d := q.delayed
 	d.readySince.deleteRange(first, last, func(uint64, int64) {})

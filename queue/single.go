@@ -28,6 +28,18 @@ import (
 // Consumers reattach in any order, so the choice by rule 3 is provisional at first. It becomes final ("confirmed") at
 // the call of Recovered. In a relocated queue, it also stays provisional for as long as the queue is "arriving", which
 // means that it still expects messages from its former group.
+//
+// In this example, the numbers are small for brevity, and * stands for activeFlag:
+//
+//	event                                        A     B     active
+//	A attaches, and is activated                 *2          A
+//	B attaches                                   *2    3     A
+//	the leader counts A as lost, and drops it    *2    *4    B
+//	a new leader begins, and A reattaches        *2          A, provisionally
+//	B reattaches                                 *2    *4    B, provisionally (rule 3)
+//	Recovered is called                          *2    *5    B
+//
+// If B reattached only after Recovered, A would stay active, and B would wait with a new number (rule 4).
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -85,9 +97,17 @@ type activeConsumers struct {
 	newlyActive    []ConsumerID // the consumers activated since the last call of Dispatcher.NewlyActive
 }
 
-// setPrecedence gives a new consumer its precedence, and makes it active if it precedes the
-// active consumer. A later leader assigns higher numbers than an earlier leader, because the numbers
-// grow with the index of the last applied entry, and the later leader has applied more entries.
+// setPrecedence ranks a consumer that attaches or reattaches. A new consumer gets the next number, and so does a
+// formerly active one that comes too late (rule 4). Any other keeps the precedence that it brings along. Then:
+//
+//	the queue's active consumer    the choice is    c
+//	none                           final            is activated (rule 2)
+//	none                           provisional      becomes active, without a new number
+//	one that c precedes            provisional      replaces that consumer, without a new number
+//	any other                      either           waits
+//
+// A provisional choice becomes final at the end of the leader's recovery (confirm) or of the queue's relocation
+// (confirmArrived).
 func (ac *activeConsumers) setPrecedence(c *consumer) {
 	dq := c.queue
 	if !dq.singleActive() {
@@ -95,10 +115,10 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 		return
 	}
 	// New numbers must lie above this leader's own, above the one that c brings along, and above all that earlier
-	// leaders gave out. The log index ensures the last of these. The shift leaves 65,536 numbers for each index.
+	// leaders gave out. The log index ensures the last of these, because a later leader has applied more entries.
+	// The shift leaves 65,536 numbers for each index.
 	ac.lastPrecedence = max(ac.lastPrecedence, c.Consumer.Precedence&^activeFlag, ac.current.index<<16)
 	choiceIsFinal := ac.recovered && !dq.state.arriving()
-	// A new consumer gets the next number. So does a formerly active one that comes too late.
 	if c.Consumer.Precedence == 0 || (choiceIsFinal && IsActive(c.Consumer.Precedence)) {
 		ac.lastPrecedence++
 		c.Consumer.Precedence = ac.lastPrecedence
@@ -106,11 +126,9 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 	switch {
 	case dq.active == nil && choiceIsFinal:
 		ac.activate(c)
-	// In the other two cases, c becomes active provisionally, without a new number. The choice becomes final at the
-	// end of the leader's recovery (confirm) or of the queue's relocation (confirmArrived).
 	case dq.active == nil:
 		dq.active = c
-	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
+	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence):
 		dq.active.leaveList() // The replaced consumer no longer waits for messages.
 		dq.active = c
 	}

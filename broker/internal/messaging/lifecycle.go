@@ -25,6 +25,20 @@ const (
 
 // lifecycle holds a connection's state, and has all ways to leave the state Running. Its own fields are atomic, so its
 // methods are safe from any goroutine. They free nothing: the reader does that once it sees the state (closing.go).
+//
+//	method             typical cause           new state   late publishes   auto-delete queues
+//	Fail               an error                Closing     dropped          deleted, unless the error is internal
+//	closeForOperator   an operator's command   Closing     taken            deleted
+//	forceClosed        shutdown, partition     Closing     taken            wait
+//	abandon            the client has left     Abandoned   taken            deleted
+//	abort              an unusable socket      Ended       dropped          deleted
+//
+// Late publishes were sent before the client knew of the end: see Channel.TakesLatePublishes. The last column is about
+// the auto-delete queues on disk that lose their last consumer with the connection. "Wait" means that such a queue
+// waits for a new consumer, because the client may come back. The flags forced and sentAway record these two choices.
+//
+// noticeHangup and giveUp change no state. They only record in the outbox that the client has left. The reader finds
+// that in Connection.Pause, and calls abandon unless the protocol first handles the remaining input.
 type lifecycle struct {
 	peer    Peer
 	outbox  *output
@@ -53,8 +67,7 @@ func (l *lifecycle) takesLatePublishes() bool { return l.forced.Load() || l.now(
 
 // Fail changes the state from Running to Closing, tells the client why, and wakes the reader.
 func (l *lifecycle) Fail(e *amqp.Error) {
-	// An auto-delete queue is normally deleted when its last consumer leaves. But an internal error is the broker's
-	// fault, and the client may come back. With sentAway, such a queue waits for a new consumer if it is on disk.
+	// An internal error is the broker's fault, so the client's consumers don't leave by choice.
 	if e.Code == amqp.CodeInternalError {
 		l.sentAway.Store(true)
 	}
@@ -73,8 +86,7 @@ func (l *lifecycle) forceClosed(e *amqp.Error) {
 	l.closeForOperator(e)
 }
 
-// closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left by choice,
-// so their auto-delete queues are deleted. After forceClosed, an auto-delete queue on disk waits for a new consumer.
+// closeForOperator is like forceClosed. But as in RabbitMQ, the client's consumers count as having left by choice.
 func (l *lifecycle) closeForOperator(e *amqp.Error) {
 	l.forced.Store(true)
 	l.Fail(e)
@@ -115,6 +127,7 @@ func (l *lifecycle) abandon() {
 	}
 }
 
+// end changes any state to Ended. Connection.End calls it after the last read, however the connection has ended.
 func (l *lifecycle) end() {
 	l.state.Store(Ended)
 	l.flushed.Notify()

@@ -83,14 +83,27 @@ func isAlone(m *memberlist.Members) bool {
 	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
 }
 
-// Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data directory
-// determines the names, and supplies the addresses that the configuration lacks.
+// Peers returns the backbone addresses of the cluster's brokers, by name. It has two sources: the configuration
+// (--cluster), and the member list in the data directory. They differ once brokers have joined or were removed.
 //
 // The parameter joins is true if this broker has joined a cluster or is about to join one. The configuration then
-// lists no other brokers.
+// need not list other brokers.
 //
-// A directory belongs to another cluster if it lists several brokers, but shares only this one with the
-// configuration. Peers then returns the configured addresses, and OpenLayout will refuse the directory.
+// The first row that fits decides. "Stored" means the stored members that were not removed, each with its configured
+// address, or else with its stored one.
+//
+//	case                                                          result
+//	no list is stored, or it describes a standalone broker        configured
+//	joins, this broker is a member, and all have addresses        stored
+//	joins, and this broker is no member                           an error: it was removed or renamed
+//	this broker is the only one in the list, and is configured    stored; the other configured brokers will join
+//	both sources have the same names                              configured
+//	this broker is no member, or the sources share no other name  configured; OpenLayout refuses the directory
+//	a member has no address in either source                      likewise
+//	any other case                                                stored, with a warning that --cluster is ignored
+//
+// For example, broker a still starts with a, b and c in --cluster, but d has joined since. The result is a, b, c and d.
+// With a, x and y in --cluster, the directory counts as another cluster's.
 func Peers(data Directory, self string, configured map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := ReadMembers(data)
 	if err != nil {
@@ -132,14 +145,14 @@ func Peers(data Directory, self string, configured map[string]string, joins bool
 		_, isConfigured := configured[name]
 		sameNames = sameNames && isConfigured
 	}
-	if isMember && len(members.Brokers) == 1 && inBoth[self] { // A cluster of one grows: the other listed brokers join it.
+	if isMember && len(members.Brokers) == 1 && inBoth[self] { // A cluster of one grows.
 		return peers, nil
 	}
 	if sameNames {
 		return configured, nil
 	}
 	isOtherCluster := !isMember || len(inBoth) < 2
-	if isOtherCluster || !allHaveAddresses { // The stored list can't be used. OpenLayout refuses the mismatch.
+	if isOtherCluster || !allHaveAddresses {
 		return configured, nil
 	}
 	warnIgnored(logger, "--cluster", slices.Sorted(maps.Keys(configured)), slices.Sorted(maps.Keys(peers)), "brokers join by --join, and leave by mirrormq remove")

@@ -30,8 +30,11 @@ type Entries interface {
 	ReleaseExcept(g entry.GroupID, live func(index uint64) bool)
 }
 
-// replica is the topology's raft group on this broker. Every connection reads its state. The
-// group's loop calls the replica's methods.
+// replica is the topology's raft group on this broker. Every connection reads its state.
+//
+// It is the raftgroup.StateMachine of the topology's loop. In each round, the loop calls Apply for every newly
+// committed entry, and then AfterRound once. Apply reacts to one change. AfterRound does the work that depends only
+// on the latest state.
 type replica struct {
 	cluster  *cluster.Cluster
 	layout   *placement.Layout
@@ -128,8 +131,14 @@ func (r *replica) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, op
 	return topology.AppendSubmission(dst, s, seq, ops)
 }
 
-// Apply applies a committed entry to the state, and passes the entry's effects to the jobs and the observer. It
-// then completes the entry's submissions.
+// Apply applies a committed entry, in three steps:
+//
+//  1. Under the lock, it changes the state, and all that readers must see together with the new state. For example,
+//     cached routes become outdated, and the groups of deleted queues get those queues' records.
+//  2. Without the lock, it passes the entry's other effects (topology.Effects) to the jobs, the watchers and the
+//     observer. Each "if" handles one kind of effect. Two kinds are skipped while the replica catches up after a
+//     start: see isCurrent.
+//  3. It completes the entry's submissions, which answers their senders.
 func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.checkpoints.EntryApplied(term, index, len(payload))
 	fx := &r.effects
@@ -137,7 +146,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.mu.Lock()
 	r.mu.state.SetTerm(term)
 	err := r.mu.state.Apply(index, payload, fx)
-	// Until the Unlock, update all that readers must see together with the new state. err is checked after that.
+	// err is checked after the Unlock.
 	r.results.keep(index, fx.Results)
 	if fx.Changed {
 		r.outdateRoutes()
@@ -154,7 +163,8 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	}
 	r.toRelease = append(r.toRelease, index)
 	r.relocated(index, fx.QueuesRelocated)
-	if len(fx.HistoriesBound) > 0 && r.isCurrent() { // A broker that is catching up has no clients yet.
+	// HistoriesBound lists the queues with the recent messages of the exchanges that have got a new binding.
+	if len(fx.HistoriesBound) > 0 && r.isCurrent() {
 		r.jobs.histories.bound(index, fx.HistoriesBound)
 	}
 	if fx.Changed {
@@ -193,14 +203,15 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// outdateRoutes raises the version, so that connections check their cached routes again. It must do so before
-// the lock is released. Otherwise a refresh could see the entry as applied while a connection still trusts an
-// older route.
+// outdateRoutes raises the version, so that connections check their cached routes again. It is the first of two rises
+// for one change. Apply takes these steps:
 //
-// Apply raises the version a second time, for the sake of relocations. After it has released the lock, Apply calls
-// relocated, which raises the counter Store.Relocations. That counter asks the connections to submit the publishes that
-// they have already routed. A connection with cached routes checks the counter when it sees a new version. It may see
-// the first rise of the version too early, while the counter is still unchanged. The second rise makes it check again.
+//  1. The version rises under the lock. If it rose only later, a refresh could see the entry as applied while a
+//     connection still trusts an older route.
+//  2. If the entry is a step of a relocation, relocated raises the counter Store.Relocations. That counter asks the
+//     connections to submit the publishes that they have already routed.
+//  3. The version rises again. A connection with cached routes checks the counter when it sees a new version. It may
+//     have done so between steps 1 and 2, too early, and the second rise makes it check again.
 //
 // REQUIRES: mu held.
 func (r *replica) outdateRoutes() {
@@ -225,14 +236,19 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })
 }
 
-// AfterRound runs after each round of the loop. It announces the applied index, and runs the leader's jobs.
+// AfterRound runs after each round of the loop:
+//
+//  1. It tells the other brokers the applied index, if that has changed.
+//  2. Once after the start, it notices that the replica has caught up: see isCurrent.
+//  3. It runs the jobs that act only on the leader. They raise the format level, update the member list, and cancel
+//     the relocations that have paused their publishers for too long.
+//  4. It lets the gateways' server do its work, releases the round's entries, and lets the checkpointer do its work.
 func (r *replica) AfterRound() {
 	if applied := r.mu.state.Applied(); applied != r.announced {
 		r.announce()
 	}
 	if r.node != nil && !r.caughtUp.Load() {
-		// Applying an entry of the leader's term proves that this replica has caught up. Apply has left out the
-		// policies so far (see isCurrent), so they are applied to all queues now.
+		// Apply has left out the policies so far, so they are applied to all queues here.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.caughtUp.Store(true)
 			queues := r.mu.state.Registry().All()
@@ -252,11 +268,15 @@ func (r *replica) AfterRound() {
 	r.checkpoints.AfterRound(r.loop)
 }
 
-// isCurrent reports whether the local topology has caught up since this broker started. A stale
-// topology may contain deleted policies, and applying those could drop messages.
+// isCurrent reports whether the local topology has caught up since this broker started, that is, has applied an entry
+// of the leader's term. Until then, Apply skips two jobs:
+//
+//   - It applies no policies to queues. A stale topology may contain deleted policies, which could drop messages.
+//   - It starts no flush for a new binding of an exchange with a history, because the broker has no clients yet.
 func (r *replica) isCurrent() bool { return r.node == nil || r.caughtUp.Load() }
 
-// release releases the applied entries.
+// release releases the entries that this round has applied. Its first call also releases those below the checkpoint,
+// which this process has never applied.
 func (r *replica) release() {
 	if r.entries != nil {
 		if !r.trimmed {

@@ -11,8 +11,9 @@ import (
 // a group's brokers, of which the first is the preferred leader, and they skip pinned (Fixed) groups. Each active
 // broker has a share, whose field "leads" counts the groups that prefer this broker.
 
-// withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
-// returns the new member list, or nil if no such change helps. No replica is moved.
+// withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It takes the first group
+// in which another broker leads at least two groups fewer than the preferred leader, and prefers the group's least
+// busy broker. It returns the new member list, or nil if there is no such group.
 func withLeadersSpread(m *memberlist.Members, active []*share) *memberlist.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
@@ -40,9 +41,16 @@ func prefer(p *memberlist.Placement, number uint64) {
 }
 
 // withLeadersPassedOn evens out two brokers that can't pass a leadership directly, because they share no suitable
-// group. The busier broker passes one group's leadership to a third broker, which passes on another group's, and so
-// on. Without such a chain, one broker could lead two groups while another leads none. It returns the new member list,
-// or nil if no such chain exists.
+// group. It passes leaderships along a chain of brokers. The first then leads one group fewer, the last one more, and
+// those in between as many as before. It returns the new member list, or nil if no such chain exists.
+//
+// For example, A leads two groups, B one, and C none. withLeadersSpread can't help, because C has no replica of A's
+// groups. The chain A, B, C leaves each broker with one group:
+//
+//	group   before   after
+//	1       A B      B A
+//	2       A B      A B
+//	3       B C      C B
 func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Members {
 	fewest := slices.MinFunc(active, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) }).leads
 	for _, from := range active {
@@ -65,8 +73,12 @@ func withLeadersPassedOn(m *memberlist.Members, active []*share) *memberlist.Mem
 	return nil
 }
 
-// leaderChain searches breadth first for a broker that leads at least two groups fewer than the given one. It
-// returns that broker's number, or 0, and the group that each broker on the way would take over.
+// leaderChain searches breadth first for a broker that leads at least two groups fewer than the given one. A step of
+// the search goes from a group's preferred leader to another broker of that group.
+//
+// "end" is the number of the broker that it has found, or 0. "takes" maps each visited broker to the group through
+// which the search reached it. A broker on the chain takes over that group. In the example above, end is C, and takes
+// maps B to group 1 and C to group 3.
 func leaderChain(m *memberlist.Members, active []*share, from *share) (end uint64, takes map[uint64]int) {
 	takes = make(map[uint64]int)
 	for reached := []*share{from}; len(reached) > 0; reached = reached[1:] { // reached is the search's queue.

@@ -15,7 +15,11 @@ import (
 // The package's comment has the format. A restored flight to the client is called an orphan: the new connection doesn't
 // have its message, unless the queue delivers that message again.
 
-// appendFlights encodes the flights of QoS 2: first those from the client, then those to the client.
+// appendFlights encodes the flights of QoS 2, for the session's field Flights:
+//
+//	producer | last sequence   the identity under which the session publishes: see the type inbound
+//	count | { id | sequence }  the flights from the client; the sequence number is 0 once the message is stored
+//	{ id | uid | step }        the flights to the client, up to the end of the bytes
 func (c *connection) appendFlights(dst []byte) []byte {
 	numbers := func(all ...uint64) {
 		for _, n := range all {
@@ -39,7 +43,8 @@ func (c *connection) appendFlights(dst []byte) []byte {
 	return dst
 }
 
-// parseFlights restores the flights that appendFlights has saved.
+// parseFlights restores the flights that appendFlights has saved, when a CONNECT resumes the session. A flight to the
+// client counts as written, because the earlier connection may have sent its PUBLISH.
 func (c *connection) parseFlights(b []byte) {
 	if len(b) == 0 {
 		return
@@ -63,11 +68,21 @@ func (c *connection) parseFlights(b []byte) {
 	c.sender.adopt(orphans)
 }
 
-// adopt continues the flights of earlier connections. REQUIRES: the sender has no flights yet.
+// adopt continues the flights of earlier connections. The saved step says how an orphan goes on. A "copy" is the
+// queue's redelivery of the orphan's message, which the sender recognizes by its uid (see rejoin).
+//
+//	step         the client          the sender
+//	awaitsRec    may lack it         waits for the copy, and sends it with the saved packet id
+//	awaitsComp   has sent PUBREC     sends PUBREL, and drops the copy
+//	awaitsCopy   has sent PUBCOMP    only drops the copy
+//
+// A retained message has no uid, and no queue delivers a copy of it. The sender can't repeat its PUBLISH, but the
+// client may hold the message and wait for PUBREL. So such a flight goes on as in the step awaitsComp.
+//
+// REQUIRES: the sender has no flights yet.
 func (s *sender) adopt(orphans []*flight) {
 	// A client that keeps reconnecting could collect orphans without end, so keep at most maxOrphans. First drop those
-	// in the step awaitsCopy: the client has sent their PUBCOMP, and they stay only so that the sender recognizes a
-	// redelivery. If that is not enough, drop any.
+	// that the client has finished with. If that is not enough, drop any.
 	orphans = dropExcess(orphans, func(f *flight) bool { return f.step == awaitsCopy })
 	orphans = dropExcess(orphans, func(*flight) bool { return true })
 	s.mu.Lock()
@@ -76,9 +91,7 @@ func (s *sender) adopt(orphans []*flight) {
 	// The sender waits only for a limited time for the queue to redeliver the orphans' messages. That time begins now.
 	s.mu.orphaned = time.Now()
 	for _, f := range orphans {
-		// PUBREL is due if the client has sent PUBREC (awaitsComp). It is also due if the broker can't repeat the
-		// PUBLISH, because the client may hold that message and wait for PUBREL.
-		neverComesAgain := f.uid == 0 // Only a retained message has no uid, and no queue holds it.
+		neverComesAgain := f.uid == 0 // a retained message
 		if f.step == awaitsComp || neverComesAgain {
 			s.noteReceived(f) // This makes the flight's PUBREL due.
 		}
