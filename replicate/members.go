@@ -106,8 +106,17 @@ func (n *Node) Members() Members { return n.storage.members.clone() }
 // cheaper than comparing two Members values.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
-// MembersChangedAt returns the index at which the log ended when the members last changed, as far
-// as this leader knows.
+// MembersChangedAt returns the index at which the log ended when the members last changed, as far as this leader
+// knows. The entries up to that index may have been proposed before the change was committed. Three events set the
+// index to the log's end:
+//
+//  1. This leader proposes a change. Other members may apply it first, so the list of members is uncertain from here.
+//  2. This member applies a change.
+//  3. This member becomes the leader, because its log may hold a change that an earlier leader has proposed. This
+//     event never lowers the index.
+//
+// For example, a change is proposed as entry 10, and the index becomes 10. The entries 11 and 12 follow before the
+// change is applied, so applying it raises the index to 12. MembersDurable is true once entry 13 is applied.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
 // MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest membership change is
@@ -120,12 +129,12 @@ func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // mayLoseSecondVoter reports whether the group has two voters, and this leader may have an unapplied change of the
-// members. The leader then proposes nothing, because the group could end up without a leader for ever:
+// members. The leader then proposes nothing, because the group could end up without a leader for ever. Suppose that the
+// leader A has proposed the removal of B as entry 10, and went on to propose entry 11:
 //
-//  1. The other voter applies its own removal, and stores a later entry.
-//  2. The leader crashes, loses that later entry, and restarts with both voters in its configuration.
-//  3. The former leader needs the other vote, but doesn't get it, because its log is shorter. The removed voter
-//     can't campaign itself.
+//  1. B applies its own removal, and stores entry 11.
+//  2. A crashes, loses entry 11, and restarts with both voters in its configuration.
+//  3. A needs B's vote, but doesn't get it, because A's log is shorter. B is removed, so it can't campaign itself.
 func (n *Node) mayLoseSecondVoter() bool {
 	// end is the log's last index, including the proposals that are not handed to the log yet. membersChangedAt can
 	// lie beyond it, if another leader has truncated the log since.
@@ -153,9 +162,8 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 		return n.refusal(err)
 	}
 	n.proposed++
-	// Record the change when it is proposed, and not only when it is applied here. Other members may apply it first, so
-	// this leader's list of members may be outdated from this point on. Optimizations that depend on that list, such
-	// as a confirm before the commit, check membersChangedAt and stay off meanwhile.
+	// This is event 1 of MembersChangedAt. Optimizations that depend on the list of members, such as a confirm before
+	// the commit, check that index and stay off from here on, until the list is certain again.
 	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed)
 	return nil
 }
@@ -184,8 +192,7 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	}
 	n.storage.members = membersOf(n.raft.ApplyConfChange(change))
 	n.memberChanges++
-	// The entries up to the log's end may have been proposed before the change was committed. Only a later entry is
-	// sure to bring that commit to the members' disks: see MembersDurable.
+	// This is event 2 of MembersChangedAt.
 	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed)
 	n.dirty = true
 	// If this leader has become the only voter, raft would never confirm a pending ReadIndex request.

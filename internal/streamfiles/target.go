@@ -19,6 +19,13 @@ import (
 // A catch-up changes the files before the group stores the checkpoint to which they belong. After a crash in
 // between, the files don't fit the group's own checkpoint: old segments are gone, and new ones exist. So a catch-up
 // records its target in a file. Open then keeps the new segments, and doesn't take the removed ones for damage.
+//
+// The file passes these steps:
+//
+//  1. CatchUp writes it after it has removed the old segments, and before it fetches any chunk.
+//  2. The group stores the target's checkpoint. The file stays, but the checkpoint has reached the target's index.
+//  3. The next Open compares the two indexes. If the target's is higher, the process has ended before step 2, and Open
+//     leaves the segments as they are (Copy.resume). Otherwise Open deletes the file.
 
 // targetFile holds a target. It outlasts CatchUp, because the group stores the target's checkpoint only later, after
 // Copy.Reset.
@@ -32,6 +39,8 @@ type target struct {
 	firsts map[entry.QueueID]uint64
 }
 
+// encodeTarget returns the text of targetFile. The first line has the index. Each further line has a stream's id in
+// hexadecimal, and its first offset.
 func encodeTarget(streams Streams, index uint64) []byte {
 	text := strconv.AppendUint(nil, index, 10)
 	for q, s := range base.InKeyOrder(streams) {
@@ -97,10 +106,19 @@ func (d *directory) dropTarget() error {
 	return d.files.SyncDirectory(d.root)
 }
 
-// dropped returns how many of a stream's oldest segments the catch-up to t has removed. It looks only at the segments
-// that t no longer has. The catch-up may have stopped before it removed them, and a loss of power may have brought
-// some removed files back. So the count includes the newest of those segments whose file is missing, and all older
-// ones.
+// dropped returns how many of a stream's oldest segments count as removed by the catch-up to t. s is the stream as the
+// group's own, older checkpoint lists it.
+//
+// It looks only at the segments that t no longer has. Their files may still exist: the catch-up may have stopped before
+// it removed them, and a loss of power may have brought some removed files back. So the count includes the newest of
+// those segments whose file is missing, and all older ones. In this example, t begins at offset 300, and the result
+// is 2:
+//
+//	first offset   file      verdict
+//	0              exists    removed, because the next one is
+//	100            missing   removed
+//	200            exists    kept
+//	300            missing   not examined: t has this segment, so the catch-up hasn't removed it
 func (d *directory) dropped(t target, q entry.QueueID, s *chunks.Stream) (n int) {
 	first, keepsAny := t.firsts[q]
 	for i, g := range s.Segments {
@@ -128,7 +146,7 @@ func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int
 // one. Use it for the lists of an old checkpoint. Several catch-ups may have followed that checkpoint, and the file
 // describes at most the last one.
 func Absent(config Config, streams Streams) map[entry.QueueID]int {
-	return newDirectory(config).droppedOfAll(target{}, streams)
+	return newDirectory(config).droppedOfAll(target{}, streams) // The zero target has no segments, so all are examined.
 }
 
 func (d *directory) droppedOfAll(t target, streams Streams) map[entry.QueueID]int {

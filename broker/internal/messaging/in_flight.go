@@ -11,6 +11,19 @@ import (
 // inFlight owns what a connection has handed to its groups, until they answer. It turns their answers into confirms.
 // A window limits the submissions in flight: the connection has its own, and all connections share one for each
 // group. Safe from any goroutine.
+//
+// A submission passes these methods:
+//
+//  1. tryReserve takes its bytes from the windows, before it goes to its group.
+//  2. refuseOrphans corrects the group's results for mandatory publishes that have reached no queue.
+//  3. complete queues its confirms and nacks, and gives the bytes back.
+//
+// A protocol's answer may promise that all earlier publishes are stored, even those without confirms. So complete also
+// notes three kinds of outcome. Each has a method that reports it, and clears the note:
+//
+//	failed        a publish is not stored, and no queue's limit is the reason    awaitStored
+//	refused       a queue has refused a publish, and no nack reports that        takeRefused
+//	provisional   it has succeeded before the disks of a majority have it        takeProvisional
 type inFlight struct {
 	outbox   *output
 	counters *counters
@@ -121,16 +134,21 @@ func (f *inFlight) arePipelining(publishes []confirmRange) bool {
 	return all
 }
 
-// refuseOrphans returns the results with a refusal for each mandatory publish whose queues were all deleted. A queue
-// leaves its group before it leaves the topology, so a publish can have a route and still reach no queue. A mandatory
-// publish should then be returned to the client, but its body is no longer in memory. A confirm without a return would
-// tell the client that a queue has the message, so the publish is nacked instead. A publish to several groups is
-// refused once the last of those groups has reported no queue.
+// refuseOrphans returns the results with a refusal for each orphan: a mandatory publish whose queues were all deleted.
+//
+// A queue leaves its group before it leaves the topology, so a publish can have a route and still reach no queue. The
+// group then reports NoQueue. A mandatory publish should be returned to the client, but its body is no longer in
+// memory. A confirm without a return would tell the client that a queue has the message, so the publish is nacked
+// instead. A publish to several groups is refused once the last of those groups has reported no queue.
+//
+// A result names its publish by the op's position in the submission, and a range maps positions to tags. For example,
+// a range with the tags 7 to 9 and op 2 covers the ops 2 to 4, so a result for op 3 is about tag 8. An op that lies in
+// no range needs no confirm, and keeps its result.
 func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
 	results = slices.Clone(results)
-	lastOp := func(r *confirmRange) int { return r.op + int(r.last-r.first) } // Each tag has one op, from r.op on.
+	lastOp := func(r *confirmRange) int { return r.op + int(r.last-r.first) }
 	for i, result := range results {
 		// Both lists are in the order of the ops. Skip the ranges that end before this result's op.
 		for len(ranges) > 0 && lastOp(&ranges[0]) < result.Op {
@@ -190,8 +208,8 @@ func (f *inFlight) takeRefused() bool {
 	return refused
 }
 
-// takeProvisional returns those of the buffers that had provisional submissions since the last call. A submission is
-// provisional if it has succeeded before the disks of a majority have it.
+// takeProvisional returns those of the buffers that had provisional submissions since the last call. The caller sends
+// a barrier to each of their groups, whose commit proves that those submissions are stored: see submitter.awaitStored.
 func (f *inFlight) takeProvisional(all map[entry.GroupID]*groupBuffer) (buffers []*groupBuffer) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()

@@ -21,9 +21,9 @@ type Encoder interface {
 type Tags struct {
 	// All confirms up to and including the tag Tags.low have been sent.
 	low uint64
-	// words has a bit for each tag above Tags.low. A bit is set once the tag's confirm was sent.
-	// words[0] starts at the tag Tags.base*64. The slice is empty while publishes are confirmed in
-	// order.
+	// words has a bit for each tag above Tags.low. A bit is set once the tag's confirm was sent. The tag t has bit t%64
+	// of words[t/64-base]. With base 2, for example, words[0] covers the tags 128 to 191. The slice is empty while
+	// publishes are confirmed in order.
 	words []uint64
 	base  uint64
 	// unsent holds the tags passed to Add since the last Append.
@@ -45,8 +45,16 @@ func (c *Tags) Add(first, last uint64, nack bool) {
 	c.unsent = append(c.unsent, tagRange{first, last, nack})
 }
 
-// Append appends the acks and nacks for the tags that were added since the last call. Nacks come
-// first, one for each publish, so that an ack with the flag "multiple" cannot cover them.
+// Append appends the acks and nacks for the tags that were added since the last call, in three passes:
+//
+//  1. Each nacked publish gets a nack. Nacks come first, so that an ack with the flag "multiple" cannot cover them.
+//     All added tags then count as answered, and c.low rises to the last tag before the first unanswered one.
+//  2. One ack covers the added tags up to c.low. It has the flag "multiple" if there are several.
+//  3. Each added tag above c.low gets an ack of its own. The flag "multiple" would confirm the unanswered tag too.
+//
+// For example, c.low is 2. The tags 3, 4, 7 and 8 were added as confirmed, and 5 as nacked, while 6 has no result yet.
+// Append writes nack 5, ack 4 with "multiple", ack 7 and ack 8, and c.low becomes 5. Once 6 is confirmed, the next call
+// writes only ack 6, and c.low becomes 8.
 func (c *Tags) Append(dst []byte, to Encoder) []byte {
 	for _, r := range c.unsent {
 		for tag := r.first; r.nack && tag <= r.last; tag++ {
@@ -55,7 +63,7 @@ func (c *Tags) Append(dst []byte, to Encoder) []byte {
 		c.setBits(r.first, r.last)
 	}
 	c.advance()
-	// One ack with the flag "multiple" covers all tags up to c.low.
+	// Pass 2. count is the number of tags that the ack confirms, and top is the highest of them.
 	var top, count uint64
 	for _, r := range c.unsent {
 		if !r.nack && r.first <= c.low {
@@ -67,8 +75,7 @@ func (c *Tags) Append(dst []byte, to Encoder) []byte {
 	if count > 0 {
 		dst = to.AppendAck(dst, top, count > 1)
 	}
-	// The tags above c.low follow a publish that has no answer yet. The flag "multiple" would confirm that publish too,
-	// so each of these tags gets an ack of its own.
+	// Pass 3.
 	for _, r := range c.unsent {
 		for tag := max(r.first, c.low+1); !r.nack && tag <= r.last; tag++ {
 			dst = to.AppendAck(dst, tag, false)
@@ -102,7 +109,9 @@ func (c *Tags) setBits(first, last uint64) {
 	}
 }
 
-// advance raises c.low until the next tag's bit is not set, and frees the words below that tag.
+// advance raises c.low until the next tag's bit is not set, and frees the words below that tag. Each round of the loop
+// either drops a word that c.low has passed, or skips the set bits in words[0]. Only if those reach the word's end can
+// more set bits follow in the next word.
 func (c *Tags) advance() {
 	for len(c.words) > 0 {
 		next := c.low + 1

@@ -74,30 +74,45 @@ func CheckJoin(listens string, join []string) error {
 // A restarted founder, which is one of the cluster's initial brokers, uses it to decide whether to keep its address.
 // An operator chose that address, so it may be right although it differs from the listener's. A broker that joined
 // later needs no such check, because it registered the address on which it actually listens.
+//
+//	listener           address                              result
+//	a specific host    any                                  whether the address resolves to the listener's
+//	a wildcard         loopback, including localhost        false
+//	a wildcard         an IP in this machine's networks     false
+//	a wildcard         any other IP, or a host name         true: it may lead here in a way that this machine can't see
+//
+// So false doesn't prove that the address is wrong. It means that this machine can judge the address itself, which the
+// caller then does with Current.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {
 		ips, _ := net.LookupHost(host)
 		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
 	}
-	// The listener is on a wildcard. A host name, or an IP address outside this machine's networks, may lead here in a
-	// way that this machine can't see. For a loopback address or one within those networks, the result is false, and
-	// the caller finds the address with Current. For a host name, ip is nil and matches no network.
+	// For a host name, ip is nil and matches no network.
 	ip := net.ParseIP(host)
 	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
 // Current returns the address at which other brokers reach this broker after a restart. The argument "former" is its
-// address before the restart, and "others" has addresses of the cluster's brokers. A broker that listens on a wildcard
-// address keeps its former host, unless the others cannot reach it there.
+// address before the restart, and "others" has addresses of the cluster's brokers. The result has the listener's port.
+// The first row that fits decides the host:
+//
+//	case                                                       host
+//	the listener is on a specific host                         the listener's
+//	former is an IP address that this machine doesn't have     a new one
+//	former is loopback, and a broker is on another machine     a new one
+//	any other case                                             the former one
+//
+// The new host is the local address that routes to a broker on another machine, or to the first of the others if there
+// is no such broker. Without a route, the former host stays. For example, a container listens on 0.0.0.0:7000, and had
+// the IP address 10.0.0.5. If it restarts with 10.0.0.9, the result is 10.0.0.9:7000.
 func Current(listens, former string, others []string) string {
 	host, port, _ := net.SplitHostPort(listens) // The address was validated earlier.
 	if !isWildcardHost(host) {
 		return listens
 	}
-	// The former host is unusable in two cases: this machine no longer has that IP address, or it is a loopback address
-	// and another broker is on another machine. The new host is then the local address that routes to a broker on
-	// another machine, or to the first of the others if there is no such broker.
+	// remote is the index of a broker on another machine, or -1.
 	remote := slices.IndexFunc(others, func(address string) bool { return address != former && isRemote(address) })
 	if isRemote(former) || (isLoopback(former) && remote >= 0) {
 		if address, err := Towards(listens, others[max(remote, 0)]); err == nil {

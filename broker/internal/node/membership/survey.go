@@ -20,6 +20,10 @@ import (
 // whose --cluster lists differ, so the broker asks the unconnected ones directly. This survey travels as a
 // joinRequest. It goes to listed brokers, and to all addresses behind Founding.Service, a DNS name. In Kubernetes,
 // those addresses are the pods of a Service.
+//
+// A broker is "listed" if this broker's --cluster names it. Endpoint.survey asks, Member.answerSurvey answers with a
+// standing, and survey.add sorts each answer into the result. Member.Found and Endpoint.FoundAlone decide by that
+// result whether to found a cluster, to join one, or to wait.
 
 const (
 	// surveyInterval is the pause between two surveys.
@@ -52,9 +56,10 @@ type standing struct {
 type survey struct {
 	// clusters holds the addresses of the brokers that have a cluster of which this broker is no founder.
 	clusters []string
-	// empty holds the names of the listed brokers that belong to no cluster.
+	// empty holds a name for each answer of a broker that belongs to no cluster, also from an address of the Service.
 	empty []string
-	// mayHaveData is true if a listed broker was reached, and has not said that it is empty.
+	// mayHaveData is true if a listed broker runs, and may have data: see the table at add. Member.Found then doesn't
+	// found a cluster without that broker.
 	mayHaveData bool
 	// refusal says why a listed broker has refused the login, or is "".
 	refusal string
@@ -120,7 +125,18 @@ func (l *Endpoint) survey(ctx context.Context, f Founding, names []string) (s su
 }
 
 // add records the reply or the error from one address. The name says which listed broker should be at that address.
-// It is "" for an address of the Service.
+// It is "" for an address of the Service. The first row that fits decides:
+//
+//	outcome                                         listed broker           address of the Service
+//	it refuses the login                            mayHaveData, refusal    ignored
+//	it can't be reached                             ignored                 ignored
+//	it takes the login, but has no usable answer    mayHaveData             ignored
+//	it answers under another name                   ignored                 (any name will do)
+//	it belongs to no cluster                        empty                   empty
+//	its cluster has this broker as a founder        mayHaveData             ignored
+//	it has any other cluster                        clusters                clusters
+//
+// Besides, any reply takes its address out of s.unknown.
 func (s *survey) add(at, name string, reply []byte, err error) {
 	var answer joinAnswer
 	isListed := name != ""
@@ -137,7 +153,7 @@ func (s *survey) add(at, name string, reply []byte, err error) {
 		}
 	// The broker was not reached. ErrNoAnswer goes to the next case, because it means that the login succeeded.
 	case err != nil && !errors.Is(err, backbone.ErrNoAnswer):
-	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil: // The broker runs, but gave no usable answer.
+	case json.Unmarshal(reply, &answer) != nil || answer.Standing == nil:
 		s.mayHaveData = s.mayHaveData || isListed
 	case isListed && answer.Standing.Name != name: // The address is stale.
 	case answer.Standing.IsEmpty:

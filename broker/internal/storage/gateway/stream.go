@@ -11,7 +11,14 @@ import (
 
 // This file has the messages about streams. A stream stores its messages in batches, called chunks.
 //
-// A MsgStream asks the leader to describe a stream. Its variant NewStreamSearch asks for a search by time instead.
+// A Message has general fields whose meaning depends on its kind: n, m, seq, text and numbers. In the messages about
+// streams, n holds flags, which are named by their bit positions. A MsgStream is one of four questions to the leader:
+//
+//	flag   question                                  argument               answer
+//	none   describe the stream                       text: a name           NewStreamReply
+//	0      search by time                            m: the time            NewSearchReply
+//	1      list the stored names (stream_names.go)   none                   NewNamesReply
+//	6      how near is retention (stream_lag.go)     numbers: the offsets   NewRetentionReply
 //
 // A MsgFetch that names a queue asks any replica for chunks. The answer is a run: consecutive chunks of one file. A
 // run may be sent in several messages, called pieces.
@@ -25,7 +32,7 @@ func NewStream(q entry.QueueID, name string) *Message {
 // StreamName reads a MsgStream.
 func (m *Message) StreamName() string { return m.text }
 
-// NewStreamReply answers a MsgStream.
+// NewStreamReply answers a MsgStream with a description of the stream. streamInfo decodes it.
 func NewStreamReply(i queue.StreamInfo) *Message {
 	m := &Message{
 		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence),
@@ -66,8 +73,8 @@ func NewStreamSearch(q entry.QueueID, since int64) *Message {
 // StreamSearch reads a MsgStream. It returns false if the message asks for no search.
 func (m *Message) StreamSearch() (since int64, asks bool) { return int64(m.m), m.flag(0) }
 
-// NewSearchReply answers NewStreamSearch with the two values that SearchStream returns. Flag 2 tells it apart from
-// NewStreamReply, which uses the flags 0 and 1.
+// NewSearchReply answers NewStreamSearch with the two values that SearchStream returns. The field m holds the offset,
+// and seq the chunk time. Flag 2 tells the answer apart from NewStreamReply, which uses the flags 0 and 1.
 func NewSearchReply(offset uint64, chunkTime int64) *Message {
 	return &Message{Kind: MsgReply, n: flagBits(false, false, true), m: offset, seq: uint64(chunkTime)}
 }
@@ -91,7 +98,7 @@ func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64)
 	return 0, since, err
 }
 
-// NewStreamAcks returns a MsgCredit that reports n acks of a stream's consumer.
+// NewStreamAcks returns a MsgCredit that reports n acks of a stream's consumer, in the field m. See CountStreamAcks.
 func NewStreamAcks(id queue.ConsumerID, n uint64) *Message {
 	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, m: n}
 }
@@ -117,8 +124,14 @@ type ChunkRequest struct {
 	Wait bool
 }
 
-// NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched. Flag 1 stays false, because it
-// marks the requests that repair a damaged stream (NewProbe).
+// NewFetchChunks returns a MsgFetch that names a queue. The answer is a MsgFetched. Message.ChunkRequest decodes these
+// fields:
+//
+//	flag 0    Wait
+//	flag 1    false; it marks the requests that repair a damaged stream (NewProbe)
+//	flag 2    Retained
+//	m         Index
+//	numbers   Offset, Time, the three fields of Hint, MaxBytes
 func NewFetchChunks(g entry.GroupID, call uint64, r ChunkRequest) *Message {
 	return &Message{
 		Kind: MsgFetch, Group: g, Call: call, Queue: r.Queue, n: flagBits(r.Wait, false, r.Retained), m: r.Index,

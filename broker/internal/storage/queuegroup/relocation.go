@@ -16,6 +16,17 @@ import (
 // consumer that takes the queue's messages to its new group. A client's consumer "follows" the queue: its connection
 // detaches it here, and attaches it there.
 //
+// The former group learns in three ways that its consumers must follow. Each way marks the queue as "departing":
+//
+//  1. A connection detaches a consumer, and says that the consumer follows its queue.
+//  2. The relocation has the group stop all clients' consumers, to make way for the carrier (expel).
+//  3. A client's consumer attaches late, and finds the carrier there (attachOrFollow).
+//
+// In the last two cases, the consumer is "expelled". It gets no deliveries, but the group keeps its record until its
+// connection detaches it. Meanwhile it still counts among the queue's consumers.
+//
+// In the new group, some requests must wait for the former group's messages: see afterArrival.
+//
 // relocation_state.go answers the other parts' questions about a relocation, and relocation_export.go describes a
 // queue for its new group.
 
@@ -49,16 +60,18 @@ func (c *consumer) isCarrier() bool { return c.Priority == gateway.RelocationPri
 // noteDeparture records that a queue's consumers have begun to follow it to another group.
 func (rel *relocations) noteDeparture(q entry.QueueID) { rel.departing[q] = struct{}{} }
 
-// isLeaving reports whether a consumer must follow its queue to another group.
+// isLeaving reports whether a consumer must follow its queue to another group. Such a consumer must not start as the
+// single active consumer here, because another one may be active in the new group already.
 func (rel *relocations) isLeaving(c *consumer) bool {
 	_, departing := rel.departing[c.Queue]
 	return !c.isCarrier() && (departing || rel.isElsewhere(c.Queue))
 }
 
-// attachOrFollow attaches a consumer. A client's consumer that has not followed its queue yet may attach here after the
-// carrier, for example when its gateway reports it to a new leader. The carrier usually consumes exclusively, so the
-// dispatcher refuses that consumer, and the refusal would end it. So attachOrFollow accepts it all the same, and marks
-// it as "expelled": it gets no deliveries here, and only waits for its connection to move it to the new group.
+// attachOrFollow attaches a consumer, or accepts it as expelled if only the carrier is in its way.
+//
+// A client's consumer that has not followed its queue yet may attach here after the carrier, for example when its
+// gateway reports it to a new leader. The carrier usually consumes exclusively, so the dispatcher refuses that
+// consumer. Passing the refusal on would end the consumer, although it only has to move to the new group.
 func (rel *relocations) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := rel.attacher.attachOrResume(s, m)
@@ -91,8 +104,11 @@ func (rel *relocations) hasCarrier(q entry.QueueID) bool {
 // is detached later by its connection.
 func (rel *relocations) expel(q entry.QueueID) {
 	// A late request from an earlier relocation must not stop the consumers of a queue that has come back since.
-	// Epoch numbers the queue's latest relocation. If the queue has had one but is not sealed, it is not leaving
-	// this group now, so the request is such a late one.
+	// Epoch numbers the queue's latest relocation, and a queue is sealed before it leaves (see queue/handover.go):
+	//
+	//	sealed                 the queue is leaving, so expel
+	//	not sealed, epoch 0    a relocation below format level 5 has no seal and no epoch, so expel
+	//	not sealed, an epoch   the queue is not leaving, so the request is a late one
 	if info, _ := rel.replica.State.Queue(q); info.Epoch != 0 && !info.Sealed {
 		return
 	}
@@ -118,7 +134,9 @@ func (rel *relocations) expelled(q entry.QueueID) (n int) {
 	return n
 }
 
-// afterArrival runs f once further messages of a queue have arrived, its relocation has ended, or it is deleted.
+// afterArrival runs f once further messages of a queue have arrived, its relocation has ended, or it is deleted. f
+// must check again, and may wait again. Two requests use it: a basic.get that finds nothing while the former group may
+// still have messages, and a new exclusive consumer, whose predecessor may be about to attach here.
 func (rel *relocations) afterArrival(q entry.QueueID, f func()) {
 	rel.onArrival[q] = append(rel.onArrival[q], f)
 }
