@@ -74,22 +74,30 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 }
 
 // repeatResults reproduces the results of a submission that was already applied, because the gateway never received
-// them. Only failures are reported again: those of publishes, of writes to streams, of relocation steps that name an
-// epoch, and of the op SettleIfStored. In three cases a publish may now fail although it was accepted the first time.
-// That is allowed, because a failure does not promise that the message was never stored:
+// them. Only failures are reported again. The session remembers which of its latest ops were refused, but not why. So
+// an op is "refused", not refused, or "forgotten" if it is older than that record. Its code is derived from that and
+// from the present state. The first line that fits applies, and an op that fits none has succeeded:
 //
-//   - TooOld: the publish's sequence number has fallen below the producer's window.
-//   - Full or Relocating: the publish's result has been forgotten. Its queues may have been full or sealed then,
-//     whatever their state is now.
-//   - NoQueue: all its queues have been deleted meanwhile.
+//	op                     condition                                          code
+//	TakeOver, InEpoch      the queue is gone, or has another epoch            Replaced
+//	Append, AppendClaimed  the stream would refuse it now                     see appendRefusal
+//	                       refused                                            Full
+//	RestoreStream          refused or forgotten                               Full
+//	SettleIfStored         refused or forgotten                               Skipped
+//	a publish              its number is below the producer's window          TooOld
+//	                       its number is in the producer's window             none: it was enqueued
+//	                       refused, or forgotten and not a restored message   Full or Relocating
+//	                       all its queues are gone                            NoQueue
+//
+// So a publish may fail although it was accepted the first time: the window has moved on, the result is forgotten, or
+// the queues have been deleted. That is allowed, because a failure does not promise that the message was never stored.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions.byID[m.current.batch.Session]
 	for ordinal := 0; m.current.batch.NextOp(&m.op); ordinal++ {
 		if m.op.Kind == TakeOver || m.op.Kind == InEpoch {
 			m.checkEpoch(ordinal, &m.op, fx)
 		}
-		// The session remembers only its latest refusals. known is false if it has forgotten those of this
-		// submission.
+		// known is false if the op is forgotten.
 		refused, known := s.refused.has(m.current.batch.Seq, uint32(ordinal))
 		mayBeRefused := refused || !known
 		if m.op.Kind == Append || m.op.Kind == AppendClaimed {
@@ -103,7 +111,6 @@ func (m *Machine) repeatResults(fx *Effects) {
 				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: code})
 			}
 		}
-		// The op RestoreStream reports every refusal with the code Full.
 		if m.op.Kind == RestoreStream && mayBeRefused {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
 		}
@@ -113,8 +120,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 		if m.op.Kind != Enqueue && m.op.Kind != EnqueueExpiring {
 			continue
 		}
-		// For a numbered publish, look at the producer's record first. If p is not nil, the number was enqueued, or
-		// is too old to check. If p is nil, the record lacks the number, and the checks for any other publish apply.
+		// For a numbered publish, the producer's record comes first. p is nil if that record lacks the number.
 		if m.op.Sequence > 0 {
 			if p := m.producers.findEnqueued(&m.op, m.queues.epochOf(&m.op)); p != nil {
 				if p.below(m.op.Sequence) {
@@ -384,6 +390,8 @@ func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 
 // eachGap calls fn for each range of ids in 0…upto that the given ranges do not cover. It sorts the
 // given ranges in place.
+//
+// For example, the ranges 3…4 and 8…20 with an upto of 10 leave the gaps 0…2 and 5…7.
 func eachGap(ranges []entry.Range, upto entry.MessageID, fn func(entry.Range)) {
 	byFirst := func(a, b entry.Range) int { return cmp.Compare(a.First, b.First) }
 	if !slices.IsSortedFunc(ranges, byFirst) {

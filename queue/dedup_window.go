@@ -10,11 +10,21 @@ const ProducerWindow = 8192
 const maxSequence = 1<<63 - 1
 
 // dedupWindow records which of a producer's last ProducerWindow sequences were enqueued. It is a
-// bitmap that starts at the oldest missing sequence. So it takes almost no memory if sequences
+// bitmap that starts near the oldest missing sequence. So it takes almost no memory if sequences
 // arrive in order, and it never takes more than about 1 KiB.
 //
-// The last word of the bitmap holds the bit of the highest sequence. A sequence that lies before the
-// bitmap's first word was enqueued if and only if it is at least dedupWindow.first.
+// A word covers 64 sequences: seq has the bit seq%64, in the word that begins at the sequence seq&^63. The last
+// word holds the bit of the highest sequence, so the bitmap's start (base) needs no field. Leading words without a
+// gap are left out: a sequence of the window before base was enqueued if and only if it is at least first.
+//
+// For example, 70 to 200 were enqueued, except for 130. Then first is 70, highest is 200, and base is 128:
+//
+//	0 to 69     not enqueued  below first
+//	70 to 127   enqueued      from first on, and before base
+//	128 to 191  words[0]      all bits are set, except for that of 130
+//	192 to 255  words[1]      the bits of 192 to 200 are set
+//
+// The examples at raise, lower and trim each start from this state.
 type dedupWindow struct {
 	highest, first uint64 // the highest and the lowest sequence recorded; 0 while the window is empty
 	words          []uint64
@@ -63,11 +73,13 @@ func (w *dedupWindow) add(seq uint64) {
 	w.trim()
 }
 
-// raise sets w.highest to seq, and drops the words below the window.
+// raise sets w.highest to seq, and drops the words below the window. The caller sets the bit of seq.
+//
+// In the example, raise(8400) makes the window begin at 209. So words[0] is dropped, and the gap at 130 is forgotten.
+// The bitmap then begins at 192, and gets empty words up to the one that begins at 8384.
 func (w *dedupWindow) raise(seq uint64) {
 	base := w.base()
-	// lowest becomes the sequence of the bitmap's new first bit. x&^63 rounds x down to the first sequence of its
-	// word.
+	// lowest becomes the sequence of the bitmap's new first bit.
 	lowest := base
 	if seq >= ProducerWindow {
 		lowest = max(base, (seq+1-ProducerWindow)&^63)
@@ -81,7 +93,10 @@ func (w *dedupWindow) raise(seq uint64) {
 	clear(w.words[n:])
 }
 
-// lower sets w.first to seq. No sequence between seq and the old value of w.first was enqueued.
+// lower sets w.first to seq. The caller sets the bit of seq. No sequence between seq and the old value of w.first was
+// enqueued. The rule for sequences before base can't express that gap, so the bitmap must reach back to seq.
+//
+// In the example, lower(10) puts two words in front: an empty one for 0 to 63, and one with the bits of 70 to 127.
 func (w *dedupWindow) lower(seq uint64) {
 	base := w.base()
 	// Put words in front of the bitmap, so that it begins with the word of seq. "at" is a word's first sequence.
@@ -89,7 +104,7 @@ func (w *dedupWindow) lower(seq uint64) {
 	added := int((base - newBase) / 64)
 	more := make([]uint64, added, added+len(w.words))
 	for i := range more {
-		// Sequences at or above the old w.first were enqueued, but had no word yet.
+		// Set the bits from the old w.first on. That is the whole word, its upper part, or nothing.
 		switch at := newBase + uint64(i)*64; {
 		case at >= w.first:
 			more[i] = ^uint64(0)
@@ -103,6 +118,8 @@ func (w *dedupWindow) lower(seq uint64) {
 
 // trim drops each leading word in which all sequences from w.first on were enqueued. The method "has" gives the
 // same answers without those words.
+//
+// In the example, add(130) fills words[0]. trim drops that word, and base becomes 192.
 func (w *dedupWindow) trim() {
 	n, base := 0, w.base()
 	for n < len(w.words) {

@@ -22,14 +22,28 @@ import (
 //   - in a window whose epoch is at least the queue's arrival epoch, or
 //   - in a window that the queue brought along from a former group: see formerProducer.
 //
-// So a retry reaches exactly the queues that lack the message, wherever they have moved.
+// So a retry reaches exactly the queues that lack the message, wherever they have moved. For example:
+//
+//  1. Queue A was created in this group, and queue B is in another one. Publish 41 is routed to both, but only this
+//     group stores it. Here it names only A, so its number goes into the window of epoch 0.
+//  2. B is relocated to this group, with the epoch 7.
+//  3. The retry of 41 names A and B, so its epoch is 7. producers.isNew checks the publish as a whole. It searches the
+//     windows from epoch 7 on, finds nothing, and lets the publish pass.
+//  4. producers.hasPublish checks each queue. For A it searches all epochs, and finds 41. For B it searches from epoch
+//     7 on, and in the windows that B has brought along. It finds nothing, so only B stores the message.
+//  5. The number goes into the window of epoch 7, so isNew drops any further retry.
 
-// epochWindow is one of a producer's additional windows. It holds the sequence numbers of the publishes with one epoch
-// above 0, or else of the publishes to one single queue (see producer_queues.go). The window for all other publishes,
-// those with the epoch 0, is producer.window.
+// epochWindow is one of a producer's additional windows. A producer has three kinds of window:
+//
+//	place                  epoch  queue  publishes that it records
+//	producer.window        -      -      those with the epoch 0
+//	producer.epochWindows  e > 0  0      those with the epoch e
+//	producer.epochWindows  0      q      those to q with an op ForEachQueue, of any epoch: see producer_queues.go
+//
+// A publish with an op ForEachQueue is recorded only in windows of the third kind.
 type epochWindow struct {
 	epoch uint64
-	queue entry.QueueID // 0, unless an op ForEachQueue made the window for this one queue; the epoch is then 0
+	queue entry.QueueID
 	dedupWindow
 }
 
@@ -180,7 +194,9 @@ func (p *producer) restoreWindows(in *blockReader, version uint64) {
 }
 
 // forTakeOver returns the windows that may hold a publish to q. The op TakeOver brings them to q's next group, so that
-// q recognizes a retry there. It takes O(n log n) time for n producers.
+// q recognizes a retry there. These are the windows that hasPublish would search for q, so one producer may have
+// several elements in the list. Producers that have been idle for producerMemory are left out. The list is sorted by
+// key, for a binary search. It takes O(n log n) time for n producers.
 func (ps *producers) forTakeOver(q *queueState) (list []formerProducer) {
 	add := func(key string, w dedupWindow, idle int64) {
 		if w.highest != 0 && idle < int64(producerMemory) {

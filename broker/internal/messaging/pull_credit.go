@@ -13,9 +13,19 @@ import "math"
 // For other consumers, each written delivery gives the group its credit back. Here, the group gets new credit only as
 // far as the client has some left.
 //
-// A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit.
+// The client's credit is pullCredit.credit.Left, and the group's is pulled.granted. Each delivery that the writer
+// appends to its output lowers both by one. The writer "holds back" a delivery that has arrived but can't be sent yet,
+// for example because of flow control. Such a delivery still counts in both accounts.
 //
-// The writer "holds back" a delivery that has arrived but can't be sent yet, for example because of flow control.
+// A client may also drain: it asks for the messages that are ready now, and gives up the rest of its credit. For
+// example, it drains with a credit of 10, and the queue has 3 messages:
+//
+//  1. SetCredit notes that an answer is due. regulate grants 10, and calls reclaim, which sets "asking".
+//  2. The group delivers 3 messages, and then answers reclaim. Both accounts are at 7.
+//  3. Credit is left over, so the queue had no more. reclaim's callback sets "exhausted", and the group's credit to 0.
+//  4. ResumeCredit uses up the client's other 7, and appends the answer.
+//
+// If the group uses all its credit in step 2, and the client has more, regulate grants the next portion and asks again.
 
 // Credit is a sender's account of AMQP 1.0's link credit (section 2.6.7). It stores the remaining credit, not the
 // count at which the credit ends: a credit may use all 32 bits, but the difference of two counts that wrap around
@@ -26,7 +36,7 @@ type Credit struct {
 }
 
 // Set takes the credit that the receiver has announced, and the number of deliveries that the receiver had seen by
-// then. The deliveries that were still on their way use up a part of that credit.
+// then. The deliveries that were still on their way use up a part of that credit: if Count is 12, Set(10, 5) leaves 3.
 func (c *Credit) Set(count, credit uint32) {
 	onTheirWay := int64(int32(c.Count - count))
 	c.Left = uint32(min(max(int64(credit)-onTheirWay, 0), math.MaxUint32))
@@ -150,14 +160,22 @@ func (s *consumer) beginPulling() {
 
 // regulate brings the group's credit in line with the client's. It grants the missing credit, up to maxUnwritten.
 // It takes credit back if the client drains, or has lowered its credit.
+//
+// With a maxUnwritten of 512, and no drain:
+//
+//	client's  group's  action
+//	1000      0        grant 512
+//	900       412      none: only 100 are missing, which is less than a quarter of 512
+//	872       384      grant 128
+//	500       450      grant 50: that is little, but it is all that the client has left
+//	10        450      reclaim, because the client has lowered its credit; grant anew after the group's answer
 func (s *consumer) regulate() {
 	l, grant := s.channel.pull, 0
 	// The group's credit stays as it is while a Reclaim is unanswered, and after a drain has emptied the queue.
 	mayChange := s.isCurrent() && !s.asking && !s.exhausted
 	wanted := min(l.left(), s.maxUnwritten)
 	if mayChange {
-		// Each grant is a message to the leader, so a small one is put off until more is missing. But it is sent at
-		// once if it covers all the credit that the client has left, or if the client drains.
+		// Each grant is a message to the leader, so a small one is put off if possible.
 		missing := wanted - s.granted
 		isLastCredit := wanted == l.left()
 		if isLastCredit || missing >= s.maxUnwritten/4 || l.drain {
@@ -183,7 +201,8 @@ func (s *consumer) regulate() {
 	}
 }
 
-// reclaim takes the unused credit back from the group.
+// reclaim takes all unused credit back from the group. With drain, the group first uses that credit for the messages
+// that it has. The group's answer follows its deliveries.
 func (s *consumer) reclaim(drain bool) {
 	s.asking = true
 	ch := s.channel

@@ -16,7 +16,16 @@ const (
 )
 
 // ackPace follows how a consumer settles its deliveries. The mutex of the channel's unacked deliveries guards it. A
-// delivery or a settlement only increments a counter; a check every few seconds, called a look, does the rest.
+// delivery or a settlement only increments a counter; a check every few seconds, called a look, does the rest. A
+// consumer gets a look only while it holds messages. A pause is a run of looks between which it has settled nothing.
+//
+// For example, with a look every 5 s:
+//
+//	time        settled  since  longest  result
+//	0 s         0        0 s    0        the first pause begins
+//	60 s        0        0 s    0        a pause of 60 s, which is below stuckAfter
+//	65 s        1        65 s   60 s     a new pause begins; the limit is slowFactor times 60 s from here on
+//	245 s       1        65 s   60 s     a pause of 180 s, so the consumer is stuck
 type ackPace struct {
 	delivered, settled uint64
 	settledAtLastLook  uint64
@@ -43,9 +52,14 @@ type stuckConsumer struct {
 	pause    time.Duration
 }
 
-// stuck returns the channel's stuck consumers. It finds the consumers through the unacked deliveries. Deliveries and
-// acks wait for its lock meanwhile, so it stops as soon as it has met each consumer that holds some. REQUIRES: each
-// call passes a new time, because that time marks the consumers that the call has met.
+// stuck gives one look to each of the channel's consumers that hold messages, and returns the stuck ones.
+//
+// It finds the consumers by walking through the unacked deliveries. Deliveries and acks wait for its lock meanwhile, so
+// it stops early. At a consumer's first delivery, it subtracts all that the consumer holds from the channel's total.
+// Once that total is 0, all consumers were met. So if a channel has one consumer, the walk ends after the first chunk
+// of 64 tags, however many messages are unacked.
+//
+// REQUIRES: each call passes a new time, because pace.last == now marks the consumers that the call has met.
 func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

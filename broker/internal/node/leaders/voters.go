@@ -11,6 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// Raft knows a group's voters by their ids. The elector, which chooses the next leader, knows them by their brokers'
+// names, in order of preference. This file translates the first list into the second. It uses the layout, which has
+// each broker's name, raft ids and state, and each group's placement: the brokers that should have a replica.
+//
+// Raft's voters and the placement differ while a group is rebalanced, or a broker is replaced. Raft decides which
+// brokers vote, and the placement only decides their order. The one exception is a replay: see voterNames.
+
 // updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
 // the loop round in which the members change. The update must not wait for the next tick: with an
 // ack quorum below the majority, an election among outdated voters might compare too few logs.
@@ -62,13 +69,18 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	}
 }
 
-// voterNames returns the names of the voters. The preferred leader comes first, and brokers that
-// are giving up their replica come last.
+// voterNames returns the names of the voters, in this order:
 //
-// A broker that has dropped its replica may later get one again, as a learner. It then replays old entries, whose
-// voters are outdated and may include the broker itself (ReplaysPromised is true meanwhile). During that replay, it
-// takes the voters from the topology instead of the log. If the broker used the voters from the old entries, it
-// would not find the leader among them. It would then start an election and refuse the rest of the log.
+//  1. The voters that the placement lists, in its order, but with the draining brokers last.
+//  2. The other voters, sorted by name. A voter whose broker is removed or unknown is named by its id in hexadecimal.
+//
+// For example, the placement is b1, b2, b3, of which b1 is draining and b3 is still a learner. b4 has left the
+// placement, but still votes. The result is b2, b1, b4.
+//
+// The exception is a broker that has dropped its replica, and later gets one again, as a learner. It then replays old
+// entries, whose voters are outdated and may include the broker itself (ReplaysPromised is true meanwhile). During that
+// replay, the result is the placement's other brokers, if there are any. If the broker used the voters from the old
+// entries, it would not find the leader among them. It would then start an election and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.Layout
 	if e.node.ReplaysPromised() {
@@ -92,7 +104,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	})
 	for _, id := range m.Voters {
 		name := layout.Name(id)
-		if name == "" || layout.WasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
+		if name == "" || layout.WasRemoved(id) { // No broker has this name, so the voter counts as unreachable.
 			name = fmt.Sprintf("%x", id)
 		}
 		if idByName[name] != 0 { // If a broker has two ids, the first counts.

@@ -21,6 +21,11 @@ import (
 //  3. FinishResume: if the gateway doesn't report a message that the leader has delivered, the
 //     message was lost on the lane. The leader sends it again, to the same consumer. If the gateway
 //     doesn't report a channel or consumer, that channel or consumer was closed meanwhile.
+//
+// The leader finds the lost deliveries by comparing the report with its own records. It keeps those in two places. The
+// dispatcher knows which consumer holds each message that needs an ack. A no-ack delivery is listed in
+// consumer.unwritten instead, until the gateway has written it to the client. For example, if the leader's record has
+// the messages 1 to 5, and the gateway reports 1 to 3, then 4 and 5 were lost.
 
 // resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
@@ -107,8 +112,18 @@ func (rs *resumptions) BeginResume(next, old *gateway.Session) {
 
 // FinishResume is called when a gateway has finished its report, even if the gateway is new to this
 // leader. It resends the deliveries that were lost on the lane, and resumes delivering.
+//
+// The steps are:
+//
+//  1. Record that the session is back (sessionLog, absence).
+//  2. Go through the channels. One that is not in s.resuming was opened since the lane broke, and has lost nothing. Of
+//     the others, close those that the gateway has not reported. The rest are "resumed", and lose only their cancelled
+//     consumers.
+//  3. Find the resumed channels' lost deliveries that need an ack. Requeue those whose consumer is gone.
+//  4. Find their lost no-ack deliveries.
+//  5. Send the lost deliveries again.
 func (rs *resumptions) FinishResume(from *gateway.Session) {
-	// From now on, the leader believes this session's claims to messages, and its broker no longer counts as absent.
+	// Step 1. The leader believes this session's claims to messages, and its broker stops counting as absent.
 	rs.sessions.trust(from)
 	rs.absence.noteResumed()
 	if rs.cluster != nil && !rs.server.Recovering() {
@@ -124,9 +139,10 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	if len(s.open) > 0 {
 		rs.sessions.logSession(from)
 	}
+	// Step 2.
 	reports := s.resuming
 	s.resuming = nil
-	var opened []queue.ChannelID // channels opened while the lane was broken; they lost nothing
+	var opened []queue.ChannelID
 	for _, channel := range s.sorted() {
 		if reports[channel] == nil {
 			opened = append(opened, channel)
@@ -147,20 +163,20 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 		}
 	}
 	rs.closings.finishClosing()
+	// Step 3.
 	has := func(channel queue.ChannelID, q entry.QueueID, id entry.MessageID) bool {
 		return reports[channel].has(q, id)
 	}
 	var lost []queue.Delivery
 	resend := func(d queue.Delivery) { lost = append(lost, d) }
-	// Dispatcher.Resume calls the function "resend" for each lost delivery that can be sent again. It returns the
-	// lost deliveries of detached consumers, which must be requeued. takeBack collects those, and notes which of them
-	// belonged to links.
+	// Dispatcher.Resume asks "has" about each unacked message. It passes a lost delivery to "resend", or returns it if
+	// its consumer is detached. takeBack only calls Resume twice, for clients' channels and for links' channels, and
+	// joins the results.
 	unreceived := rs.requeues.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
 		return rs.replica.Dispatcher.Resume(channels, has, resend)
 	})
 	rs.requeues.requeue(unreceived, rs.requeues.requeueUnreceived)
-	// The dispatcher doesn't track no-ack deliveries. Instead, each consumer's field "unwritten" holds those that its
-	// gateway has not yet reported as written to the client. Add the lost ones from there.
+	// Steps 4 and 5.
 	for _, channel := range resumed {
 		lost = rs.appendUnwritten(lost, channel, reports[channel])
 	}
@@ -169,12 +185,22 @@ func (rs *resumptions) FinishResume(from *gateway.Session) {
 	}
 }
 
-// removeCancelled removes a channel's consumers that were cancelled while the lane was broken. For
-// every cancelled consumer of the channel, it requeues the no-ack deliveries that were lost on the lane.
+// removeCancelled compares the leader's consumers of a channel with those that the gateway has reported.
+//
+// A consumer is "detached" if the leader has stopped delivering to it, but still keeps its record. It is also
+// "expelled" if the reason is a relocation of its queue, and its connection has yet to follow that queue:
+//
+//	detached  reported  meaning                                  action
+//	no        yes       it goes on                               none
+//	no        no        its cancel has not reached the leader    detach it
+//	yes       yes       it is expelled, or it is ending          forget it, unless it is expelled
+//	yes       no        it has ended on both sides               forget it, even if it was expelled
+//
+// In the last three cases the consumer gets no more deliveries, so its lost no-ack deliveries are requeued. Its record
+// stays until the gateway has written those that did arrive: see consumers.forget.
 func (rs *resumptions) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(rs.consumers.byChannel[channel]) {
 		_, reported := r.consumers[c.ID]
-		// A consumer that a relocation has detached ("expelled") is kept only while its gateway still reports it.
 		c.expelled = c.expelled && reported
 		if !c.detached && reported {
 			continue

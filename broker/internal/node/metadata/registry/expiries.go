@@ -16,7 +16,17 @@ import (
 )
 
 // Expiries owns the end of queues that nobody uses any more: queues with x-expires, and auto-delete queues.
-// The leader of a queue's group notices that end, and calls Expiries.
+//
+// A queue on disk ends in two steps: its group deletes it, and then a broker unregisters it. The group's leader calls
+// Expiries for the second step, also as a safeguard if another broker should do that step:
+//
+//	event at the leader                             method            it unregisters the queue
+//	the group has deleted a queue for x-expires     Expired           at once
+//	an auto-delete queue has lost its consumers     LastConsumerGone  at once: see auto_delete.go
+//	the group has deleted a queue for a client      Deleted           after removalTimeout, if still needed
+//	this broker begins to lead (TakeLead)           finishExpiries    if the previous leader has not done so
+//
+// In each case, Removals first asks the group whether it still lacks the queue.
 type Expiries struct {
 	base.Runtime
 	topology Topology
@@ -63,6 +73,9 @@ func (e *Expiries) Deleted(id entry.QueueID) {
 // finishExpiries unregisters queues that the group's previous leader deleted as unused but did not
 // unregister. Queues are created before they are registered, so a registered queue that is missing
 // from its group must have been deleted.
+//
+// The local topology may be stale, however, and the queue may only have been relocated. So this method finds the
+// candidates, and finishExpiry checks each one against the current topology.
 func (e *Expiries) finishExpiries(g *queuegroup.Group) {
 	// Collect the queues that the group deletes by itself: those with x-expires, and stored auto-delete queues.
 	var selfDeleting []entry.QueueID
