@@ -22,11 +22,17 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 // comment lists the kinds that use it. Slices alias the payload or the decoder's buffer until the
 // next op is read.
 //
-// The field Number has several meanings. In Adopt, Depart, Abandon, Carried and Remember, it tells the queue from
-// earlier queues with the same id: see queueState.number. In the ops of handover.go, it is the relocation's epoch. In
-// StoreOffset, StoreInTurn, RestoreStream and CutStream, it is an offset in a stream. In ClaimProducer and
-// AppendClaimed, it identifies the client that claims a producer's name. In DeleteOwn, it is a count of messages. In
-// Annotate, it is the message's id.
+// An enqueue and the prefixes before it become one Op, whose Kind is Enqueue or EnqueueExpiring: see Batch.NextOp.
+// "enqueues" below means such an Op.
+//
+// The field Number has several meanings:
+//
+//	Adopt, Depart, Abandon, Carried, Remember           tells the queue from earlier ones with its id: queueState.number
+//	Seal, Unseal, TakeOver, InEpoch, Vacate             the relocation's epoch: see handover.go
+//	StoreOffset, StoreInTurn, RestoreStream, CutStream  an offset in a stream
+//	ClaimProducer, AppendClaimed                        identifies the client that claims a producer's name
+//	DeleteOwn                                           a count of messages
+//	Annotate                                            the message's id
 type Op struct {
 	Kind     Kind
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
@@ -180,6 +186,18 @@ func (b *Batch) NextSubmission() bool {
 
 // NextOp reads the current submission's next op. It returns false at the
 // submission's end and after an error.
+//
+// Some kinds are only prefixes, which add fields to the enqueue that follows. NextOp reads them with that enqueue, in
+// this order. Brackets mark an optional part:
+//
+//	publish = [origin] [Deduplicated] [Delayed | Dated] [Prioritized] (Enqueue | EnqueueExpiring)
+//	origin  = [Tracked | Checked | ForEachQueue] (ProducerSequence | UserProducerSequence)
+//	        | [Retried] (Restored | Relocated)
+//	        | DeadLetter | KeptLetter
+//
+// readOrigin reads the origin, and readEnqueue the rest. Meanwhile op.Kind is the kind of the part that is being read.
+// For example, ProducerSequence, Prioritized and Enqueue give one Op of the kind Enqueue, with a Sequence and a
+// Priority.
 func (b *Batch) NextOp(op *Op) bool {
 	r := &b.ops
 	if r.Len() == 0 {

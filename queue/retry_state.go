@@ -11,6 +11,16 @@ import (
 // This file is the replicated part of delayed retry, in which a message that returns to its queue pauses before its
 // next delivery. "Delayed retry" in doc.go has the rules.
 //
+// A message has two counts. Its delivery count is compared with the queue's delivery limit, and rises only for some
+// reasons of a return: see the table at the constants of Reason. The count "acquired" rises with each return. Without
+// delayed retry, it is stored only once the two differ. For example, one message returns three times:
+//
+//	              without delayed retry       with Retry.AfterFailure
+//	reason        delivery count  acquired    delivery count  acquired  pauses
+//	1. Nacked     1               not stored  0               1         no
+//	2. TimedOut   1               2           0               2         no
+//	3. Failed     2               3           1               3         yes
+//
 // A queue that refuses publishes when it is full counts only its ready messages. To do so, it keeps the totals of its
 // unacked messages (queueState.unacked: see overflow.go). A paused message is not ready, so it stays in those totals
 // until its pause ends.
@@ -42,7 +52,10 @@ func (rt *retrier) retriesOf(q *queueState) *retries {
 	return q.retries
 }
 
-// dropOutdated restores the invariants of r.order. The amortized cost is O(log pauses) for each pause.
+// dropOutdated restores the invariants of r.order. It must follow each deletion from r.ends. If more than half of the
+// heap is outdated, it builds a new one. Then it pops the first pause until r.ends has that pause with the same end.
+// The id alone would not do, because the message may have begun another pause. The amortized cost is O(log pauses) for
+// each pause.
 func (r *retries) dropOutdated() {
 	if len(r.order) > 2*r.ends.live {
 		r.rebuildOrder()
@@ -130,9 +143,15 @@ func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 	rt.current.touch(q, fx)
 }
 
-// returnOne counts the return of a message, and reports whether the message begins a pause. If the message already
-// pauses, the return is a repetition and changes nothing. A message that is marked as dropped (droppedCount) doesn't
-// change either, because it is never delivered again.
+// returnOne counts the return of a message, and reports whether the message begins a pause. It takes three steps:
+//
+//  1. It raises the count "acquired", if that count is stored or must be from here on.
+//  2. It raises the delivery count, if the reason asks for that.
+//  3. It begins a pause, if the settings ask for one after this reason, and the message is within its delivery limit.
+//     Otherwise the message leaves the unacked totals.
+//
+// If the message already pauses, the return is a repetition and changes nothing. A message that is marked as dropped
+// (droppedCount) doesn't change either, because it is never delivered again.
 func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (pauses bool) {
 	if r.deliveries() == droppedCount || q.isPaused(id) {
 		return false

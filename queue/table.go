@@ -22,6 +22,14 @@ import (
 // The zero value of V marks deleted slots and can't be stored. A deleted slot keeps its key, and the other slots are
 // called live. In a chunk c, c.first is the first live slot, and c.end() is the key of the last slot, live or not. A
 // chunk's class gives its capacity, which doubles with each class from minChunk slots (class 0) to maxChunk.
+//
+// For example, this chunk holds the keys 1001 and 1005, after 1000 and 1002 were deleted:
+//
+//	base   1000
+//	keys   0  1  2  5    first is 1, live is 2, and end() is 1005
+//	vals   0  a  0  b
+//
+// A snapshot shares the chunks. So code that changes a chunk must get it from writable, or check its epoch.
 type table[V comparable] struct {
 	pool   *pool[V]
 	chunks []*chunk[V] // the spine. Invariant: the chunks are sorted by base, and their key ranges don't overlap
@@ -129,7 +137,8 @@ func (t *table[V]) maxKey() uint64 {
 	return t.chunks[len(t.chunks)-1].end()
 }
 
-// highestGap returns the highest number that is at or below the given one and is not a key. It costs
+// highestGap returns the highest number that is at or below the given one and is not a key. With the keys 3, 5, 6
+// and 7, it returns 4 for 7, and 8 for 8. It walks down from upto, and lowers upto for each key that it meets. It costs
 // O(chunks) if the keys are consecutive.
 func (t *table[V]) highestGap(upto uint64) uint64 {
 	var zero V
@@ -223,7 +232,16 @@ func (t *table[V]) put(key uint64, v V) {
 	t.insert(key, v)
 }
 
-// insert is the slow path of put, for keys that can't be appended to the last chunk.
+// insert is the slow path of put, for keys that can't be appended to the last chunk. The key belongs to the last chunk
+// that begins at or before it. If there is none, the first chunk's base is lowered. The first case that fits applies:
+//
+//  1. The table is empty, or the key is too far from that chunk for a 32-bit offset. The key gets a small new chunk.
+//  2. The key exists, and gets the new value.
+//  3. The chunk has room, or a deleted slot next to the key's position. The key goes there.
+//  4. The key follows a full chunk of the largest size that is mostly live, and no other chunk follows nearby. Keys are
+//     then being added in order, in the whole table or within one message priority. The key gets a new chunk, which
+//     is likely to fill up too, and so has the largest size at once.
+//  5. Otherwise makeRoom frees a slot, and insert starts again, because a split may give the key to another chunk.
 func (t *table[V]) insert(key uint64, v V) {
 	var zero V
 	i := t.locate(key)
@@ -246,7 +264,6 @@ func (t *table[V]) insert(key uint64, v V) {
 		c.vals[slot] = v
 		return
 	}
-	// A full chunk can reuse a deleted slot at the key's position or just before it.
 	hasRoom := !c.full() || (slot < len(c.keys) && c.vals[slot] == zero) || (slot > 0 && c.vals[slot-1] == zero)
 	if hasRoom {
 		c.insert(slot, key, v)
@@ -258,13 +275,10 @@ func (t *table[V]) insert(key uint64, v V) {
 		// c is the last chunk, or the next one is over 32 bits away, as the ids of another message priority are.
 		endsKeyRange := i+1 == len(t.chunks) || !c.canEncode(t.chunks[i+1].base)
 		if endsKeyRange {
-			// Keys are being added in order, in the whole table or within one message priority. So the new chunk is
-			// likely to fill up too, and gets the largest size at once.
 			t.insertChunk(i+1, chunkClasses-1, key, v)
 			return
 		}
 	}
-	// The chunk is full. Make room and start again, because a split may give the key to another chunk.
 	t.makeRoom(i)
 	t.insert(key, v)
 }
@@ -277,7 +291,8 @@ func (t *table[V]) insertChunk(i, class int, key uint64, v V) {
 	t.live++
 }
 
-// makeRoom frees a slot in a full chunk: it drops the deleted keys, grows the chunk, or splits it.
+// makeRoom frees a slot in a full chunk. If at most maxChunk/2 keys are live, they move to a chunk with room for at
+// least twice as many, which may be larger or smaller than the old one. Otherwise the chunk is split in the middle.
 func (t *table[V]) makeRoom(i int) {
 	c := t.chunks[i]
 	if c.live <= maxChunk/2 {
@@ -317,6 +332,10 @@ func (t *table[V]) delete(key uint64) {
 
 // deleteRange removes the keys in first…last, inclusive. It calls fn before removing each key; fn
 // must not change the table. The cost is O(chunks touched).
+//
+// For example, the range begins inside chunk 2, and ends inside chunk 5. The loop empties the chunks 3 and 4, so start
+// is 2, firstEmptied is 3, afterEmptied is 5, and i ends at 6. Those two chunks leave the spine, and chunk 5 becomes
+// chunk 3. It is shrunk before chunk 2, because a merge shifts the later chunks.
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
 	i, afterEmptied := start, start // afterEmptied is the index after the last emptied chunk

@@ -141,9 +141,13 @@ func (s *submitter) awaitConfirms() (done bool) {
 }
 
 // awaitStored waits until all submissions so far are on the disks of a majority, and returns false if some may be
-// lost. A submission is provisional if it has completed, but a failure could still undo it: see stored.go. Each group
-// that had one gets a barrier, which is an empty submission. A log has no gaps, so the barrier's commit proves that the
-// earlier submissions are stored too.
+// lost. It serves answers that promise this, such as STOMP's receipt for DISCONNECT: see stored.go.
+//
+//  1. It flushes with "promises" set, so that the buffered ops neither linger nor complete before their fsync.
+//  2. It waits until all submissions have completed. Some may be provisional: a failure could still undo them, because
+//     they have completed before their fsync, or at an ack quorum below the majority.
+//  3. It sends a barrier, which is an empty submission, to each group that had a provisional one, and waits again. A
+//     log has no gaps, so the barrier's commit proves that the earlier submissions are stored too.
 func (s *submitter) awaitStored() (all bool) {
 	s.promises = true
 	s.flushAndCount()
@@ -167,6 +171,17 @@ func (s *submitter) takeProvisional() []*groupBuffer {
 	slices.SortFunc(buffers, func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) })
 	return buffers
 }
+
+// The methods below keep a publish from reaching its queue's old group after a relocation has switched groups. The
+// counter Metadata.Relocations rises at each step of any relocation. For example:
+//
+//  1. The counter is 4. The reader routes a publish to a queue, and buffers it for the queue's group.
+//  2. A relocation holds the queue, and the counter becomes 5. The relocation waits until hasFlushed(5) is true for
+//     each connection: see Service.AwaitFlushed.
+//  3. At the reader's next publish, the router calls AdoptRelocations, which flushes and sets "adopted" to 5. If no
+//     publish comes, the reader flushes and becomes idle, which serves as well.
+//  4. A further publish to the queue waits in AwaitRelocation. It is routed again after each wait, until the
+//     relocation has switched groups or given up.
 
 // AdoptRelocations submits the publishes that were routed before the latest step of a relocation. It then wakes the
 // relocations that wait for those publishes: see hasFlushed.

@@ -42,13 +42,22 @@ type QueuePolicy struct {
 }
 
 // carryOutObserved applies an op, and reports its events. The events enter the journal if the submission names its
-// author. They enter Effects.Events if the submission's session is watched.
+// author. They enter Effects.Events if the submission's session is watched. There are three sources:
+//
+//	events                              found by                                     journal  Effects.Events
+//	the op's own, such as user.deleted  expectedEvents, before the op                yes      yes
+//	deleted queues and exchanges        the op's Effects, after the op               yes      yes
+//	other side effects                  unbound, policyApplied, reportVhostContents  no       yes
+//
+// The first two are reported only if the op succeeds, and the journal may still leave some out: see recorder.record.
+// Two cases are special. An op that unbinds has its event in the first and in the third source, so the first serves
+// only the journal. And from the format level ObservationLevel on, a deleted vhost gets only one entry in the journal,
+// which counts its queues and exchanges.
 func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	if !sub.hasAuthor() && !fx.isWatching {
 		return s.carryOut(o, fx)
 	}
-	// Describe the op before it overwrites anything. These events lack the deleted queues and exchanges, which are
-	// known only afterwards.
+	// Describe the op before it overwrites anything.
 	events := s.describer.expectedEvents(o)
 	// Report the vhost's permissions, policies, parameters and bindings while they still exist.
 	if gone, is := o.(deleteVhost); is && fx.isWatching {
@@ -68,8 +77,7 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 		deleted = append(deleted, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
 	recordsEach := sub.hasAuthor() // Each event gets a journal entry of its own.
-	// From the format level ObservationLevel on, a deleted vhost gets only one entry in the journal, which counts
-	// its queues and exchanges.
+	// A deleted vhost's one entry replaces those of its events.
 	if gone, is := o.(deleteVhost); is && recordsEach && s.formatLevel >= ObservationLevel {
 		contents := vhostContents{exchanges: len(fx.ExchangesDeleted) - firstExchange}
 		contents.queues = len(deleted) - contents.exchanges // Internal queues have no events, so they don't count.

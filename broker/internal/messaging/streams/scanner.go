@@ -14,6 +14,15 @@ import (
 // A stream consists of chunks, a chunk of entries, and an entry of messages. A run is the chunks that one read
 // returns. A batch is the deliveries that are taken from a run at one time. A Cursor holds a run, the position in it,
 // and the latest batch. A mark is a delivery without a message, which tells a consumer its position.
+//
+// The Scanner keeps two positions. Scanner.Offset is the first offset that the consumer still needs. Cursor.next is how
+// far the run is scanned, and may be lower, because a read begins with a whole chunk. For example, Offset is 102, and a
+// chunk has an entry with the messages 100 and 101, and another with 102 to 104:
+//
+//  1. Next is asked for 2 items. It skips the first entry without unpacking it, and returns 102 and 103. Offset is then
+//     104, and the run is "partial".
+//  2. The next call goes on in the same Cursor, with 104. But the garbage collector may have taken that Cursor. The
+//     call then reads the chunk again, and passes over the messages before 104.
 
 // Selection says what a consumer gets of a stream.
 type Selection struct {
@@ -57,6 +66,10 @@ func (s *Scanner) needsRun() bool { return !s.partial && !s.Marks.IsDue(s.Offset
 
 // Next returns a cursor whose batch has up to n items, or nil if there are none. The batch is valid until the next
 // call. limitNow returns how much memory the batch may keep.
+//
+// It takes the kept Cursor or a new one, reads a run if it needs one (needsRun), and lets collect fill the batch. If
+// the Cursor is then larger than Limit.Run, the result is a detached Cursor, which doesn't keep the run in memory. A
+// nil result doesn't mean that the stream has ended: the filter may have rejected the whole run.
 func (s *Scanner) Next(ctx context.Context, n int64, limitNow func() Limit) (*Cursor, error) {
 	at := s.kept.Value()
 	if at == nil {
@@ -107,9 +120,17 @@ func (s *Scanner) skipTo(end uint64) {
 	}
 }
 
-// collect fills the batch with up to n deliveries. Each pass of its loop takes the first step that applies: it stops
-// at the memory limit, adds a mark that is due, takes the entry's next message, unpacks the chunk's next entry, or
-// opens the run's next chunk.
+// collect fills the batch with up to n deliveries. It works like three nested loops, over chunks, entries and messages.
+// But it must be able to stop anywhere, and go on at the next call. So the Cursor holds the rest of each level, and
+// each pass of the one loop takes the first step that applies:
+//
+//  1. Stop if the batch has reached a memory limit.
+//  2. Add a mark that is due.
+//  3. Take the entry's next message. Add it, unless it lies before s.Offset or the filter rejects it.
+//  4. Stop if the batch isn't empty and the finished entry was compressed.
+//  5. Unpack the chunk's next entry, unless all its messages lie before s.Offset.
+//  6. Take the run's next chunk. Skip it if the filter can't match, add it whole (WholeChunks), or open its entries.
+//  7. Stop, because the run is used up.
 func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 	add := func(stored []byte, offset uint64, records uint32) {
 		at.Items = append(at.Items, Item{Offset: offset, Size: uint32(len(stored)), Records: records})

@@ -20,6 +20,10 @@ var ErrDataLost = errors.New("broker: this broker has lost its data, and restart
 
 // Replacements owns the messages that detect and replace a broker that has lost its data, which may be
 // this broker. The package comment lists the steps.
+//
+// A broker announces its incarnation, which identifies its data directory. Another broker that remembers a different
+// incarnation under that name calls the broker "wiped", and tells it so. The wiped broker has forgotten its votes and
+// acks, so it restarts under a new raft id, as a "replacement". Replace then lets that replacement in.
 type Replacements struct {
 	base.Runtime
 	layout   *placement.Layout
@@ -43,12 +47,16 @@ func (r *Replacements) notifyWiped() {
 
 // receiveWiped handles peermsg.Wiped, which says that the sender remembers this broker with a different
 // data directory. The message carries the member list or, before format level 1, the numbers of replicas
-// and groups.
+// and groups. The first case that fits applies:
 //
-// If the local log is empty, this broker stops and becomes a replacement at its next start. If the
-// log has entries, only an operator may discard the data. A broker that joined with its current data
-// ignores the message: the sender has not yet learned that the earlier broker of this name was
-// removed.
+//  1. This broker is a replacement already, or the message is about another incarnation. The message is ignored.
+//  2. This broker has joined with its current data. The message is ignored too: the sender has not yet learned that the
+//     earlier broker of this name was removed.
+//  3. The sender belongs to another cluster. This broker refuses the sender: see refuseOtherCluster.
+//  4. The local log has entries. This broker only logs an error, because only an operator may discard the data.
+//  5. The log is empty. This broker stores the sender's member list or numbers, and restarts as a replacement.
+//
+// If the member list can't be decoded, case 3 is skipped, and in case 5 the broker stops with that error.
 func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
 	if r.layout.HasReplacementID() {
 		return // This broker is a replacement already.
@@ -59,8 +67,6 @@ func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
 	if r.layout.JoinedIncarnation(r.layout.Self()) == m.Incarnation {
 		return // This broker has joined with this directory.
 	}
-	// If the list can't be decoded, the steps that need it are skipped. A broker with an empty log then fails with
-	// that error, in the last line.
 	members, err := datadir.DecodeMembers(m.Members)
 	if err == nil && r.refuseOtherCluster(from, members) {
 		return

@@ -19,14 +19,18 @@ import (
 
 // A will is a message that the broker publishes for a client whose connection ends without a clean DISCONNECT.
 // CONNECT stores the will in the session, so it survives the loss of the client's broker. When the will is due, the
-// steward or the client's next CONNECT calls PublishWill. That checks the user's rights again, retains the will if
-// it has the flag RETAIN, and routes it.
+// steward or the client's next CONNECT calls PublishWill.
 //
-// A session's holder is its current owner: a connection, or the steward.
+// A session's holder is its current owner: a connection, or the steward. Each new holder has a new id. A ticket is a
+// writer's place in the line for a retained topic. It makes the topic's messages reach their queues in the order in
+// which they were retained.
 
 // encodeWill checks a will as if it were published now, and returns the bytes that the session stores:
 //
 //	[ 0 (1 byte) | user ] | exchange | envelope | payload
+//
+// The user and the exchange each follow their length. The part in brackets is absent if the user's rights come from
+// another login backend, because checkWill can check only the rights that the topology holds.
 func (c *connection) encodeWill(p *mqtt.Publish) ([]byte, error) {
 	m := new(c.messageFrom(p))
 	if _, err := c.check(m); err != nil {
@@ -108,8 +112,16 @@ func (c *connection) disconnectsCleanly(input []byte) bool {
 }
 
 // PublishWill returns once the queues have stored a session's will, or the will is refused for good. After an error
-// the caller must keep the will, so that it is published again. If the session has another holder by now, the will
-// is left to that holder. The argument "held" is the session as it was when the caller became its holder.
+// the caller must keep the will, so that it is published again. The argument "held" is the session as it was when the
+// caller became its holder. The steps are:
+//
+//  1. checkWill checks the user's rights again. A will that fails is dropped with a warning, and the result is nil.
+//  2. If the will has the flag RETAIN, retainWill stores it as its topic's retained message. It takes a ticket, and
+//     waits for the topic's earlier writers. A will beyond the limit on retained messages is only routed.
+//  3. If the session has another holder by now, the will is left to that holder, and the result is nil.
+//  4. routeWill publishes the will. If the publish is refused, the will is dropped as in step 1.
+//  5. The ticket ends, so that the topic's next writer may go on. The steward (held.Tidying) spares that commit,
+//     because its tickets end anyway when it gives the session up.
 func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.Session) error {
 	w := s.parseWill(vhost, held)
 	if w == nil {
@@ -124,8 +136,6 @@ func (s *Server) PublishWill(ctx context.Context, vhost string, held *mqttstate.
 		return err
 	}
 	err = s.routeWill(ctx, w)
-	// End the ticket of a retained will, so that the topic's next writer may go on. The steward (held.Tidying) can
-	// spare that commit: its tickets end anyway when it gives the session up.
 	if err == nil && t != nil && !held.Tidying {
 		return t.end(ctx)
 	}
