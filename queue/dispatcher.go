@@ -200,6 +200,10 @@ func (d *Dispatcher) Consumers(q entry.QueueID) int {
 
 // PurgeArguments returns the arguments to pass to AppendPurge in order to remove the messages that are
 // ready or delayed now. These messages are purged even if they are delivered before the purge is applied.
+//
+// The op removes all ids up to "upto", but for the ranges in "except". For example, a queue without priorities has the
+// messages 1 to 5, and a consumer holds 2. Then upto is 5, and except has only 2. If the queue has delayed messages
+// too, upto is the last id of those, and except also has the unused ids 6…FirstDelayed-1.
 func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, except []entry.Range) {
 	s := d.machine.queues.find(q)
 	if s == nil {
@@ -279,10 +283,22 @@ func (d *Dispatcher) channel(id ChannelID) *channel {
 	return ch
 }
 
-// RestoreUnacked records messages that an earlier leader delivered to a channel. The messages are
-// assigned to the reattached consumer with the given id. If the id is 0 or unknown, they count as
-// answers to Get. RestoreUnacked returns the messages that the channel can't keep because they are
-// gone, dropped, settling, or delivered to another channel.
+// RestoreUnacked records messages that an earlier leader delivered to a channel. The leader calls it when a gateway
+// resumes its session, and reports the messages that the channel holds. The messages are assigned to the reattached
+// consumer with the given id. If the id is 0 or unknown, they count as answers to Get.
+//
+// It returns the messages that the channel can't keep:
+//
+//	the message is                   outcome
+//	gone                             refused
+//	marked as dropped                refused, because its dead letter may already be published
+//	ready                            kept, and the consumer becomes its owner
+//	delivered to this channel        kept, with its present owner
+//	delivered to another channel     refused
+//	settling, requeuing or pausing   refused
+//
+// The loop sees only the messages that still exist. So it doesn't collect the refused ids one by one, but as the gaps
+// between the kept ones. If the range is 1…6, and the channel keeps 1, 2 and 5, the result is 3…4 and 6.
 func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
 	dq := d.open(q)
 	if dq == nil {
@@ -300,8 +316,7 @@ func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry
 		}
 	}
 	for _, r := range ranges {
-		// next is the first id that is neither kept nor refused yet. An id that the callback skips is refused
-		// later, as part of the gap before the next kept message or before the range's end.
+		// next is the id after the last kept message, at which the next gap would begin.
 		next := uint64(r.First)
 		dq.state.messages.each(next, func(id uint64, message record) bool {
 			if id > uint64(r.Last) {
@@ -309,15 +324,14 @@ func (d *Dispatcher) RestoreUnacked(consumerID ConsumerID, ch ChannelID, q entry
 			}
 			owner, owned := dq.owners.get(id)
 			switch {
-			case message.deliveries() == droppedCount: // Its dead letter may already be published.
+			case message.deliveries() == droppedCount:
 				return true
 			case !owned:
 				// The message was ready. If it is listed among the requeued ready messages, it must leave that list.
 				dq.requeued.delete(id)
 				d.owners.set(dq, id, c.slot)
 				d.owners.addUnacked(c)
-			// Refuse a message whose owner is a state such as "settling" (below firstSlot), or another channel's
-			// consumer.
+			// An owner below firstSlot is a state, such as "settling", and no consumer.
 			case owner < firstSlot || d.owners.consumerAt(owner).channel.id != ch:
 				return true
 			}

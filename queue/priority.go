@@ -5,6 +5,15 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 // rankShift is the bit position of the rank in a message id. A rank is the number of a priority, counted from the
 // top: rank 0 is the highest priority. So ids ascend in delivery order, and code that iterates by id respects
 // priorities. The one exception is a quorum queue, whose rank 0 is the default priority: see quorum_priority.go.
+//
+// For example, a classic queue with the priorities 0 to 2 has these levels. R stands for 1<<rankShift:
+//
+//	priority   rank   level        base id   ids of its messages
+//	2          0      q.Level      0         1, 2, 3 …
+//	1          1      q.lower[0]   R         R+1, R+2, R+3 …
+//	0          2      q.lower[1]   2R        2R+1, 2R+2, 2R+3 …
+//
+// No message gets a base id. Each level has a replicated part (Level), and a part at the leader (dispatchLevel).
 const rankShift = 54
 
 // HighestPriority is the highest priority that a queue can have.
@@ -104,7 +113,7 @@ func indexDelta(index, previous uint64, inLogOrder bool) uint64 {
 	if inLogOrder {
 		return d
 	}
-	// This is the zigzag encoding of a signed number, as in binary.AppendVarint.
+	// This is the zigzag encoding of a signed number, as in binary.AppendVarint: 0, -1, 1, -2 become 0, 1, 2, 3.
 	return d<<1 ^ -(d >> 63)
 }
 
@@ -138,6 +147,9 @@ func (i *Info) Published() uint64 {
 // purgeable returns the arguments of an op Purge that removes all present messages: the highest id, and the ranges
 // below that id that the op must spare. Those ranges are the unused ids at the end of each level. A message that is
 // enqueued before the op is applied gets such an id, and must stay.
+//
+// In the example at rankShift, let the three levels have had 5, 3 and 2 messages. Then upto is 2R+2, and the spared
+// ranges are 6…R and R+4…2R. The last level needs no such range, because its unused ids lie above upto.
 func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	upto = q.Last
 	for i := range q.lower {
@@ -226,9 +238,16 @@ func (dq *dispatchQueue) levelAt(rank int) *dispatchLevel {
 // ranks returns the number of levels.
 func (dq *dispatchQueue) ranks() int { return 1 + len(dq.lower) }
 
-// firstReady returns the ready message with the lowest id in ranks first…last, inclusive. O(ranks). In each level,
-// it first looks in dq.requeued, the set of the ready messages below the level's cursor. Then it advances the
-// cursor to the first message that is not in dq.owners, the table of the messages that are not ready.
+// firstReady returns the ready message with the lowest id in ranks first…last, inclusive. O(ranks).
+//
+// A level's cursor saves searching the delivered messages again and again. It divides the level in two:
+//
+//   - Below the cursor, a message is ready only if it is in the set dq.requeued. firstReady looks there first.
+//   - From the cursor on, a message is ready unless it has an owner in dq.owners. firstReady moves the cursor past
+//     the messages that have one.
+//
+// For example, messages 1 to 4 were delivered, the cursor is at 5, and 2 was requeued. The result is 2, and once that
+// message is delivered again, 5.
 func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bool) {
 	for rank := first; rank <= last; rank++ {
 		l := dq.levelAt(rank)

@@ -42,9 +42,18 @@ const leavingGrace = time.Second
 // waits for a majority, whatever the ack quorum of its queues. REQUIRES: the channel has transactions.
 func (ch *Channel) PrecedeAcks() { ch.transactions.open.precedes = true }
 
-// takeDependent moves the settlements that must wait for the publishes to a transaction of their own, "later". It
-// returns nil if none must wait. If the settlements fit into the publishes' entry, it also appends them there as
-// dependent acks. In that case, commitBefore submits "later" only if the group skips those acks.
+// takeDependent plans a commit. If settlements must wait for the publishes, it moves all settlements to a transaction
+// of their own, "later". The first matching row applies:
+//
+//	the transaction                       later   carriesAcks   the settlements are submitted
+//	routes no publish to a queue          nil     false         in the only step
+//	has neither an ack nor a rejection    nil     false         in the only step
+//	fits one entry (fitsOneEntry)         set     true          with the publishes, as dependent acks
+//	is any other                          set     false         in the second step
+//
+// The third row needs the format level topology.DependentAcksLevel. In that row, "later" is only a fallback, which
+// commitBefore submits if the group skips the dependent acks.
+//
 // REQUIRES: tx.parts, which has the ops for each group, holds only publishes so far.
 func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
@@ -67,6 +76,7 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 	return later
 }
 
+// removes reports whether the settlement takes its message out of the queue, which a requeue doesn't.
 func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected }
 
 // fitsOneEntry reports whether the publishes form one submission, and its group can take each settlement as a
@@ -96,7 +106,13 @@ func (p *txPart) appendDependentAcks(acks []txSettlement) {
 	}
 }
 
-// commitBefore commits the transaction, and then "later", which comes from takeDependent and may be nil.
+// commitBefore commits the transaction, and then "later", which comes from takeDependent and may be nil:
+//
+//  1. It submits tx, and waits for the results. If acks follow, a publish that may have reached no queue is an error.
+//  2. It returns after an error, or if there is no "later".
+//  3. If the group has applied the dependent acks, they only remain to be counted (noteAcked).
+//  4. Otherwise it submits the settlements of "later", and waits for those results too.
+//
 // REQUIRES: the caller owns the channel, and submitter.beginCommit was called.
 func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *transaction) error {
 	c := ch.conn
@@ -125,6 +141,9 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 // that no queue has the message. The result only counts the submissions in which some publish found no queue, and
 // doesn't say which publish. A lost publish to n groups causes at least n such submissions. So the answer is true if
 // their count reaches the smallest n in the transaction. A wrong "true" only makes the client repeat the transaction.
+//
+// For example, one publish goes to the groups A and B, and another to A, B and C, so tx.fewestGroups is 2. If only A
+// reports a publish without a queue, B has both messages. If A and B report one, it may be the first publish in both.
 func (tx *transaction) mayHaveLostFanOut(result txResult) bool {
 	return tx.fewestGroups > 0 && result.withoutQueue >= tx.fewestGroups
 }

@@ -18,6 +18,13 @@ import (
 //
 //   - A "named" publish names its queue, through the default exchange. No binding can matter, so it needs no proof.
 //   - A publish "goes ahead" if it is submitted while its proof is still running.
+//
+// Verifier.Complete gives each such publish an UnprovedRoute, and its submission or transaction collects these in
+// UnprovedRoutes. Once the group has applied the submission, package messaging makes up to two checks:
+//
+//	check        needed if                                       danger
+//	CheckNames   HasNames, and the group found a queue missing   a new queue has the missing queue's name
+//	CheckAhead   IsProved is false                               a binding had changed when the route was used
 
 // ErrOutdated fails a publish that may have missed a queue.
 var ErrOutdated = errors.New("a publish may have missed a queue or a binding that has just changed, or this broker was out of touch with the others")
@@ -46,14 +53,18 @@ type UnprovedRoutes struct {
 // HasNames reports whether one of the publishes names its queue: see CheckNames.
 func (u *UnprovedRoutes) HasNames() bool { return u.named.last != nil }
 
-// Add adds the route of the next publish.
+// Add adds the route of the next publish. It keeps only one proof, the latest.
+//
+// For example, publishes 1 and 2 go ahead of the proof P, and then publish 3 goes ahead of the proof Q:
+//
+//   - If P is complete by then, and has kept its admission, routes 1 and 2 were current. Add forgets them, so that a
+//     long transaction need not keep all its routes.
+//   - Otherwise Q must cover all three routes. So u.admission stays P's, and IsProved asks whether Q has kept that one.
 func (u *UnprovedRoutes) Add(r UnprovedRoute) {
 	if r.proof == nil {
 		u.named.add(r.route)
 		return
 	}
-	// If this publish has a new proof and the earlier routes are proved, forget those routes, so that a long
-	// transaction need not keep all its routes.
 	if u.proof != r.proof && u.IsProved() {
 		*u = UnprovedRoutes{named: u.named}
 	}
@@ -68,11 +79,16 @@ func (u *UnprovedRoutes) Size() int { return routeBytes * len(u.ahead.earlier) }
 // IsProved reports whether the routes that went ahead are known to have been current.
 func (u *UnprovedRoutes) IsProved() bool { return u.proof == nil || u.proof.Kept(u.admission) }
 
-// CheckAhead waits for the proof, and returns ErrOutdated if a publish that went ahead may have missed a queue.
+// CheckAhead waits for the proof, and returns ErrOutdated if a publish that went ahead may have missed a queue. Unless
+// evenIfPartitioned is set, a network partition shortens the wait. After the wait, there are three cases:
 //
-// The proof may show that this broker has lost its admission, and so may have missed a change. Most changes concern
-// other queues, and must not fail a publish. So CheckAhead then computes each route again, and fails only if one
-// differs. Unless evenIfPartitioned is set, a network partition shortens the wait.
+//	the proof is                      result
+//	complete, with the admission      nil
+//	not complete                      ErrOutdated
+//	complete, without the admission   ErrOutdated only if one of the routes differs when it is computed again
+//
+// In the last case, this broker may have missed a change, but the proof has brought its topology up to date since. Most
+// changes concern other queues, and must not fail a publish. REQUIRES: IsProved has returned false.
 func (u *UnprovedRoutes) CheckAhead(v *Verifier, evenIfPartitioned bool) error {
 	Wait{v, u.proof.Done(), time.Now(), evenIfPartitioned}.Run()
 	if u.IsProved() {
@@ -106,9 +122,16 @@ func isReplaced(state *topology.State, vhost string, r *Route) bool {
 	return len(now) > 0 && !r.reaches(now[0])
 }
 
-// leadsElsewhere reports whether a route has other queues now. A route that depends on more than the key, such as
-// the headers, was computed for one message (isOfMessage). It can't be computed again, because that message is gone.
-// So it counts as changed if its basis has changed: the part of the topology that the route depends on.
+// leadsElsewhere reports whether a route may have other queues in the given topology. It computes the route again from
+// its exchange and key. The route has changed in these cases:
+//
+//   - Its vhost or exchange is gone (err).
+//   - The key alone doesn't decide the route any more, for example after a bind to a headers exchange (varies).
+//   - It has gained or lost a queue, or one of its queues is in another group.
+//
+// A route that depends on more than the key was computed for one message (isOfMessage). It can't be computed again,
+// because that message is gone. So it counts as changed if its basis has changed: the part of the topology that the
+// route depends on.
 func leadsElsewhere(state *topology.State, vhost string, r *Route) bool {
 	if r.isOfMessage {
 		return !r.basis.IsCurrent()

@@ -24,8 +24,13 @@ import (
 const joinTimeout = 20 * time.Second
 
 // joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both are encoded as
-// JSON. The same pair carries two other questions: whether the sender was removed (see the field Member), and a
-// survey, by which an empty broker asks whether a cluster exists before it founds one (see the field Founders).
+// JSON. The same pair carries three other questions. Member.Answer tells them apart by the first matching row:
+//
+//	the request has         it asks                                   the answer has
+//	Founders                whether a cluster exists (a survey)       Standing
+//	Member, outdated Next   for the joins that the sender missed      Members
+//	Member                  whether that raft id was removed          Removed or Lost, with Members: see hasRemoved
+//	none of these           to join                                   Members, or a Refusal
 type joinRequest struct {
 	Name string `json:"name"`
 	// Backbone is the address at which other brokers reach the sender.
@@ -46,8 +51,8 @@ type joinRequest struct {
 	// Next is set if the sender also asks whether it has missed a join. It is the number that the next joining
 	// broker would get according to the sender's member list, and grows with each join. Release 0.5.0 ignores it.
 	Next uint64 `json:"next,omitempty"`
-	// Founders holds the sender's list of brokers if the request is only a survey. A survey also sets Name and
-	// Identity.
+	// Founders holds the sender's list of brokers if the request is only a survey. A survey also sets Name, and
+	// sets Member to noMember. An empty broker's survey has its Identity too.
 	Founders []string `json:"founders,omitempty"`
 	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
 	FoundedBy []string `json:"founded_by,omitempty"`
@@ -153,8 +158,9 @@ func (l *Endpoint) enter(given map[string]string, members *memberlist.Members, i
 	return err
 }
 
-// Answer handles a join request. The sender has already proved that it knows the cluster's secret.
-// Answer returns nil to let another broker answer.
+// Answer handles a joinRequest of any kind. The sender has already proved that it knows the cluster's secret.
+// Answer returns nil to let another broker answer: after errNotForThisBroker, or if ctx has ended. Any other error
+// goes to the sender as a Refusal.
 func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	var r joinRequest
 	var answer joinAnswer
@@ -186,9 +192,17 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 // errNotForThisBroker means that another broker should answer the request.
 var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
 
-// addMember adds the sender of a join request to the member list, and returns the list.
+// addMember adds the sender of a join request to the member list, and returns the list. It takes these steps:
+//
+//  1. It leaves the request to others if this broker is not ready, is standalone, or may be in another cluster than
+//     the one that the sender looks for.
+//  2. It refuses a sender with too low a format level, or with an invalid name, identity or address.
+//  3. It refuses the name of a running broker. A removed broker stops soon, so addMember first waits for its end.
+//  4. It commits the new member list. A repeated request changes nothing, and gets the list again.
+//
+// In step 4, "refusal" holds the verdict of package placement, which is final. The variable err may also hold a failure
+// to commit, after which the sender must ask again.
 func (m *Member) addMember(ctx context.Context, r joinRequest) (*memberlist.Members, error) {
-	// Only a ready member of a cluster answers.
 	if !m.Life.Ready() || m.Cluster.Alone() {
 		return nil, errNotForThisBroker
 	}
@@ -215,7 +229,7 @@ func (m *Member) addMember(ctx context.Context, r joinRequest) (*memberlist.Memb
 	defer cancel()
 	isRunning := func() bool { return r.Name == m.name || m.Cluster.Peers.Trusted(r.Name) }
 	isMember := func() bool { return slices.Contains(m.Layout.BothSites(), r.Name) }
-	// If a running broker has the name but is no member, it was removed and will stop soon, so wait for that.
+	// A running broker that is no member was removed.
 	_ = base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return !isRunning() || isMember() })
 	if isRunning() {
 		return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)

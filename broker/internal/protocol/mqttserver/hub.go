@@ -18,10 +18,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// exactBindings bounds the bindings of a hub's queue, however many clients the hub has. Up to this many bindings,
-// the hub binds each pattern as it is. Up to twice as many, it binds only a pattern's first word, as "word.#".
-// Beyond that, it binds "#". A wider binding only brings surplus messages, which the hub drops because no
-// subscription matches them.
+// exactBindings bounds the bindings of a hub's queue, however many clients the hub has. The more bindings the hub has,
+// the wider is the key that it binds for a new pattern. For the pattern "home.*.light":
+//
+//	bindings so far   key
+//	0 to 499          "home.*.light"
+//	500 to 999        "home.#"
+//	1000 or more      "#"
+//
+// If the key of an earlier row is among the hub's bindings already, the subscription shares that binding instead. A
+// wider binding only brings surplus messages, which the hub drops because no subscription matches them.
 const exactBindings = 500
 
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")
@@ -29,6 +35,9 @@ var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean se
 // hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and lives
 // while it has members: the connections that subscribe through it. If it loses the queue, it disconnects them, so
 // that none misses messages silently.
+//
+// Its goroutine (run) declares the queue, begins to consume, and closes "ready", for which joinHub waits. The hub then
+// works until leaveHub closes "unused", or until the queue is lost.
 type hub struct {
 	server  *Server
 	vhost   string
@@ -51,7 +60,15 @@ type hub struct {
 	}
 }
 
-// hubBinding is a binding of a hub's queue.
+// hubBinding is a binding of a hub's queue, which several subscriptions may share. A change of the topology takes too
+// long to hold the hub's mutex, so subscribing and unsubscribing each have two steps:
+//
+//	              under the hub's mutex      then, under "changing"
+//	subscribe     add raises users           add binds, unless isBound is set
+//	unsubscribe   forget lowers users to 0   unbind unbinds, if users is still 0
+//
+// A new subscription may raise users while unbind waits for the topology. So unbind checks users a second time, and
+// leaves the binding in the hub's map if it is in use. The new subscription gets "changing" next, and binds again.
 type hubBinding struct {
 	key      string
 	users    int            // how many subscriptions use it; guarded by the hub's mutex
@@ -79,7 +96,8 @@ func (c *connection) joinHub(ctx context.Context, sub *subscription) error {
 	return c.hub.add(ctx, sub)
 }
 
-// leaveHub ends the subscriptions of a clean session. The last member ends the hub.
+// leaveHub ends the subscriptions of a clean session. The last member ends the hub, whose exclusive queue takes all
+// bindings with it. Any other member removes the bindings that no other member uses.
 func (c *connection) leaveHub(ctx context.Context) {
 	h, s := c.hub, c.server
 	if h == nil {
@@ -160,7 +178,12 @@ func (h *hub) retire() []*connection {
 }
 
 // Take adds a delivery to the waiting messages of each member that subscribes to it. A member gets the message once,
-// however many of its subscriptions match. The members begin to send at the next Flush.
+// however many of its subscriptions match. So Take makes two passes:
+//
+//  1. It collects the matching subscriptions by member, in connection.matched, and lists those members in h.touched.
+//  2. It offers each of those members one copy, and lists the member in h.offered, unless it is there (isOffered).
+//
+// The members begin to send at the next Flush. Take calls Flush itself once h.passed reaches messaging.MaxWrite.
 func (h *hub) Take(d *messaging.Delivery) {
 	h.mu.RLock()
 	h.mu.index.visit(d, func(s *subscription) {
@@ -282,7 +305,7 @@ func (h *hub) unbind(ctx context.Context, bindings ...*hubBinding) {
 }
 
 // isUnused reports whether the hub lists a binding that no subscription uses. If so, and thenDelete is set, it
-// deletes the binding from the hub's map.
+// deletes the binding from the hub's map. These are the two checks of unbind: see hubBinding.
 func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -293,6 +316,7 @@ func (h *hub) isUnused(b *hubBinding, thenDelete bool) bool {
 	return unused
 }
 
+// change binds or unbinds the hub's queue in the topology. appendOp is topology.AppendBind or topology.AppendUnbind.
 func (h *hub) change(ctx context.Context, appendOp func([]byte, *topology.Binding) ([]byte, error), b *hubBinding) error {
 	s := h.server
 	binding := &topology.Binding{Vhost: h.vhost, Source: s.Exchange, Destination: h.queue, RoutingKey: b.key}

@@ -14,6 +14,14 @@ import (
 // Two writers of one topic could reach the queues in the opposite order. Present and future subscribers would then
 // disagree on the latest value. So each writer takes a ticket in the topology, and routes its message only when the
 // earlier tickets for that topic have ended: see mqttstate.Tickets.
+//
+// A writer is a connection that publishes with RETAIN (open_tickets.go), or the publisher of a retained will (will.go).
+// One ticket covers all retained messages of a batch, which may have several topics. The writer takes these steps:
+//
+//  1. It commits the op from beginTicket together with the messages. They are retained from then on.
+//  2. It waits for the earlier writers (await), and routes the messages to their queues.
+//  3. If a queue refuses a connection's message, the connection undoes the retaining of that message (withdraw).
+//  4. It ends the ticket, so that the next writer may route.
 
 const (
 	// ticketTime bounds the wait for earlier writers, whose broker may be lost.
@@ -23,7 +31,8 @@ const (
 	withdrawalBytes = 1 << 20
 )
 
-// ticket names a writer's place in the line. The field holder is the id under which the writer holds its session.
+// ticket names a writer's place in the line. The field holder is the id under which the writer holds its session. The
+// field number tells that writer's tickets apart. The lines themselves are in the topology.
 type ticket struct {
 	server         *Server
 	vhost, client  string
@@ -64,13 +73,22 @@ func (t *ticket) await() {
 	}
 }
 
+// end commits the end of the ticket, and of the writer's earlier tickets.
 func (t *ticket) end(ctx context.Context) error {
 	return t.server.Sessions.Record(ctx, topology.AppendEndTicket(t.appendFence(nil), t.number))
 }
 
 // withdraw undoes the retaining of the messages that a queue has refused. "retains" lists all messages of the ticket,
-// and "refused" holds the numbers of the refused ones. If the ticket's last message for a topic was refused, the topic
-// gets the ticket's last accepted message back. If there is none, it gets the message that it had before the ticket.
+// and "refused" holds the numbers of the refused ones (pendingRetain.number).
+//
+// For example, a topic had the retained message X, and the ticket has stored first A and then B for it:
+//
+//	refused     retained afterwards
+//	none or A   B, which needs no op
+//	B           A, the ticket's last accepted message
+//	A and B     X, or nothing if the topic had no message before the ticket
+//
+// If another writer has replaced B meanwhile, that writer's message stays.
 //
 // An empty message, which deletes its topic's retained message, always counts as accepted. Undoing that deletion
 // would be unsafe, because the topology can't tell it from another writer's later deletion.

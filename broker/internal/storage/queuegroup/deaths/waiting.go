@@ -24,6 +24,9 @@ import (
 // The second danger is that the waiting jobs fill the memory. Each job costs some hundred bytes, although it may have
 // only one message. So the leader merges the jobs that it holds back. Deaths other than rejections are logged only
 // when their job starts. Until then, they cost only their id ranges.
+//
+// A queue's list of jobs has two halves: l.jobs[:l.started] have started, and the rest wait. Tracker.StartJobs calls
+// holdBack for the waiting half if mustHoldBack says so. It then starts jobs as long as mayStartNext allows it.
 
 // Once a queue has maxKept kept messages, it starts no jobs other than retries. A kept message costs 52 bytes more
 // than before its death, so a long backlog would otherwise fill the memory.
@@ -79,10 +82,15 @@ func (l *deadLetterJobs) answerFor(finished *deadLetterJob) {
 // hasMaxKept reports whether the queue has reached maxKept.
 func (l *deadLetterJobs) hasMaxKept() bool { return len(l.kept.messages) >= maxKept }
 
-// mustHoldBack reports whether the caller must call holdBack, which logs the deaths of waiting rejections. That is
-// the case if the jobs have to wait, for room or because of maxKept. There is one exception. If memory is short and
-// maxLoggedWaiting logged deaths wait already, the result is false: the jobs still wait, but further rejections are
-// neither logged nor answered.
+// mustHoldBack reports whether StartJobs must call holdBack, and answer the waiting rejections early. The argument
+// names the resource that the queue's dead letters wait for:
+//
+//	lacks        result
+//	nothing      true if the queue has reached maxKept
+//	disk space   true
+//	memory       true while the waiting jobs have fewer than maxLoggedWaiting logged deaths
+//
+// A false result in the last row doesn't end the jobs' wait. Further rejections just stay unlogged and unanswered.
 func (l *deadLetterJobs) mustHoldBack(lacks figures.Shortage) bool {
 	if lacks == figures.LacksNothing {
 		return l.hasMaxKept()
@@ -116,9 +124,20 @@ func (l *deadLetterJobs) mayStartNext(lacksRoom bool) bool {
 	return !l.hasMaxKept()
 }
 
-// holdBack sorts and merges the jobs that are not started. It appends the ops that log the deaths of rejected
-// messages. The caller must remove l.answers, and give them after those ops are applied, because the jobs that they
-// wait for may have been merged away.
+// holdBack prepares the jobs that are not started for a long wait:
+//
+//  1. It sorts them by rank.
+//  2. It appends the ops that log the deaths of rejected messages.
+//  3. It merges each job into the previous one, if the two are alike (absorb).
+//  4. It attaches the jobs' callbacks of Tracker.AfterJobs anew, because their jobs may have been merged away.
+//
+// In this example, the numbers are message ids, and the new ops log the deaths of 7 and 8:
+//
+//	before   expired 1-2 | rejected 7 | retry | rejected 8 | expired 3
+//	after    retry | rejected 7-8 | expired 1-3
+//
+// The jobs that l.answers wait for may have been merged away too. So the caller must remove those answers, and give
+// them after the ops are applied.
 func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 	waiting := slices.Clone(l.jobs[l.started:])
 	clear(l.jobs[l.started:])
@@ -132,9 +151,8 @@ func (l *deadLetterJobs) holdBack(ops []byte) []byte {
 			// can't happen once the deaths are in the log, so clear the channel.
 			j.channel = 0
 		}
-		// The job may be merged away, so collect its callbacks of AfterJobs. They are attached again below.
 		after, j.after = append(after, j.after...), nil
-		// Merge the job into the previous one if possible, but never into a job that has started.
+		// The first waiting job stays separate, because the job before it, if any, has started.
 		if len(l.jobs) == l.started || !l.jobs[len(l.jobs)-1].absorb(j) {
 			l.jobs = append(l.jobs, j)
 		}
@@ -161,10 +179,14 @@ func (l *deadLetterJobs) attachAfter(callbacks []func()) {
 	last.after = append(last.after, callbacks...)
 }
 
-// rank orders the jobs that are held back. Retries come first, because only they can bring the queue below maxKept, so
-// that other jobs may start. The logged jobs follow. Each death gets a sequence number when it is logged, and jobs
-// must finish in the order of those numbers, so a job that will be logged later has to come last. A rejection counts
-// as logged, because holdBack is about to log it.
+// rank orders the jobs that are held back, the lowest rank first:
+//
+//	0   retries, because only they can bring the queue below maxKept, so that other jobs may start
+//	1   jobs whose deaths are logged (j.last > 0), and rejections, which holdBack is about to log
+//	2   jobs whose deaths will be logged when they start
+//
+// Rank 2 must follow rank 1. Each death gets a sequence number when it is logged, and jobs must finish in the order of
+// those numbers.
 func (j *deadLetterJob) rank() int {
 	switch {
 	case j.isRetry:
