@@ -40,6 +40,15 @@ const (
 // A quorum above the number of voters is never reached. QuorumAll and QuorumMajority are based on
 // Config.Copies even while there are fewer voters.
 //
+// For example, a group has five voters, and all entries are of this term. The leader's disk has the log up to index
+// 10, and the mirrors' disks up to 9, 7, 5 and 3. So the commit index is 7:
+//
+//	quorum   QuorumLeader   2   3 or QuorumMajority   4   5 or QuorumAll
+//	result   10             9   7                     5   3
+//
+// If Config.Copies is 5 but only three voters remain, two disks are enough for a commit. QuorumMajority still needs
+// three, and so counts as a quorum above the majority.
+//
 // # Quorums below the majority
 //
 // With such a quorum n in a group of N members, an entry survives the loss of n−1 members only if the
@@ -58,6 +67,7 @@ const (
 //   - After this member has proposed or applied a membership change, until a later entry of this
 //     term is committed. Only then does a majority know how many log positions an election has to
 //     compare.
+//   - For QuorumLeader, while HeardFromMajority is false. The other members may have a new leader by then.
 func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 	if n.err != nil {
 		return 0
@@ -100,9 +110,10 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 // SetCopies changes Config.Copies.
 func (n *Node) SetCopies(copies int) { n.config.Copies = copies }
 
-// membersUncertain reports whether a majority might not know the current members. A majority
-// knows them once it has committed an entry of this term that follows the last membership
-// change.
+// membersUncertain reports whether a majority might not know the current members. A majority knows them once it has
+// committed an entry of this term that follows the last membership change. So the members are uncertain in three
+// cases: no entry after that change is committed, this member has not applied the change, or the last committed entry
+// is of an earlier term.
 func (n *Node) membersUncertain() bool {
 	commit := n.hardState.Commit
 	return commit <= n.membersChangedAt || n.applied.Index < n.membersChangedAt || n.storage.terms.at(commit) != n.hardState.Term
@@ -110,6 +121,8 @@ func (n *Node) membersUncertain() bool {
 
 // Match returns the highest index that is on the disks of at least the given number of voters, as far
 // as this leader knows. It returns 0 if this member does not lead, or if the group has too few voters.
+//
+// For example, if three voters have the log up to 10, 9 and 7, Match(1) is 10, Match(2) is 9, and Match(3) is 7.
 func (n *Node) Match(count int) uint64 {
 	if n.err != nil || n.role != Leader || count < 1 {
 		return 0

@@ -15,6 +15,19 @@ import (
 //  2. Each publish begins a path. The publish names its queues, and the path gets one hop in each of them.
 //  3. If a hop ends with a dead letter or a move, the path continues in the target queues.
 //  4. Hops may be left over, because the trace lacks their publish. They begin paths of their own.
+//
+// For example, a message expires in the queue A, and is then consumed from the queue B. The stream may have its steps
+// in this order:
+//
+//	position   step          Queue   Number   Queues
+//	1          ack           B       9
+//	2          publish                        A
+//	3          dead letter   A       4        B
+//	4          delivery      B       9
+//
+// Queue and Number say where a step has happened, and Queues lists the targets of a publish, a dead letter or a move.
+// Step 3 forms the hop in A, and steps 1 and 4 form the hop in B. The publish leads to A, and the dead letter to B. So
+// the path is 2, 3, 4, 1.
 
 // path holds the steps of one message, in causal order.
 type path struct {
@@ -30,11 +43,15 @@ type path struct {
 type assembler struct{ hops []*hop }
 
 // assemblePaths returns one path for each message of a bundle. A bundle holds the steps with one fingerprint, so it
-// can cover several equal messages, for example after a publisher's retry.
+// can cover several equal messages, for example after a publisher's retry. The three main loops do this:
+//
+//  1. The first sorts the steps. A step in a queue joins its hop, a publish begins a path, and the refusal of a publish
+//     becomes the second step of that publish's path.
+//  2. The second lets each path take its hops.
+//  3. The third finds a path for the hops that remain.
 func assemblePaths(b *bundle) (paths []*path) {
 	var asm assembler
 	for _, r := range b.steps {
-		// A step's Queue is where it has happened. Its Queues are the targets of a publish, a dead letter or a move.
 		if r.Queue != "" { // Only a publish and its refusal have no queue.
 			asm.add(r)
 		} else if p := pathRefusedBy(r, paths); p != nil {
@@ -74,9 +91,13 @@ func assemblePaths(b *bundle) (paths []*path) {
 // queues that are bound later, which the publish doesn't name.
 func (p *path) isInHistory() bool { return p.steps[0].Reason == traces.InHistory }
 
-// markDoubtfulQueues corrects the path of a refused publish. A queue without any step may or may not have stored the
-// message, so it moves from open to doubtful. If the publisher's transaction was rolled back, that queue has stored
-// nothing, and leaves both lists.
+// markDoubtfulQueues corrects the path of a refused publish, whose steps[0] is the publish, and steps[1] the refusal.
+// The method enter has listed each target without a hop as open, as if that queue had stored the message. After a
+// refusal, that needs evidence. So each open queue is checked:
+//
+//	a step after the publish names the queue   it stays open
+//	none does, after a rollback                it has stored nothing, and leaves the list
+//	none does, after another refusal           it may have stored the message, and moves to p.doubtful
 func (p *path) markDoubtfulQueues() {
 	p.open = slices.DeleteFunc(p.open, func(queue string) bool {
 		hasStep := slices.ContainsFunc(p.steps[1:], func(r *record) bool { return r.Queue == queue || slices.Contains(r.Queues, queue) })
@@ -143,6 +164,9 @@ func (asm *assembler) take(queue string) (first *hop) {
 }
 
 // enter extends a path by one hop in each of the queues, and then follows the dead letters and moves of those hops.
+//
+// It takes the hops of all queues before it follows any. Suppose that a publish goes to A and B, and A dead-letters to
+// B. Then B has two hops, and the earlier one must go to the publish.
 func (asm *assembler) enter(p *path, queues []string) {
 	hops := make([]*hop, len(queues))
 	for i, queue := range queues {

@@ -24,6 +24,15 @@ const fewRoutes, routeBytes = 64, 400
 // Router owns a connection's cache of routes. A cached route has passed the checks that the exchange exists and that the
 // user may write to it. A route that a change of the topology has touched is replaced at its next use.
 // Only the connection's reader may use the router.
+//
+// A publish calls up to three methods, as its parts arrive:
+//
+//	Find        when the exchange and the key are known; it uses the cache
+//	ofMessage   when the properties are known, but only if the key alone doesn't decide the route
+//	Follow      when the body is complete, in case a queue was relocated meanwhile
+//
+// Each of them waits while one of the route's queues is held, which means that it is about to change its group
+// (Queue.Next is set). A closing connection doesn't wait, and gets a route with the flag Relocating.
 type Router struct {
 	Broker    *Broker
 	Access    *access.Checker
@@ -53,7 +62,15 @@ type Submitter interface {
 	AwaitRelocation(since uint64) bool
 }
 
-// Find returns the route of a publish, or the error that the publish causes.
+// Find returns the route of a publish, or the error that the publish causes. It takes these steps:
+//
+//  1. It catches up with changes since the last publish. It empties the cache if the user's rights have changed, or if
+//     the cache is too large.
+//  2. It tries the last route, and then the cache. A route's basis is the parts of the topology from which it was
+//     computed, and the route is valid while none of them has changed.
+//  3. It computes the route. If one of the queues is held, it waits, and starts over.
+//  4. It caches the route. If the caches of all connections exceed their limit, and this one has more than fewRoutes,
+//     the next publish empties it.
 func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 	// If the topology has changed, a queue's relocation may have taken a step. The relocation then waits until this
 	// connection has submitted the publishes that it routed before that step.
@@ -68,8 +85,6 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 	if rt.weight > maxRoutes || rt.rights != rt.Access.Version() {
 		rt.empty()
 	}
-	// Try the last route, and then the cache. A route's basis is the parts of the topology from which it was
-	// computed, and it holds while none of them has changed.
 	if r := rt.last; r != nil {
 		matches := string(r.Exchange) == string(exchange) && string(r.Key) == string(key)
 		if matches && r.basis.Holds(rt.version) {
@@ -90,7 +105,6 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 	if err != nil {
 		return nil, err
 	}
-	// If a queue is about to change its group, wait and start over. A closing connection goes on without waiting.
 	if r.Relocating && rt.Submitter.AwaitRelocation(r.Relocations) {
 		return rt.Find(exchange, key)
 	}
@@ -245,8 +259,15 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 }
 
 // Follow returns the current route of a fully received message. The destination queues may have changed group while
-// the message was arriving. If a queue is about to change its group (Queue.Next is set), Follow waits for that,
-// unless the connection is closing.
+// the message was arriving. Follow keeps the same queues, and only looks up their groups again.
+//
+// Metadata.Relocations changes with each step of any queue's relocation, so usually one comparison shows that the route
+// is current. Otherwise Follow builds a copy of the route, "next", and the first matching row applies:
+//
+//	each queue is in its old group, and is not held (allStay)   it returns the route, marked as checked
+//	no queue is held                                            it returns the copy
+//	the connection is closing                                   it returns the copy, with Relocating set
+//	a queue is held                                             it waits, and then checks the copy in the same way
 func (rt *Router) Follow(r *Route) *Route {
 	for r.Relocations != rt.Broker.Metadata.Relocations() {
 		next := *r

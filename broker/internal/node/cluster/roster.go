@@ -22,6 +22,17 @@ import (
 const removedGrace = 3 * time.Second
 
 // Roster owns the backbone's list of peers and their addresses. It keeps that list in step with the cluster's members.
+//
+// A new member becomes a peer at once. A removed broker stays a peer for a while, because its vote may still be needed:
+//
+//  1. SetMembers sees the removal. startDisconnect lists the broker in "disconnecting", and starts a goroutine.
+//  2. That goroutine waits until the broker has left the topology's raft group (awaitRemoval).
+//  3. It drops the peer, and takes the broker off the list (finishDisconnect).
+//
+// The backbone has one peer for each name, but a new broker may take a removed one's name. Only their numbers tell the
+// two apart. Suppose that broker 3, called "c", is at step 2 when broker 4 joins as "c". Then connectPeer skips broker
+// 4, and step 3 connects it. If broker 4 is removed before that, it replaces broker 3 in "disconnecting". Step 3
+// notices the other number, and the same goroutine goes back to step 2 for broker 4.
 type Roster struct {
 	base.Runtime
 	layout    *placement.Layout
@@ -74,7 +85,7 @@ func (r *Roster) awaitRemoval(b memberlist.Member) error {
 }
 
 // Parting reports whether the vote of a removed broker may still be needed. The removed broker may be
-// this broker itself.
+// this broker itself. Package membership doesn't persist the member list while that is so.
 func (r *Roster) Parting() bool {
 	r.changingPeers.Lock()
 	defer r.changingPeers.Unlock()
@@ -197,7 +208,8 @@ func (r *Roster) addPeer(name string) {
 	r.peers.Add(name)
 }
 
-// backboneConfig returns the backbone's configuration with the current members as peers.
+// backboneConfig returns the backbone's configuration with the current members as peers. It includes a removed broker
+// only if that has this broker's name, or a name that is still in "disconnecting".
 func (r *Roster) backboneConfig() backbone.Config {
 	r.changingPeers.Lock() // The groups run already, so the topology may remove a broker meanwhile.
 	defer r.changingPeers.Unlock()

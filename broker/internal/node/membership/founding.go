@@ -43,6 +43,22 @@ type Founding struct {
 // Found (as in "to found a cluster") waits until this empty broker may vote. If a cluster exists that doesn't take
 // this broker for a founder, this broker joins that cluster. Found then returns cluster.ErrDataLost, which restarts
 // the broker.
+//
+// Found works in rounds. A round begins when the acceptances change, or when the timer fires. It gathers the evidence,
+// and then takes the first of these decisions that applies:
+//
+//	evidence                                                     decision
+//	the survey has found a cluster that doesn't expect it        join it (joinInstead)
+//	a former cluster knows this name with other data             return to it as a replacement (returnInstead)
+//	a broker with data has accepted this one                     vote: the cluster exists, and expects this founder
+//	any other cluster was sighted                                wait
+//	a majority has agreed, but f.Delay has not passed            wait, and listen for a former cluster
+//	all have agreed, and no address of the Service is silent     vote: the cluster is new
+//	a majority has agreed, unopposed, and f.Patience has passed  vote, unless f.NeedsAll is set
+//	anything else                                                wait
+//
+// For example, A, B and C are listed, and C has never started. A and B agree, and their surveys don't reach C. With
+// f.NeedsAll, they wait for C. Without it, they found the cluster once both f.Delay and f.Patience have passed.
 func (m *Member) Found(ctx context.Context, f Founding) error {
 	stopListening := m.Endpoint.listen(ctx, f, m.Cluster.Lanes.AskConnected)
 	defer stopListening()
@@ -117,6 +133,7 @@ func (m *meeting) remainingDelay(agreed []string, delay time.Duration, now time.
 	return delay - now.Sub(m.since)
 }
 
+// endFounding lets this broker vote. From then on, it also watches for its own removal, as any member does.
 func (m *Member) endFounding() error {
 	if err := m.Cluster.Founding.End(); err != nil {
 		return err

@@ -20,6 +20,15 @@ import (
 // which only B can lead. A sends this report to every broker that A reaches. A receiver that also reaches B does two
 // things. It relays the report to B. And it sends A the reverse report, "B misses A", which tells A that B is alive. It
 // does so even if B still hears A, because a route that works in only one direction is as useless as a broken route.
+//
+// For example, the route between A and B breaks, and C reaches both:
+//
+//	A → C   "A misses B"   direct, because its sender is the broker that misses
+//	C → B   "A misses B"   relayed; B learns that A is alive
+//	C → A   "B misses A"   the reverse report, which counts as relayed; A learns that B is alive
+//
+// Missed then returns 1 for A and B, and nothing for C, so the elections prefer C as a leader. If B has died instead, C
+// misses B too, and sends no reverse report. Then only B counts as missed.
 
 const (
 	// missAfter is how long a broker must be silent to be missed. The time is short enough that
@@ -84,7 +93,13 @@ type heardOf struct {
 	directly bool
 }
 
-// Tick records which brokers this broker misses, and reports them to the other brokers.
+// Tick records which brokers this broker misses, and reports them to the other brokers:
+//
+//  1. It checks whether this process has just started or was paused, and moves r.awake if so. No broker is missed until
+//     missAfter has passed since r.awake.
+//  2. It updates silentAt, and this broker's own reports.
+//  3. It drops the old reports, and computes the result of Missed.
+//  4. It sends each living broker the reports that missedFor selects. It sends them without the lock.
 func (r *Routes) Tick(now time.Time) {
 	if r.layout.StandsBy() {
 		return // A standby reports nothing, so that a bad connection between the sites moves no leader.
@@ -121,11 +136,17 @@ func (r *Routes) Tick(now time.Time) {
 	}
 }
 
-// misses reports whether this broker can't reach another.
+// misses reports whether this broker can't reach another. That depends on the other broker's state:
+//
+//	peerWiped     never missed: it has lost its data and is not trusted, but it is reachable
+//	peerAway      missed: it is down
+//	peerTrusted   missed if it has been silent for missAfter, unless this machine is busy (busyFor)
+//
+// In each case, this broker must itself have been awake for missAfter.
 func (r *Routes) misses(now time.Time, name string) bool {
 	switch r.peers.get(name).state {
 	case peerWiped:
-		return false // The broker is reachable, just not trusted.
+		return false
 	case peerAway:
 		return now.Sub(r.awake) > missAfter
 	}
@@ -165,7 +186,13 @@ func (r *Routes) isEstablished(now time.Time, name string) bool {
 	return peer.state != peerAway && now.Sub(peer.since) > meetTime && now.Sub(r.silentAt[name]) > meetTime
 }
 
-// missedFor returns the datagram of reports for one recipient.
+// missedFor returns the datagram of reports for one recipient. For each known report "X misses Y", the first matching
+// row says what the recipient gets:
+//
+//	X is this broker                              the report
+//	X has told this broker, and misses "to"       the report, because X can't tell the recipient itself
+//	X has told this broker, and is "to" itself    "Y misses X", if Y is another broker and is established
+//
 // Only direct reports are relayed, so no report travels in a circle.
 //
 // REQUIRES: mu held.
@@ -177,11 +204,11 @@ func (r *Routes) missedFor(now time.Time, to string) (datagram []byte) {
 	for route, heard := range routes {
 		_, missesRecipient := routes[brokenRoute{route.by, to}]
 		switch {
-		case route.by == r.layout.Self(): // This is this broker's own report.
+		case route.by == r.layout.Self():
 			tell(route)
-		case heard.directly && missesRecipient: // The reporter can't tell the recipient itself.
+		case heard.directly && missesRecipient:
 			tell(route)
-		case route.by == to && heard.directly: // This is the recipient's own report.
+		case route.by == to && heard.directly:
 			if route.missed != r.layout.Self() && r.isEstablished(now, route.missed) {
 				// A report in the missed broker's name tells the recipient that the missed broker is alive.
 				tell(brokenRoute{route.missed, to})
@@ -248,8 +275,8 @@ func (r *Routes) missedByAll(name string) bool {
 	return true
 }
 
-// Missed maps each broker to the number of living brokers that miss it. It returns nil if no broker
-// is missed.
+// Missed maps each broker to the number of living brokers that miss it. It returns nil if no broker is missed. The
+// elections use these numbers to move leadership to a well-connected broker. The caller must not modify the map.
 func (r *Routes) Missed() map[string]int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

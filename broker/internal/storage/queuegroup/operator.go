@@ -111,13 +111,27 @@ func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 
 // runAsLeader runs f on the loop if this broker is the leader. If it returns an error, f has not run.
 //
-// It first waits until the gateways have reported their unacked messages. If confirm is set, it then confirms this
-// broker's leadership. Otherwise it waits until all applied entries are on disk, because f may show the ids of
-// messages. Before that, a power failure could give those ids to other messages: see early.go.
+// On the loop, a chain of callbacks takes these steps:
+//
+//  1. It notes the term, and checks that this broker leads.
+//  2. It waits until the gateways have reported their unacked messages (AfterRecovery).
+//  3. If confirm is set, as for Claim, it confirms this broker's leadership. Otherwise it waits until all applied
+//     entries are on disk, because f may show the ids of messages. Before that, a power failure could give those ids to
+//     other messages: see early.go.
+//  4. It checks that this broker still leads in that term, and runs f.
+//
+// A leader that steps down drops its pending callbacks, so the chain may never end. The calling goroutine therefore
+// watches o.deposed and ctx too. These three race to set "answered", and the first decides the result:
+//
+//	the chain    nil after f has run, or ErrNotLeader if a check fails
+//	o.deposed    the reason why the loop has ended, or else ErrNotLeader
+//	ctx          context.Cause(ctx)
+//
+// So f never runs after the caller has given up, when it could claim messages that nobody would release.
 func (o *Operator) runAsLeader(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop
-	var answered atomic.Bool // set by the first answer, or when the caller gives up, so that f can't claim messages later
+	var answered atomic.Bool // the result is decided
 	// answer ends the call, once. Without an error, it runs f first.
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {
@@ -165,7 +179,7 @@ func (o *Operator) runAsLeader(ctx context.Context, confirm bool, f func()) erro
 		select {
 		case err := <-done:
 			return err
-		case <-deposed: // A leader that steps down drops its pending callbacks.
+		case <-deposed:
 			// A nil channel disables this case. The next pass reads the first answer, which may be an earlier one.
 			deposed = nil
 			answer(cmp.Or(o.replica.Loop.EndCause(), raftgroup.ErrNotLeader))

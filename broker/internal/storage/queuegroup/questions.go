@@ -32,6 +32,19 @@ type questions struct {
 // serveCount replies with the counts of queues. A monitoring request gets them at once. Any other request, such as a
 // client's queue.declare, gets them strictly or by a shortcut. Such a request also counts as a use of the queue for
 // x-expires, and fails if the queue is gone.
+//
+// The switch at the end takes a shortcut only if both the request's Reading and the queue allow it:
+//
+//	Reading     leadership is confirmed by              pending publishes
+//	Forecast    the read lease, or else a majority      are counted if their effect is certain, or else awaited
+//	Leased      the read lease, or else a majority      are awaited
+//	OfClients   a majority, after the recovery          are awaited
+//	Strict      a majority                              are awaited
+//
+// A queue may allow the forecast without the lease. A request whose shortcut the queue forbids is served as Strict.
+//
+// Read the closures from the last to the first, because each leads only to those above it. "forecast" calls "answer",
+// either at once or through "afterCommits". "answer" falls back on "strictly" if the queue is gone or is being deleted.
 func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
 		reply(gateway.NewCountReply(m, qs.counts.Count, nil))
@@ -120,9 +133,13 @@ type shortcuts struct {
 	lease    bool // the ReadIndex round, for counts and get-empty
 }
 
-// shortcutsFor returns the shortcuts that a queue allows. Streams and auto-delete queues allow none, nor does a
-// queue that is in memory, or is being relocated or deleted. Only a classic queue without x-expires allows the read
-// lease.
+// shortcutsFor returns the shortcuts that a queue allows. The first matching row applies:
+//
+//	the queue                                      forecast   lease
+//	is a stream, is auto-delete, or is in memory   no         no
+//	is being relocated or deleted                  no         no
+//	is a quorum queue, or has x-expires            yes        no
+//	is any other classic queue                     yes        yes
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
