@@ -15,9 +15,9 @@ type Delivery struct {
 	Message    entry.MessageID
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
-	// Acquired counts all returns of the message to its queue, also those that Deliveries leaves out. Deliveries leaves
-	// out the reasons TimedOut and Released, and in a queue with delayed retry it counts only failures. Acquired is 0
-	// until the message returns for one of those two reasons, or to such a queue.
+	// Acquired counts all returns of the message to its queue, whereas Deliveries leaves some reasons out: see Reason.
+	// It is 0 until the message returns to a queue with delayed retry, or for the reason TimedOut or Released. Until
+	// then, Deliveries has counted all returns.
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written
@@ -41,29 +41,38 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.scheduler.pending = d.scheduler.pending[:0]
 }
 
-// dispatch delivers one queue's ready messages, until no message or no consumer is left that may be served.
-// nextConsumer returns the head of a list of consumers. A consumer leaves that list when it is served or must be
-// skipped. After a delivery it rejoins at the end, if it can receive more.
+// dispatch delivers one queue's ready messages, until no message or no consumer is left that may be served. The
+// consumers that can receive wait in lists, one for each priority. Each pass of the loop takes the first consumer,
+// and makes these checks. A check either skips the consumer, which then leaves its list, or stops the whole dispatch:
+//
+//  1. Relocation. Between the ops Seal and Depart, the queue serves nobody: stop. After Depart, it serves only the
+//     consumer that copies its messages to the next group: skip any other.
+//  2. Find the next message, and stop if there is none. In a queue that is ordered by key, this may choose another
+//     consumer, because a key's messages go only to its holder.
+//  3. In a queue with delayed retry, stop at the memory limit of pending_limit.go, because each delivered message may
+//     come back and pause.
+//  4. If the prefetch of the consumer's channel is used up, skip the consumer. It waits in the channel's list.
+//  5. Stop if the message lies above the high-water mark, or is withheld for a relocation (mayDeliver).
+//  6. Deliver. The consumer goes to the end of its list, if it can receive more.
+//
+// When some of a full channel's prefetch becomes free, the channel wakes one waiting consumer, and sets its flag
+// "woken". If the flag is still set after the loop, that consumer has left the free prefetch unused, and wakeNext wakes
+// the channel's next consumer.
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	// mayDeliver sets this flag again if the next message still lies above the high-water mark.
 	dq.awaitsReserve = false
 	for c := dq.nextConsumer(); c != nil; c = dq.nextConsumer() {
-		// A departed queue was relocated. It serves only the consumer that copies its messages to the next group.
 		if dq.state.departed && c.Priority != RelocationPriority {
 			c.leaveList()
 			continue
 		}
-		// Earlier in a relocation, between the ops Seal and Depart, the queue serves nobody.
 		if dq.state.fence.sealed && !dq.state.departed {
 			break
 		}
 		id, r, ok := d.remover.nextUnexpired(dq)
 		if ok && dq.ordersByKey() {
-			// A key's messages go only to the consumer that holds the key, so both the message and c may change.
 			c, id, r, ok = d.nextByKey(dq, c)
 		}
-		// Stop if no message is left. In a queue with delayed retry, also stop at the memory limit for paused
-		// messages, because each delivered message may come back and pause: see pending_limit.go.
 		if !ok || d.pendingUse.awaitsRoom(dq) {
 			break
 		}
@@ -78,10 +87,7 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// When some of a full channel's prefetch becomes free, the channel wakes one waiting consumer. If that
-		// consumer still has the flag "woken" after this loop, it has left the free prefetch unused, and wakeNext
-		// wakes the channel's next consumer. So a delivery clears the flag, except for a no-ack delivery, which uses
-		// no prefetch.
+		// A no-ack delivery uses no prefetch, so it leaves the flag as it is.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++

@@ -17,6 +17,14 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 // together are the queue's index of keys (dispatchQueue.order: see order_lines.go). The messages in the lines remain
 // ready. So expiry, length limits, purges and counts need not know about keys. A new leader rebuilds the lines from the
 // machine and from the gateways' reports.
+//
+// For example, a queue has the messages 1a, 2a, 3b and 4a, where the letter is the key. The consumers X and Y are
+// served in turn, and ack nothing:
+//
+//  1. For X, the scan puts message 1 into line a. X gets it, and holds key a.
+//  2. For Y, the scan puts message 2 into line a, which Y can't use, and then message 3 into line b. Y gets message 3.
+//  3. X gets message 2 from its line, without a scan.
+//  4. For Y, the scan puts message 4 into line a, and has reached the end. So nextByKey gives it to the holder, X.
 
 // startOrder creates the index of a queue that is ordered by key.
 func (dq *dispatchQueue) startOrder() {
@@ -87,15 +95,21 @@ func (d *Dispatcher) nextByKey(dq *dispatchQueue, next *consumer) (c *consumer, 
 	return nil, 0, record{}, false
 }
 
-// nextFor returns the first message that a consumer may get, and removes expired messages on its way.
+// nextFor returns the first message that a consumer may get, but doesn't deliver it. Each pass of its loop takes the
+// best message that the lines have for the consumer, and then does one of three things:
+//
+//   - It scans one more message, if the lines have nothing for the consumer, or if an unscanned message comes earlier
+//     in the order of delivery (placeOf), for example because it has a higher priority.
+//   - It removes the best message, if that has expired.
+//   - It returns the best message, or false if there is none.
+//
+// Two limits stop the scan. At the high-water mark, nextFor returns false: see scan. At the memory limit of
+// pending_limit.go, it chooses among the messages that are in the lines already, because lines take memory.
 func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r record, ok bool) {
 	for {
 		id, ok = dq.order.firstFor(c)
 		unscanned, more := dq.firstUnscanned()
-		// Scan on if the lines have nothing for c, or if an unscanned message comes earlier in the order of delivery.
-		// placeOf returns a message's position in that order.
 		needsScan := more && (!ok || dq.order.placeOf(unscanned) < dq.order.placeOf(id))
-		// Lines take memory, so the scan pauses while the group is at the memory limit of pending_limit.go.
 		if needsScan && d.pendingUse.hasRoom(dq) {
 			if !d.scan(dq, unscanned) {
 				return 0, record{}, false
@@ -113,14 +127,14 @@ func (d *Dispatcher) nextFor(dq *dispatchQueue, c *consumer) (id uint64, r recor
 	}
 }
 
-// firstUnscanned returns the first message that the scan has not reached. O(ranks).
+// firstUnscanned returns the first message, in the order of delivery, that the scan has not reached. Each priority
+// level has its own range of ids, and its own progress of the scan (dispatchLevel.scanned). So firstUnscanned visits
+// the levels in their order of delivery, and returns the first unscanned message that it finds. O(ranks).
 func (dq *dispatchQueue) firstUnscanned() (id uint64, ok bool) {
 	for position := range dq.ranks() {
-		// Visit the priority levels in their order of delivery. Each level has its own range of ids, and its rank
-		// numbers that range. Levels are served by rank, except in a quorum queue. So idAt converts the position
-		// in the order of delivery to an id of the level that is served there: see keyOrder.placeOf.
+		// baseOf(position) is the lowest place of the level that is served at this position, and idAt turns that place
+		// into an id of the level. The two differ only in a quorum queue: see keyOrder.placeOf.
 		l := dq.levelOf(dq.order.idAt(baseOf(position)))
-		// l.scanned is the level's first id that the scan has not reached.
 		if end := uint64(l.ids.Last); l.scanned <= end {
 			if id, _, ok = dq.state.messages.next(max(l.scanned, l.base)); ok && id <= end {
 				return id, true

@@ -9,6 +9,16 @@ import "container/heap"
 // Invariant: a message is tracked if a line's holder has it, or if the scan has passed it and it may still be
 // delivered. A line exists while it has a tracked message.
 //
+// For example, the scan has passed the messages 1a, 2b, 3a, 4b and 5c, where the letter is the key. Consumer X has
+// message 1, and message 2 pauses for a retry:
+//
+//	line   holder   held   waiting            listed in
+//	a      X        1      3 ready            X's consumer.lines
+//	b      none     0      2 away, 4 ready    no heap, because its first message is away
+//	c      none     0      5 ready            free
+//
+// X may take from its own lines and from the free ones, so it gets message 3 next. Any other consumer gets message 5.
+//
 // A message that waits in a line costs 19 bytes, and a line about 300.
 type keyOrder struct {
 	lines    map[uint64]*line // key: the hash of the messages' key
@@ -52,10 +62,16 @@ func newKeyOrder(permuted bool) *keyOrder {
 	return o
 }
 
-// placeOf returns a number by which messages sort in their order of delivery. idAt is its inverse. The number is
-// the id itself, whose high bits are the rank of the message's priority: lower ranks are served first. The exception
-// is a quorum queue with priorities. There rank 0 holds the default priority, so it is served after the ranks 1 to
-// lastHighRank, which hold the higher priorities.
+// placeOf returns a message's place: a number by which messages sort in their order of delivery. idAt is its inverse.
+//
+// The high bits of an id are the rank of the message's priority, and lower ranks are normally served first. The place
+// is then the id itself. The exception is a quorum queue with priorities (o.permuted). Its rank 0 holds the default
+// priority, which must follow the higher priorities. So the place is the id with another rank:
+//
+//	priority            rank in the id           rank in the place
+//	above the default   1 to 27 (lastHighRank)   0 to 26
+//	the default         0                        27
+//	below the default   from 28 on               the same
 func (o *keyOrder) placeOf(id uint64) uint64 { return o.rotate(id, lastHighRank) }
 func (o *keyOrder) idAt(place uint64) uint64 { return o.rotate(place, 1) }
 
@@ -69,8 +85,17 @@ func (o *keyOrder) rotate(id uint64, by int) uint64 {
 	return id - baseOf(rank) + baseOf((rank+by)%(lastHighRank+1))
 }
 
-// track records the new state of a message. The argument c is the consumer that has the message, or
-// nil. If it is nil, the message waits in the given state, or leaves its line if that state is 0.
+// track records the new state of a message whose key has the given hash. The argument c is the consumer that has the
+// message, or nil. track takes the message out of its line, if it is in one, and then follows the first matching row:
+//
+//	c is nil, and state is 0                   the message stays out
+//	the message has no key, and is not ready   it stays out, because it blocks no other message
+//	c is nil                                   it waits in the given state
+//	the line has no holder, or c is it         it counts as held, and c is the holder
+//	the line has another holder                it waits as lineAway
+//
+// The last case arises if a broker that seemed lost reports its messages after another consumer got the key. A line
+// has only one holder, so c's message blocks the later ones until it is settled or requeued.
 func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 	l, tracked := o.tracked.get(id)
 	if tracked {
@@ -80,7 +105,6 @@ func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 		o.lines[hash] = l
 	}
 	leaves := c == nil && state == 0
-	// A message without a key blocks no other message, so it stays in its line only while it is ready.
 	blocksNothing := l.hash == noKey && state != lineReady
 	switch {
 	case leaves || blocksNothing:
@@ -94,8 +118,7 @@ func (o *keyOrder) track(id, hash uint64, c *consumer, state lineState) {
 		o.heldKeys++
 	case l.holder == c:
 		l.held++
-	default: // A broker that seemed lost has reported its messages after another consumer got the key.
-		// A line has only one holder. So c's message blocks the later ones until it is settled or requeued.
+	default:
 		l.waiting.put(o.placeOf(id), lineAway)
 	}
 	o.tracked.put(id, l)

@@ -11,7 +11,11 @@ import (
 )
 
 // The group's clock measures elapsed time, and decides on retention. But readers search by the wall clock, so
-// a chunk carries the leader's wall-clock time. The difference between the two clocks is called the skew.
+// a chunk carries the leader's wall-clock time. The difference between the two clocks is called the skew:
+//
+//	skew = wall clock - group's clock
+//
+// So the skew rises when the wall clock steps forward, and falls when it steps back.
 //
 // All chunks of a segment have one skew, and their times never fall. When the wall clock steps, a new segment
 // begins. Its times may then be below those of earlier segments.
@@ -60,24 +64,41 @@ func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.New
 //
 // If the wall clock has stepped back, the earlier chunks count as older by that step. For example, the clock is set
 // back from 12:10 to 12:00. A chunk with the time 12:05 is then five minutes old, so it counts as 11:55, and a
-// search since 11:59 skips it. It costs O(segments).
+// search since 11:59 skips it.
 //
-// REQUIRES: the queue is a stream.
+// To find such steps, Search walks from the newest segment to the oldest, and compares each segment's skew with that of
+// the next newer one. The newest segment is compared with the present. The variable "back" is the fall of the skew
+// between the two, and is negative for a step forward. "undone" adds these up, and a positive sum makes the segment
+// count as that much older. In these examples, each segment has one chunk, the present has the newest
+// segment's skew, and all numbers are minutes:
+//
+//	event          segment   time   skew   back   undone   counts as
+//	step back      newer       92    -10      0        0          92
+//	               older      100      0     10       10          90
+//	step forward   newer      112     10      0        0         112
+//	               older      100      0    -10      -10         100
+//	step forward   newest     104      0      0        0         104
+//	and back       middle     152     50     50       50         102
+//	               oldest     100      0    -50        0         100
+//	restart        newer      104      0      0        0         104
+//	               older       92     10     10        0          92
+//
+// The last example is the exception. After a restart of all brokers, the group's clock may jump forward to the wall
+// clock. The skew then falls, although the wall clock has run normally. So a fall counts only if the two segments'
+// times overlap, as 100 and 92 do in the first example. In the last one, 92 and 104 are in order, and need no change.
+//
+// Search costs O(segments). REQUIRES: the queue is a stream.
 func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
 	s := m.queues.find(id).stream
 	since = min(since, math.MaxInt64/2) // This keeps the sum below from overflowing.
 	offset = s.Next
-	// Walk from the newest segment to the oldest. "later" is the segment after g, and at first stands for the
-	// present. "undone" is how far the wall clock has stepped back in total since g was written.
+	// "later" is the segment after g, and at first stands for the present.
 	later, undone := chunks.Segment{Oldest: wall, Skew: wall - now}, int64(0)
 	for _, g := range slices.Backward(s.Segments) {
-		// The skew falls when the wall clock steps back, so "back" is the size of such a step after g.
 		back := g.Skew - later.Skew
 		if isStep(back) {
 			isForward := back < 0 // A step forward cancels out steps back.
-			// The skew can also fall while the wall clock runs normally: after a restart of all brokers, the group's
-			// clock may jump forward to the wall clock. That must not count. So a step back counts only if the two
-			// segments' times overlap, which such a restart doesn't cause.
+			// A step back counts only if the times overlap.
 			if isForward || g.Newest > later.Oldest {
 				undone += back
 			}

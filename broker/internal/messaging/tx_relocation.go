@@ -14,18 +14,27 @@ import (
 // before the commit, and the publish would then go to the wrong group. So the commit first decodes the buffered
 // publishes, and sorts them into new parts, one part for each group.
 
-// followRelocations redirects a transaction's publishes to the current groups of their queues. It does nothing
-// unless some relocation has taken a step since the first publish. A queue that is about to change its group is
-// "held": its publishes must pause. followRelocations then waits, and starts over.
+// followRelocations redirects a transaction's publishes to the current groups of their queues. The commit calls it.
+// It does nothing unless some relocation has taken a step since the first publish. Otherwise it rebuilds the parts:
+//
+//  1. A first pass over all old parts takes the publishes whose queue is not in the part's group any more.
+//  2. A second pass takes the other publishes.
+//  3. If a queue is about to change its group, it is "held", and its publishes must pause. followRelocations then
+//     waits for the relocation's next step, and starts over.
+//
+// The two passes keep a relocated queue's publishes in order. For example, a transaction publishes A to a queue in
+// group 2, and B to queue Q in group 1. Q is then relocated to group 2, and the transaction publishes C to Q:
+//
+//	old parts   group 2: A, C   group 1: B
+//	new part    group 2: B, A, C
+//
+// A single pass would give A, C, B, so Q would get C before B.
 func (tx *transaction) followRelocations(c *Connection) {
 	for tx.relocations != c.service.metadata.Relocations() && len(tx.parts) > 0 {
 		tx.relocations = c.service.metadata.Relocations()
 		parts, held := tx.parts, false
 		tx.parts = nil
-		// A relocated queue's publishes may be in two parts: older ones in the part of its former group, and newer ones
-		// in the part of its present group. To keep their order, the first pass takes only the publishes whose queue
-		// has changed its group, and the second pass takes the others.
-		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.
+		for _, relocated := range []bool{true, false} {
 			for i := range parts {
 				p := &parts[i]
 				for _, ops := range append(p.full, p.ops) {
@@ -42,10 +51,12 @@ func (tx *transaction) followRelocations(c *Connection) {
 	}
 }
 
-// redirect appends a publish to the transaction's part for each group that now has one of the
-// publish's queues. If relocated is set, redirect handles only the queues that changed group.
-// Otherwise it handles only the queues that did not. It reports whether one of the handled queues is
-// about to be relocated.
+// redirect copies one publish from an old part to the new parts of the groups that have its queues. Each new part also
+// takes over the old part's requirements, such as its ack quorum.
+//
+// A publish may name several queues, of which only some were relocated. So each pass handles a share of them: those
+// that have left the old part's group if "relocated" is set, and the others if not. redirect reports whether a queue
+// of that share is held.
 func (tx *transaction) redirect(c *Connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	if relocated && tx.fansOut {
 		// The transaction has publishes to several queues, so the new group may also get this publish for another

@@ -11,12 +11,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// A writer reserves memory before it loads a large body, and copies the body to its buffer piece by
-// piece. A write to the socket uses only that buffer. So if a write blocks while other writers wait
-// for memory, the body can be freed, and the slow client then occupies only the buffer. When the
-// write returns, the writer waits until it can reserve memory, and loads the body again.
+// The large bodies that writers have loaded share one budget, bodyMemory. A client that doesn't read must not keep
+// its body in that budget while other writers wait. So a writer sends a large body in these steps:
 //
-// Writing straight from the body would save a copy, but a blocked write would pin the whole body.
+//  1. It reserves memory, and waits if the budget has no room (prepareBody, reserveBody).
+//  2. It loads the body (load).
+//  3. It copies the body to its buffer piece by piece, and writes the buffer whenever it is full (appendLargeBody).
+//  4. It frees the body, at the latest after its batch (freeBody).
+//
+// A write to the socket uses only the buffer, so the body can be taken away during step 3. Writing straight from the
+// body would save a copy, but a blocked write would pin the whole body. For example, the client of writer A stops
+// reading, and writer B finds no room:
+//
+//   - B waits, and has a timer run reclaim every 50 ms (bodyTime).
+//   - Once A's write has blocked for 50 ms, reclaim frees A's body, and wakes B. A then occupies only its buffer.
+//   - When A's write returns, A finds w.large.bytes nil. It reserves memory again, and loads the body (reloadBody).
+//     Its writes may then block for 100 ms, and for twice as long after each further load, up to maxBodyTime.
 //
 // A consumer of AMQP 1.0 "pulls": its client asks for messages. That protocol has flow control of its own
 // (Puller.HasRoomForPiece), which may stop a body in the middle. The writer then frees the body, goes on with other
@@ -56,7 +66,8 @@ type loadedBody struct {
 	timeout  time.Duration // how long one write may block: see bodyTime
 }
 
-// unfinished is a large delivery whose beginning the sink has appended.
+// unfinished is a large delivery whose beginning the sink has appended. It holds the progress of appendLargeBody,
+// and waits in writer.unfinished while flow control stops the body.
 type unfinished struct {
 	delivery   *delivery
 	tag        uint64
@@ -93,7 +104,10 @@ func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err er
 }
 
 // appendLargeBody appends the rest of a large body to the buffer, and writes the buffer whenever it is full. It
-// loads the body unless w.large has it.
+// loads the body whenever w.large lacks it, which may be the case after any write.
+//
+// A nil result doesn't mean that the body is complete. If a client that pulls has no room for the next piece,
+// appendLargeBody puts u into w.unfinished, and writeUnfinished continues from u.from later.
 func (w *writer) appendLargeBody(u unfinished) error {
 	defer func() { w.large.bytes = nil }()
 	channel := u.delivery.to.channel
@@ -237,9 +251,15 @@ func (w *writer) prepareBody(d *delivery) (goesOn bool, err error) {
 	return w.afterWait(w.reserveBody(int(d.ref.Size), w.client.heartbeat/2))
 }
 
-// afterWait takes the result of a wait for memory, and reports whether a delivery may begin. If the wait has ended
-// because the broker closes the connection, the delivery is skipped without an error. An error would make the writer
-// drop its remaining output, including the close that tells the client the reason.
+// afterWait takes the result of a wait for memory, and reports whether a delivery may begin:
+//
+//	the wait returned   the connection   result
+//	nil                 runs             true, nil
+//	nil or errNoRoom    doesn't run      false, nil
+//	any other case                       false, and the error
+//
+// The second row skips the delivery without an error. An error would make the writer drop its remaining output,
+// including the close that tells the client the reason.
 func (w *writer) afterWait(err error) (goesOn bool, _ error) {
 	if err == errNoRoom && !w.life.isRunning() {
 		return false, nil
@@ -279,7 +299,8 @@ func (m *bodyMemory) watch() {
 	}
 }
 
-// reclaim frees the bodies of the writers that are blocked past their deadlines.
+// reclaim frees the bodies of the writers that are blocked past their deadlines. It runs on a timer's goroutine, and
+// frees nothing unless a writer waits and the budget has no room.
 func (m *bodyMemory) reclaim() {
 	m.watched.Store(false)
 	if m.awaited.Load() == 0 {

@@ -11,6 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// This file keeps the Client's session with the leader alive. The Client has three states:
+//
+//	any state -> greeting       resume: the Client has sent MsgHello and its own state
+//	greeting  -> accepted       the leader has answered that MsgHello
+//	any state -> disconnected   disconnect: a send has failed, the lane has broken, or MsgNotLeader has come
+//
+// The Client doesn't wait for the answer before it sends its state. It resumes for a new leader (SetLeader), for a
+// restored lane (LaneRestored), and when it is not accepted in time (Tick).
+
 // helloTimeout is how long the Client waits for an answer to MsgHello before it retries. The
 // timeout doubles with each retry. Only the answer to the latest MsgHello counts, so with a fixed
 // timeout a slow leader could never accept the Client.
@@ -56,11 +65,18 @@ func (c *Client) LaneRestored(broker string) {
 	}
 }
 
-// Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in time. If this
-// process was paused, Tick checks that the session has survived. Tick also fails overdue publishes with
-// ErrPublishTimeout. If an in-memory group was lost with its broker (MarkGone), Tick completes the pending requests
-// as if their queues were deleted. The result says whether the Client is idle. An idle Client needs only one Tick
-// per second, until the Client calls Config.RequestTick.
+// Tick must be called regularly. It has five jobs:
+//
+//  1. If the Client is not accepted, and its last attempt is as old as the timeout, Tick resumes the session.
+//  2. If the Client is accepted, but this process was paused, Tick checks that the session has survived.
+//  3. While the Client is disconnected, Tick lets detaches and closes succeed without a leader. The session will resume
+//     without those consumers and channels.
+//  4. If an in-memory group was lost with its broker (MarkGone), Tick completes the pending requests as if their queues
+//     were deleted.
+//  5. Tick fails overdue publishes with ErrPublishTimeout.
+//
+// The callbacks of the last three jobs run after the lock is released. The result says whether the Client is idle. An
+// idle Client needs only one Tick per second, until the Client calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -80,8 +96,6 @@ func (c *Client) Tick() (idle bool) {
 	}
 	timedOut := c.mu.submissions.takeTimedOut(now, c.Timeout)
 	gone := c.IsGone()
-	// While the Client is disconnected, detaches and closes succeed without a leader. The session will resume
-	// without those consumers and channels.
 	ends := c.takeDetachAndCloseCalls()
 	idle = true
 	if c.mu.err == nil {
@@ -128,8 +142,15 @@ func (c *Client) connect(leader string) func(*Message) bool {
 	}
 }
 
-// resume sends MsgHello to the leader, followed by the Client's state: consumers, unacked messages,
-// and pending submissions and calls.
+// resume sends MsgHello to the leader, followed by the Client's state, in this order:
+//
+//  1. the consumers, the channels and their unacked messages (sendConsumers),
+//  2. the submissions without a result, oldest first,
+//  3. the pending rejections (MsgDeadLetter),
+//  4. MsgResumed, which tells the leader that the report is complete,
+//  5. the other pending calls.
+//
+// It drops the messages that were waiting to be sent, because the state above replaces them.
 // REQUIRES: mu held throughout, so that nothing is sent in between.
 func (c *Client) resume() {
 	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
@@ -174,8 +195,16 @@ func (c *Client) sendCalls(chosen func(*Message) bool) {
 	}
 }
 
-// sendConsumers sends the consumers with their unacked messages, and then each channel's prefetch
-// and remaining unacked messages. REQUIRES: mu held.
+// sendConsumers reports the consumers and the channels, so that the leader learns of each unacked message:
+//
+//  1. Each attached consumer gets a MsgAttach with the unacked messages that it has received. For a no-ack consumer,
+//     that MsgAttach lists the unwritten messages instead.
+//  2. Each channel gets a MsgLimit if it needs one, and MsgUnacked for the messages that step 1 has not reported, such
+//     as those of basic.get or of a cancelled consumer.
+//
+// For example, a channel without a prefetch has the messages 1 to 3 of queue P from its consumer, and message 9 of
+// queue Q from basic.get. The Client sends a MsgAttach with 1 to 3, no MsgLimit, and a MsgUnacked with 9.
+// REQUIRES: mu held.
 func (c *Client) sendConsumers() {
 	// attaching holds the call numbers of the consumers whose first MsgAttach has no answer yet. The repeated
 	// MsgAttach carries that number, so that its reply answers the call. All other consumers are sent with the
@@ -186,9 +215,7 @@ func (c *Client) sendConsumers() {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
-	// unreported begins with all unacked messages. The loop over the consumers sends each consumer's share in its
-	// MsgAttach, and deletes that share from the map. (A no-ack consumer sends its own set of unwritten messages
-	// instead.) The loop over the channels sends the rest in MsgUnacked.
+	// unreported begins with all unacked messages. Step 1 deletes those that it sends, and step 2 sends the rest.
 	unreported := c.mu.channels.unackedByReceiver()
 	// attached holds the channels that a MsgAttach with unacked messages has named.
 	attached := make(map[queue.ChannelID]bool)

@@ -12,6 +12,16 @@ import (
 // After a pause, the Client asks whether its session has survived. If so, the channels own all their deliveries. If
 // not, the Client resumes the session and reports its channels' unacked messages. Each such report is a claim. The
 // leader refuses the claim to a message that the channel has lost.
+//
+// Each pause starts a new epoch. For example, the messages 7 and 8 arrive in epoch 0, and wait for the socket. During a
+// pause, the leader gives message 7 to another consumer. OwnershipOf then answers:
+//
+//	event                                             message 7    message 8
+//	epoch 1 begins, and the Client claims 7 and 8     Unknown      Unknown
+//	MsgReassigned refuses 7 (ownerships.refuse)       Unknown      Unknown
+//	MsgResumed ends the answers (ownerships.finish)   Reassigned   Owned
+//
+// If message 7 is delivered to the channel again in epoch 1, that refusal doesn't apply to the new delivery.
 type Ownership uint8
 
 const (
@@ -79,7 +89,8 @@ func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32
 	}
 }
 
-// finish records that a leader has answered all claims of an epoch.
+// finish records that a leader has answered all claims of an epoch. The Client calls it for each MsgResumed, and when
+// it learns that its session has survived a pause, so that no claims were needed (confirmSession).
 func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
 	o.partial = nil
@@ -107,7 +118,12 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 	return Owned
 }
 
-// reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
+// reassigned handles MsgReassigned, a leader's refusal of a claim. The channel has lost these messages:
+//
+//  1. It records the refusal, so that OwnershipOf makes the connection drop the deliveries.
+//  2. It removes the messages from the channel's unacked ones.
+//  3. It removes them from the unwritten messages of the channel's no-ack consumers, and gives credit for them.
+//
 // REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
 	claimEpoch := c.mu.epoch // the epoch in which the Client made its claims
@@ -124,7 +140,6 @@ func (c *Client) reassigned(m *Message) {
 			ch.remove(m.Queue, r)
 		}
 	}
-	// The channel's no-ack consumers also record their unwritten messages. Remove the refused ones there too.
 	for _, id := range c.mu.consumers.keysOf(m.Channel) {
 		consumer := c.mu.consumers.all[id]
 		if consumer.Queue != m.Queue || !consumer.NoAck {
