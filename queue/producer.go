@@ -22,6 +22,17 @@ const (
 // producers tracks the clients that number their publishes, so that a publish is enqueued only once
 // even if it is retried in another session. This state, and the choice of producers to evict,
 // depend only on the applied entries.
+//
+// Machine.enqueue asks isNew before it stores a numbered publish. It calls remember afterwards, if a queue has stored
+// the message and none has refused it. So the retry of a refused publish still counts as new.
+//
+// The group knows only a producer's last ProducerWindow (8192) numbers. If the highest is 10,000, these are the cases:
+//
+//	sequence number                 outcome
+//	above 10,000                    new
+//	1809 to 10,000, not enqueued    new
+//	1809 to 10,000, enqueued        a duplicate, which is dropped without an error
+//	up to 1808, "below the window"  refused with TooOld, because the group can't tell whether it was enqueued
 type producers struct {
 	current  *currentEntry
 	queues   *queueSet
@@ -85,8 +96,13 @@ func (ps *producers) find(key []byte) *producer {
 	return p
 }
 
-// remember records that a publish was enqueued. REQUIRES: the publish is new, and its sequence
-// number is not below the producer's deduplication window.
+// remember records that a publish was enqueued. It creates the producer at its first publish, adds the number to its
+// window, and makes it the newest in the list. It then forgets the oldest producers while the group exceeds a limit.
+//
+// A snapshot doesn't copy the windows, but shares their memory. So remember copies a producer's windows before their
+// first change after a snapshot. It recognizes that case by the counts of snapshots, which differ in p and ps.
+//
+// REQUIRES: the publish is new, and its sequence number is not below the producer's deduplication window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	isFirst := p == nil
@@ -96,8 +112,6 @@ func (ps *producers) remember(op *Op, now int64) {
 		ps.add(p)
 		ps.last = p
 	}
-	// A snapshot doesn't copy the windows, but shares their memory. So if a snapshot was taken since the windows were
-	// made or last copied, copy them before they change.
 	if p.snapshots != ps.snapshots {
 		p.window.unshare()
 		p.epochWindows = cloneWindows(p.epochWindows)
@@ -183,19 +197,19 @@ func (ps *producers) unlink(p *producer) {
 	}
 }
 
-// isNew reports whether a producer's publish should be enqueued. If not, it records the reason in
-// fx.
+// isNew reports whether a producer's publish should be enqueued: see the table at the type producers. If not, it
+// records the reason in fx. In either case, a known producer counts as active, and op.epoch is set for the later steps
+// of the enqueue. findEnqueued explains that epoch.
 func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 	if p := ps.find(op.producer); p != nil {
 		ps.touch(p, ps.current.now)
 	}
-	// The epoch is explained at findEnqueued. The later steps of the enqueue read it from the op.
 	op.epoch = ps.queues.epochOf(op)
 	p := ps.findEnqueued(op, op.epoch)
 	switch {
 	case p == nil:
 		return true
-	case p.below(op.Sequence): // The number is below the window, so the group can't tell whether it was enqueued.
+	case p.below(op.Sequence):
 		p.refuse(ordinal, op, fx)
 		// A gateway that repeats the submission must learn of the refusal again, so the session records it too.
 		ps.sessions.rememberRefusal(ordinal) // The producer may be forgotten before the submission is repeated.
@@ -211,6 +225,10 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 //
 // The epoch identifies the latest relocation that brought one of the publish's queues to this group, or is 0. An
 // enqueue from before that relocation doesn't count, because it could not reach that queue: see producer_epochs.go.
+//
+// Example: publish 7 goes to the queues A and B, but only A is in this group, and stores it. Then B is relocated here,
+// and the producer retries. The retry has B's epoch, so it counts as new. Machine.enqueue then skips each queue that
+// has the message already, such as A (hasPublish).
 func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op, epoch) {
 		return p

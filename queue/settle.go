@@ -12,8 +12,17 @@ import (
 // This file ends deliveries on the leader: by an ack, a requeue, a rejection or the closing of a channel. doc.go has a
 // diagram of the states. The table dispatchQueue.owners gives each message that is not ready an owner, which is a
 // number. The numbers below firstSlot are states such as "requeuing". Each other number stands for the consumer that
-// holds the message. The search for ready messages goes up the ids, so the set dispatchQueue.requeued holds the
-// messages that have become ready again behind it.
+// holds the message.
+//
+// A delivery ends in two steps. The client's request frees the consumer's prefetch at once, but only changes the owner.
+// The message leaves the queue, or becomes ready, when the log's op is applied (Dispatcher.Applied):
+//
+//	call                    owner until then   op        afterwards
+//	Settle, Reject          "settling"         Settle    the message is gone
+//	Requeue, CloseChannel   "requeuing"        Requeue   the message has no owner, so it is ready
+//
+// The search for ready messages goes up the ids, and its cursor says where it resumes. Suppose that the messages 1 to 5
+// are delivered, and 3 is requeued. The cursor has passed 3, so the set dispatchQueue.requeued must list that message.
 
 // Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.
 // It returns how many of the messages the channel held. Those messages stop counting towards the
@@ -71,6 +80,9 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 // and until then this leader must not deliver the messages that they settle. So if such a message is "ready" or
 // "requeuing", Resubmitted changes its state to "settling". Delivered messages keep their owner until the ops are
 // applied.
+//
+// Example: a client acks message 7, and the leader fails before the op reaches the log. The gateway doesn't report 7
+// as unacked, so the new leader takes it for ready. Without this call, that leader could deliver 7 again.
 //
 // REQUIRES: the ops were not applied before. If they were, a message that has been requeued since
 // then would stay in the state "settling" forever. The cost is O(ops + messages settled).
@@ -194,13 +206,14 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 // makeReady makes the messages in the ranges ready, if they are in the state "requeuing". The ranges usually come
 // from an applied Requeue op. The op may be stale: it may have been proposed to an earlier leader, or on behalf of
 // a broker that has since been declared lost. A message that has a new owner by now stays with that owner.
+//
+// Example: the op names the messages 3 to 5, but this leader has meanwhile delivered 4 again. Only 3 and 5 become
+// ready. deleteRange removes all three owners, so the owner of 4 is collected in "kept", and put back.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type ownedMessage struct {
 		id    uint64
 		owner uint32
 	}
-	// deleteRange removes every owner in a range. The owners other than "requeuing" are collected here, and put
-	// back.
 	var kept []ownedMessage
 	// The machine has subtracted these messages from its unacked totals, even those that have a new owner. So the
 	// leader may have to report the totals again: see max_length.go.
@@ -263,7 +276,15 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 func (d *Dispatcher) CloseChannel(id ChannelID) []Change { return d.CloseChannels(id) }
 
 // CloseChannels closes many channels at the cost of one CloseChannel. Use it when a broker is lost
-// or many clients disconnect at once.
+// or many clients disconnect at once. It takes three steps:
+//
+//  1. Mark each channel as closing, detach its consumers, and add up their unacked messages for each queue.
+//  2. Scan each such queue's owners once, until that many messages of closing channels are found (requeueClosing).
+//     A detached consumer is forgotten with its last message.
+//  3. Forget the channels.
+//
+// The messages that a channel has taken with Get belong to a placeholder consumer (forGet). Step 1 removes a
+// placeholder that holds nothing, and marks any other as detached.
 func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	var queues []*dispatchQueue
 	held := map[*dispatchQueue]uint64{} // how many messages the channels hold, per queue
@@ -282,11 +303,10 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 			case c.detached:
 			case !c.forGet:
 				d.Detach(c.ID)
-			// The remaining cases are placeholder consumers, which hold the channel's answers to Get.
 			case c.unacked == 0:
 				d.owners.removeConsumer(c)
 			default:
-				c.detached = true // requeueClosing then removes it with its last message.
+				c.detached = true
 			}
 		}
 	}

@@ -15,13 +15,30 @@ import (
 // is delayed until the next call of SendCommits, the next tick, or the next append with entries.
 // An append with entries also carries the commit index.
 //
+// Example: the leader sends entry 7 with the commit index 6. Once 7 is committed, raft's empty append with the commit
+// index 7 is delayed. If entry 8 follows before the next tick, its append replaces the empty one.
+//
 // A commit needs only a majority, so the leader can do without some mirrors, which are called lazy. With
 // Config.LazyAppends, their small appends with entries are delayed too: see lazy_append.go.
+//
+// A delayed append passes through these fields of the Node:
+//
+//  1. outbox holds raft's messages until Node.send, which first calls delayAppends.
+//  2. delayedAppends holds at most one append for each mirror. If raft has another append for that mirror, the two
+//     are merged in the outbox, and delayAppends decides again.
+//  3. released holds the appends whose delay has ended (release, releaseAll). Node.send adds them to the outbox
+//     after delayAppends has run, so they are not delayed again.
 
-// delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each outgoing
-// append with the delayed append for the same mirror. A probe is an append with which raft searches for the end of
-// a mirror's log. It is never delayed, because raft sends nothing else to the probed mirror until that mirror
-// responds.
+// delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It first merges each outgoing
+// append with the delayed append for the same mirror. The result then decides:
+//
+//	no entries                               delayed
+//	less than lazyBytes, for a lazy mirror   delayed
+//	any other entries                        sent
+//
+// A probe is an append with which raft searches for the end of a mirror's log. It is neither merged nor delayed,
+// because raft sends nothing else to the probed mirror until that mirror responds. The mirror's delayed append is
+// dropped, and raft sends its entries again after the probe.
 func (n *Node) delayAppends() {
 	// Members at another site have their own delay, so their messages leave the outbox first: see distant.go.
 	n.holdForDistant()
@@ -33,10 +50,8 @@ func (n *Node) delayAppends() {
 		if m.GetType() == raftpb.MsgApp {
 			delayed := n.delayedAppends[m.GetTo()]
 			delete(n.delayedAppends, m.GetTo())
-			// If m is a probe, the delayed append is dropped. raft sends its entries again after the probe.
 			if n.isReplicating(m.GetTo()) {
 				m = mergeAppends(delayed, m)
-				// Delay an append without entries, and a small one for a lazy mirror.
 				if len(m.GetEntries()) == 0 || n.isLazy(m) {
 					n.delayedAppends[m.GetTo()] = m
 					continue
@@ -55,6 +70,9 @@ func (n *Node) isReplicating(id uint64) bool { return n.progressOf(id).State == 
 // SendCommits sends the delayed appends of each member that matches the predicate. For one second
 // afterwards, entries for these members are not delayed (see lazy_append.go). Unlike other methods,
 // SendCommits may be called from the Apply callback.
+//
+// The owner calls it when a mirror's broker waits for a commit. For example, that broker must apply an entry before it
+// can read the body of a delivery, or a stream's new messages, from its own replica.
 func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return

@@ -26,33 +26,47 @@ import (
 var errUnknownGroup = errors.New("this broker doesn't know the queue's new group yet")
 
 // trail records to which of its queue's later groups a settlement has been sent so far.
+//
+// Example: group A has delivered the message, and the queue is being relocated to group B. Each line is one call of
+// advance, with the queue's record in the local topology at that time:
+//
+//	{Group: A, Next: B}     returns B, and notes the hold; the queue may have switched without this broker's knowing
+//	{Group: B, Former: A}   returns B again, and notes the record; the queue has switched meanwhile
+//	{Group: B, Former: A}   returns 0, because nothing has changed since the last call
+//
+// If the second call still saw the first record, it would return 0, because B has got the settlement.
 type trail struct {
 	service *Service
 	queue   *topology.Queue // the queue's record at the delivery, or after the last switch that was followed
 	hold    uint64          // the id (Queue.Epoch) of the last hold whose destination has got the settlement
 }
 
-// advance returns the next group that may have the messages, or 0 if the settlement need go no further.
+// advance returns the next group that may have the messages, or 0 if the settlement need go no further. It compares
+// the queue's current record with the trail, and takes the first case that fits:
+//
+//  1. The queue has not switched groups, and has no hold that is new to the trail: 0.
+//  2. The queue was relocated at an old format level, which alone changes PlaceBeforeEpochs: 0. The queue may reuse
+//     message ids after such a relocation, so the settlement could hit other messages.
+//  3. The queue has switched groups: its present group.
+//  4. The queue has a new hold: the hold's destination.
 func (t *trail) advance() entry.GroupID {
 	current := t.service.routing.CurrentRecord(t.queue)
 	hasSwitched := current.Arrival != t.queue.Arrival // Arrival changes whenever the queue enters another group.
 	switch {
 	case !hasSwitched && (current.Next == 0 || current.Epoch == t.hold):
-		return 0 // The queue has no hold, or the trail has followed it already.
+		return 0
 	case current.PlaceBeforeEpochs() != t.queue.PlaceBeforeEpochs():
-		// This place changes only in a relocation at an old format level, after which the queue may reuse message
-		// ids. So the settlement could hit other messages.
 		return 0
 	case hasSwitched:
 		t.queue = current
 		return current.Group
 	}
-	// The queue has a new hold. Its destination is next, because the local topology may not show the switch yet.
 	t.hold = current.Epoch
 	return current.Next
 }
 
-// follow calls send for one group after the other, and then the callback "done". Safe from any goroutine.
+// follow calls send for each group that advance returns, and waits for one group's answer before it asks for the
+// next group. It calls done after the last answer, or with the first error. Safe from any goroutine.
 func (t *trail) follow(send func(to Group, done func(error)), done func(error)) {
 	id := t.advance()
 	if id == 0 {
@@ -80,8 +94,8 @@ type relocatedAcks struct {
 	messages []entry.Range
 }
 
-// hasRelocated reports whether the queue has begun to leave the group that made the deliveries. It reads the
-// topology only after a step of some relocation.
+// hasRelocated reports whether the queue has begun to leave the group that made the deliveries. That is the case if a
+// new trail leads anywhere. The answer is cached until Metadata.Relocations rises, at the next step of any relocation.
 func (s *channelQueue) hasRelocated() bool {
 	service := s.channel.conn.service
 	if count := service.metadata.Relocations(); count != s.relocations {
@@ -99,8 +113,10 @@ func (s *channelQueue) appendRelocated(acks []relocatedAcks) []relocatedAcks {
 	return append(acks, relocatedAcks{s.queue, slices.Concat(s.acked, s.refused)})
 }
 
-// forwardAcks lets acks follow their queues. REQUIRES: their own group has stored them. Otherwise the acks of a
-// transaction could take effect without its publishes.
+// forwardAcks lets acks follow their queues, and blocks until each queue's trail has ended. submission.complete calls
+// it before it reports the submission's outcome.
+// REQUIRES: their own group has stored them. Otherwise the acks of a transaction could take effect without its
+// publishes.
 func (s *Service) forwardAcks(acks []relocatedAcks) error {
 	ended := make(chan error, len(acks))
 	for _, a := range acks {

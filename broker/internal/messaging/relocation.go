@@ -63,9 +63,11 @@ func (s *Service) isGone(q *topology.Queue) (gone bool) {
 	return gone
 }
 
-// locate returns a queue's current record, which shows each switch of groups that came before the call. The local
-// topology may lag. But a queue switches only after every broker has seen its hold, so locate refreshes the topology
-// only if the record shows a hold.
+// locate returns a queue's current record, which shows each switch of groups that came before the call. A Get that
+// has found no message calls it, to learn whether it has asked the wrong group.
+//
+// The local topology may lag. But a queue switches only after every broker has seen its hold, so locate refreshes the
+// topology only if the record shows a hold.
 func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	if now := s.routing.CurrentRecord(q); now.Next == 0 {
 		return now, nil
@@ -79,9 +81,17 @@ func (s *Service) locate(ctx context.Context, q *topology.Queue) (*topology.Queu
 // this purpose because it doesn't wait for a leader that is unreachable: the gateway then answers the call itself.
 const noConsumer queue.ConsumerID = 0
 
-// followQueue attaches a consumer's replacement, with the same tag, to its queue's new group. Only then does
-// it detach the consumer from the former group. So one of the groups knows the consumer at any time: the queue
-// never looks unused, and a single active consumer stays active. The client notices nothing.
+// followQueue moves a consumer to its queue's new group, and the client notices nothing. The connection's reader calls
+// it (supervisor.attend). Steps 3 to 5 run in the callbacks of the groups' answers:
+//
+//  1. Build the consumer's replacement, "next", which has a new id but the same tag and settings.
+//  2. Wait for the deliveries that the former group has sent already: see noConsumer.
+//  3. Give the tag to the replacement. If the consumer was cancelled meanwhile, only detach it, and stop.
+//  4. Attach the replacement to the new group. If that fails, the client gets a cancel.
+//  5. Detach the consumer from the former group, and forget it (the closure "leave").
+//
+// Step 4 precedes step 5, so one of the groups knows the consumer at any time: the queue never looks unused, and a
+// single active consumer stays active. The channel's next request waits until step 4 has begun (Channel.begin).
 func (s *consumer) followQueue() {
 	ch, c := s.channel, s.channel.conn
 	ch.Await() // A waiting request may be about to cancel the consumer.
@@ -91,8 +101,8 @@ func (s *consumer) followQueue() {
 	if !hasTag || !ch.IsOpen() || newBuffer == nil || newBuffer == s.channelQueue.buffer {
 		return
 	}
-	// The replacement gets a new id. Its channelQueue keeps the consumer's first id (subscription.consumer), by which
-	// the consumer timeout recognizes the deliveries from both groups as one consumer's.
+	// The replacement's channelQueue keeps the consumer's first id (subscription.consumer), by which the consumer
+	// timeout recognizes the deliveries from both groups as one consumer's.
 	next := &consumer{
 		id: c.service.newConsumerID(), tag: s.tag, channel: ch, queue: q,
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
@@ -141,13 +151,16 @@ func (s *consumer) spec() queue.Consumer {
 	}
 }
 
-// retarget handles a queue that was relocated after the consumer looked it up, but before the
-// consumer attached to it. err is the result of attaching to the former group. After a success, the
-// consumer is reattached to the new group later.
+// retarget reports whether consumer.attach must try again, because the queue was relocated after the consumer looked
+// it up. err is the result of the last attempt. If the queue is in another group by now, err decides:
 //
-// Two errors may not apply in the new group: the former group lacks the queue (ErrNoQueue), or
-// another consumer excludes this one there (ErrExclusiveUse). After those, retarget points the consumer
-// at the new group and returns true, and the caller retries. Any other error is final.
+//	nil               false; the consumer is attached to the former group, and followQueue moves it soon
+//	ErrNoQueue        true; the former group lacks the queue, but the new group may have it
+//	ErrExclusiveUse   true; another consumer excludes this one in the former group, but perhaps not in the new one
+//	any other         false; the error is final
+//
+// Before it returns true, retarget points the consumer at the new group. If the connection gets no buffer for that
+// group, the error is final too.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
 	q := c.service.routing.CurrentRecord(s.queue)

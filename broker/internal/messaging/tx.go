@@ -67,7 +67,8 @@ func (ts *transactions) begin() {
 	ts.uncommitted.settlements.Store(0)
 }
 
-// txPart holds a transaction's ops for one group.
+// txPart holds a transaction's ops for one group. Each element of "full" becomes one submission, and "ops" becomes the
+// last one. For example, 10 MiB of small publishes become three submissions, of about 4, 4 and 2 MiB.
 type txPart struct {
 	buffer *groupBuffer
 	full   [][]byte // earlier ops, in chunks of txEntryBytes or a little more
@@ -106,6 +107,10 @@ func (ch *Channel) EnableTransactions() error {
 }
 
 // publish buffers the channel's complete publish. It returns an error if that makes the transaction too large.
+//
+// It first notes the facts about the route that the commit will need. It then encodes the publish once for each of
+// the route's groups, into that group's part. An unroutable mandatory publish is encoded as a return instead, which
+// the client gets only after a successful commit.
 func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, body []byte) error {
 	mandatory, o := from.incoming.mandatory, &from.incoming.Options
 	if len(tx.parts) == 0 {
@@ -175,7 +180,19 @@ func (tx *transaction) part(b *groupBuffer) *txPart {
 	return &tx.parts[len(tx.parts)-1]
 }
 
-// Commit submits the transaction and answers when every group has applied its part.
+// Commit submits the transaction and answers when every group has applied its part. If a publish has set tx.refusal,
+// it drops the transaction, and returns that error. Otherwise it takes these steps:
+//
+//  1. Give the channel a new, empty transaction, and submit the connection's other buffered ops.
+//  2. Redirect the publishes whose queues were relocated since they were buffered (followRelocations).
+//  3. Move the settlements to a second transaction, "later", if they must wait for the publishes (takeDependent).
+//     Otherwise "later" is nil, and the settlements join the parts of their groups (appendSettled).
+//  4. On a goroutine that owns the channel, submit the parts and wait for them. Then do the same with "later", unless
+//     its acks have taken effect with the publishes (commitBefore).
+//  5. After a success, send the buffered returns, and then the answer.
+//
+// Example: a worker acks a message from group 1, and publishes its result to group 2. After step 3, tx has one part,
+// for group 2, and "later" has the ack. Group 1 gets the ack only when a majority of group 2 has the result.
 func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	if ch.Publisher.mode.Load() != modeTx {
 		return amqp.PreconditionFailed("channel is not transactional")
@@ -192,7 +209,6 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.transactions.begin()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
-	// The settlements that must wait for the publishes move to a second transaction, which is nil if there are none.
 	later := tx.takeDependent(ch.conn.service)
 	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
 	ch.conn.submitter.beginCommit() // Relocations now wait until all parts are submitted.
@@ -225,8 +241,8 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 // partialCompletion has RabbitMQ's text for a transaction with a refused publish.
 func partialCompletion() error { return amqp.PreconditionFailed("partial tx completion") }
 
-// appendSettled appends the settlements to the parts of their groups. The slot and the tally must belong to the
-// calling goroutine.
+// appendSettled appends the settlements to the parts of their groups. It first sorts them into their channelQueues,
+// so that one op can cover many messages of a queue. The slot and the tally must belong to the calling goroutine.
 func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tally) {
 	var channelQueues []*channelQueue
 	for _, s := range tx.settled {

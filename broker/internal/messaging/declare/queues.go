@@ -40,7 +40,18 @@ type QueueInfo struct {
 	Queue               *topology.Queue // nil for the queue of direct replies
 }
 
-// DeclareQueue creates a queue, or checks that the existing one is equivalent.
+// DeclareQueue creates a queue, or checks that the existing one is equivalent. It first checks the request against the
+// local topology. The steps that must wait then run on their own goroutine (Channel.Run), and end with declareOrFind.
+//
+// A queue of this name may exist with other properties. That is normally an error. But the queue must not block the
+// declaration if it belongs to a broker or a connection that is gone. So two conflicts are decided later, provided
+// that the wanted queue could be created:
+//
+//	variable   the existing queue is           it is removed first if
+//	remote     in another broker's memory      its group has lost it
+//	orphan     exclusive, and at this broker   its owner has left
+//
+// If the existing queue remains, the declaration is refused.
 func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(QueueInfo)) error {
 	m.Name = topology.StripName(m.Name)
 	switch {
@@ -55,10 +66,6 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		m.Name = c.generateQueueName(&m)
 	}
 	wanted := d.wantedQueue(&m)
-	// A queue of this name may exist with other properties. But it must not block the declaration if it belongs to a
-	// broker or a connection that is gone. So two conflicts are decided later. "remote" is a queue in another broker's
-	// memory, which is unregistered if its group no longer has it. "orphan" is an exclusive queue, which is deleted if
-	// its owner has left. If the queue remains, the declaration is refused.
 	var remote, orphan *topology.Queue
 	err := c.Access.FirstRefusal(access.Always(reserved), c.Access.Needs(users.Configure, topology.QueueKind, m.Name),
 		func(s *topology.State) *amqp.Error {
@@ -144,8 +151,12 @@ func (d *Declarer) wantedQueue(m *QueueSpec) topology.Queue {
 	return wanted
 }
 
-// declareOrFind declares a queue that may already exist. Before the client is answered, the existing
-// queue may be deleted because it is unused. In that case, declareOrFind retries.
+// declareOrFind declares a queue that may already exist. If it does, declareOrFind compares it with the wanted queue
+// once more, because another client may have declared it since DeclareQueue looked.
+//
+// A queue exists in two places: the topology has its record, and its group has its messages. A deletion, for example
+// of an unused queue, reaches the group first. So the request for the counts may fail with ErrNoQueue although the
+// record exists. declareOrFind then removes the record, and declares the queue anew.
 func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m QueueSpec, answer func(QueueInfo)) error {
 	metadata := d.Client.Broker.Metadata
 	for {
@@ -168,7 +179,6 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 		if err := d.queueDeclared(ctx, q, created, m, answer); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
-		// The topology has the queue, but its group does not. Remove the record, and declare the queue anew.
 		if err := metadata.UnregisterMissing(ctx, q); err != nil {
 			return err
 		}
@@ -232,7 +242,8 @@ func mustCount(c *Client, q *topology.Queue, m QueueSpec) bool {
 	return !m.Passive && c.Broker.IsElsewhere(q)
 }
 
-// queueDeclared answers a declaration.
+// queueDeclared answers a declaration. For a queue that existed before, it may first ask the queue's group for the
+// counts (mustCount). If the group lacks the queue, it returns queue.ErrNoQueue, and doesn't answer.
 func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
 	d.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}

@@ -21,8 +21,23 @@ import (
 // maxRetained bounds one retained message, in bytes, because every broker keeps it in memory.
 const maxRetained = 4 << 20
 
-// publish handles PUBLISH. It checks the message, notes its packet id at QoS 2, retains it if the client asks for
-// that, and routes it. If the connection's batch has changes for the topology, the routing waits for their commit.
+// publish handles PUBLISH, in these steps:
+//
+//  1. Decode the packet, and drop it if the connection may not take it any more.
+//  2. Check the message's size and the client's rights (check). Prepare the answer, PUBACK or PUBREC.
+//  3. At QoS 2, look the packet id up: see the table below.
+//  4. With RETAIN, add the message to the batch as its topic's retained message (retain). That precedes the routing,
+//     so a client that subscribes meanwhile gets the retained message, the routed one, or both.
+//  5. Route the message: at once if the batch is empty, and otherwise after the batch's commit.
+//
+// At QoS 2, c.inbound keeps each packet id until PUBREL, with a sequence number. A known id marks a repeat:
+//
+//	packet id   its number   action
+//	new         -            note the id; a persistent session also gives it a number, and saves both before step 5
+//	known       0            only answer; the message is known to be stored, or the session is clean
+//	known       above 0      skip step 4, and route again under that number, by which the queues drop a duplicate
+//
+// The last case is needed because the first attempt may have failed.
 func (c *connection) publish(packet mqtt.Packet) error {
 	p, err := packet.Publish(c.version)
 	if err == nil {
@@ -50,11 +65,7 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	if !routed {
 		a.reason = mqtt.NoSubscribers
 	}
-	// At QoS 2, a known packet id marks a repeat. Each id is kept with a sequence number, which says what to do:
-	//
-	//   - 0: the message is known to be stored, or the session is clean. The repeat gets only its answer.
-	//   - Any other: the first attempt may have failed. The message is published again under that number, by which
-	//     its queues drop a duplicate.
+	// Step 3. Below QoS 2, a message has no sequence number, and never counts as a repeat.
 	sequence, isRepeated := c.inbound.sequences[p.ID]
 	if p.QoS >= 2 {
 		a.kind = mqtt.KindPubRec
@@ -74,8 +85,6 @@ func (c *connection) publish(packet mqtt.Packet) error {
 	}
 	a.sequence = sequence
 	properties, err := c.propertiesFor(m, c.inbound.producer, sequence)
-	// The message is retained before it is routed. So a client that subscribes meanwhile can't miss it: it gets the
-	// retained message, the routed one, or both.
 	if err == nil && m.retain && !isRepeated {
 		err = c.retain(m, &a)
 	}
@@ -152,11 +161,17 @@ func (c *connection) release(id uint16) {
 	_ = c.batch.inOrder(func() error { c.sendAck(mqtt.KindPubComp, id, reason); return nil }) // It can't fail.
 }
 
-// retain adds a retained message to the batch, and notes that in its answer.
+// retain adds a retained message to the batch, and notes that in its answer. The message can still fail at two later
+// points, and retain prepares for both:
+//
+//   - The batch's commit refuses it because of a limit. batch.dropRefused then drops the waiting work from this
+//     message on, and the packet id of QoS 2 is freed. The pendingRetain records that position and that id.
+//   - A queue refuses it after the commit. The message's number (answer.retained) matches that refusal with the
+//     message, and ticket.withdraw then removes the retained message that has the same bytes.
+//
+// The withdrawal must not hit an equal, later message. A message of QoS 2 differs by its random uid. Any other gets
+// the stamp as its uid: a number that differs for each of the connection's open tickets.
 func (c *connection) retain(m *message, a *answer) error {
-	// If a queue refuses the message, the connection withdraws the retained message that has the same bytes. That must
-	// not hit an equal, later message. A message of QoS 2 differs by its random uid. Any other gets the stamp as its
-	// uid: a number that differs for each of the connection's open tickets.
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
 	r := stamped.retained(c.form)
@@ -172,12 +187,9 @@ func (c *connection) retain(m *message, a *answer) error {
 		c.batch.ops = c.tickets.begin(c.Connection, t, beginOp)
 		c.batch.ticket = t
 	}
-	// Number the message, so that a refusal can be matched with it, and add it to the ticket's size.
 	a.retained = c.tickets.nextNumber()
 	replaced := r.Size() - growth // the size of the topic's former retained message
 	c.batch.ticketBytes += r.Size() + replaced
-	// The commit may refuse the message because of a limit. The batch then drops its waiting work (batch.then) from
-	// this message on, and frees the packet id at QoS 2. So record that position and that id.
 	pending := pendingRetain{Retained: r, then: len(c.batch.then), number: a.retained}
 	if m.qos == 2 {
 		pending.id = a.id
@@ -208,6 +220,8 @@ func (c *connection) route(topic []byte, properties amqp.RawProperties, payload 
 	return c.publishOn(ch, topic, properties, payload, retained)
 }
 
+// publishOn passes a whole message to the channel's Publisher: first its routing key, then its properties, and then
+// its body.
 func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties amqp.RawProperties, payload []byte, retained bool) error {
 	// While the connection closes, only the channel without confirms may still take publishes.
 	if !ch.IsOpen() && !ch.TakesLatePublishes() {
