@@ -16,6 +16,14 @@ import (
 //
 // The mark is raised as soon as a consumer attaches, so messages that are published later rarely
 // wait. If the queue already has a backlog, the first delivery waits.
+//
+// A level has two values for its mark. l.ids.HighWater is the applied one, which limits the deliveries. l.reserved is
+// the highest one that was proposed. Example, for a new queue with a margin of 64:
+//
+//  1. A consumer attaches, and AppendReserves proposes the mark 64. That op is applied.
+//  2. Message 33 is delivered. Less than half a margin is left, so checkReserve lists the level as "low".
+//  3. AppendReserves proposes 33 + 64 = 97 with the next entry. Deliveries up to 64 go on meanwhile.
+//  4. If message 65 is next before that op is applied, it waits, and awaitReserve doubles the margin to 128.
 const (
 	minMargin = 64
 	maxMargin = 4096
@@ -52,7 +60,6 @@ func (hw *highWaterMarks) appendReserves(dst []byte, now int64) []byte {
 	for _, s := range hw.lowLevels {
 		l := s.level
 		l.low = false
-		// l.reserved is the highest mark that was proposed so far.
 		if upto := s.queue.assignedUpTo(l) + l.margin; upto > l.reserved {
 			l.reserved, l.raisedAt = upto, now
 			dst = AppendReserve(dst, s.queue.state.id, entry.MessageID(upto))
@@ -87,11 +94,11 @@ func (hw *highWaterMarks) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uin
 	return false
 }
 
-// awaitReserve records that a message waits for a higher mark.
+// awaitReserve records that a message waits for a higher mark. It may run many times during one wait, so it doubles
+// the margin only once for each proposed mark, which l.grownAt remembers. If that mark covers the message, the wait
+// ends when its op is applied. Otherwise a new op is needed at once: see NeedsReserve.
 func (hw *highWaterMarks) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	dq.awaitsReserve = true
-	// l.reserved is the highest mark that was proposed. l.grownAt is its value when the margin last grew, so the
-	// margin doubles only once for each such mark.
 	if l.grownAt != l.reserved {
 		l.grownAt, l.margin = l.reserved, min(2*l.margin, maxMargin)
 	}
@@ -112,6 +119,9 @@ func (hw *highWaterMarks) checkReserve(dq *dispatchQueue, l *dispatchLevel, id u
 
 // assignedUpTo returns how far the dispatcher has come in a priority level: the id up to which it has delivered,
 // removed or passed over the messages. The margin counts from that id.
+//
+// Example: the messages up to 10 were delivered, and those from 11 to 500 were purged. The result is 500, whether the
+// level is empty or its next message is 501. A margin that counted from 10 would not reach that message.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	// The dispatcher has not reached the messages from l.cursor on. But a queue that is ordered by key may deliver
 	// ids above that cursor, so l.visited counts too.

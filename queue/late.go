@@ -9,9 +9,12 @@ import (
 // paused or cut off. The ack or rejection still counts, because the client has processed the message, and may be
 // told that its request has succeeded.
 //
-// By then, the queue may have been relocated to another group. A delivered message has the same id there. Only
-// messages that were published after the queue's seal get new ids, and the former group never delivers those to
-// clients: see AppendSeal.
+// A late ack needs no special step, because the op Settle removes a message whatever its owner is. A late rejection
+// must first take the message from its owner, so that it can be dead-lettered: see RejectLate.
+//
+// By then, the queue may have been relocated to another group. The client's broker then sends the ack there too, as an
+// op SettleRelocated. A delivered message has the same id there. Only messages that were published after the queue's
+// seal get new ids, and the former group never delivers those to clients: see AppendSeal.
 
 // AppendSettleRelocated appends a Settle for messages that a former group of the queue has delivered. If one of the
 // messages is still on its way to this group, it will be ignored when it arrives. Brokers understand the op from
@@ -22,8 +25,10 @@ func AppendSettleRelocated(dst []byte, q entry.QueueID, ranges []entry.Range) []
 
 // countAsArrived is called for an op SettleRelocated. Some of its messages may still be on their way from the former
 // group, and must not enter the queue afterwards. So it records them as arrived, and Machine.enqueueRelocated then
-// ignores them as repeats. It covers only ids up to arrival.limits, the last ids that the former group had given out
-// when this group took the queue over.
+// ignores them as repeats.
+//
+// It covers only ids up to arrival.limits, the last id of each priority level that the former group had given out
+// when this group took the queue over. With the limit 100, it records 98 to 100 of the range 98 to 103.
 func (q *queueState) countAsArrived(ranges []entry.Range) {
 	if q.arrival == nil {
 		return
@@ -37,11 +42,17 @@ func (q *queueState) countAsArrived(ranges []entry.Range) {
 }
 
 // RejectLate applies a late rejection: it puts the messages in the state "settling", even if they are ready or
-// another channel holds them now. It returns the messages that the caller must dead-letter.
+// another channel holds them now. It returns the messages that the caller must dead-letter. For each message that the
+// queue still has, the first row that fits applies:
 //
-// It can't decide on a message that is already settling for a reason such as an ack or a move, because that removal
-// may still be undone, as when a move fails. Nor can it decide on a message that a relocation may have copied to
-// the next group. In both cases undecided is true, and the caller must repeat the call after later entries.
+//	the message is                            result      reason
+//	dropped, or dying (isDying)               skipped     the rejection has nothing to add
+//	settling for another reason, as a move    undecided   that removal may be undone, as when the move fails
+//	held by a consumer (owner >= firstSlot)   taken
+//	in a departed queue                       undecided   the relocation may have copied it to the next group
+//	ready, requeuing or pausing               taken
+//
+// If any message is undecided, the caller must repeat the call after later entries.
 func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []entry.Range, undecided bool) {
 	dq := d.open(q)
 	if dq == nil {
@@ -52,13 +63,9 @@ func (d *Dispatcher) RejectLate(q entry.QueueID, ranges []entry.Range) (taken []
 			if id > uint64(in.Last) {
 				return false
 			}
-			// An owner from firstSlot on is a consumer. Lower values stand for states such as "settling", and 0 for
-			// "ready".
+			// A ready message has no entry in the table, so its owner reads as 0.
 			switch owner, _ := dq.owners.get(id); {
-			// The message is already dropped or dying, so the rejection has nothing to add.
 			case r.deliveries() == droppedCount, isDying(owner):
-			// A departed queue is being copied to its next group, which may have any message that no consumer holds
-			// (owner < firstSlot).
 			case isSettling(owner), dq.state.departed && owner < firstSlot:
 				undecided = true
 			default:

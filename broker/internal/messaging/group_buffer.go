@@ -105,7 +105,8 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 	if n := len(b.confirms); n > 0 && shared == nil {
 		prev := &b.confirms[n-1]
 		isAlike := prev.to == to && prev.shared == nil && prev.mandatory == mandatory
-		// Extend the previous range if this publish continues it, both in its tags and in its ops.
+		// Extend the previous range if this publish continues it, both in its tags and in its ops. If the range has the
+		// tags 5 to 7 as the ops 0 to 2, the tag 8 must be op 3. Another channel's publish may have taken that place.
 		if isAlike && tag == prev.last+1 && op == prev.op+int(tag-prev.first) {
 			prev.last = tag
 			return
@@ -114,7 +115,26 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, mandatory: mandatory, shared: shared})
 }
 
-// flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
+// flush submits the buffer's ops. It waits while too many submissions or bytes are in flight. It appends the
+// settlements to the publishes in b.ops, empties the buffer, and sets the submission's flags from its contents.
+//
+// Three flags trade delay against work:
+//
+//   - MayLinger lets the leader delay a submission without publishes and requeues. No client waits for an ack, but a
+//     requeued message must be redelivered promptly.
+//   - MayWait allows a briefer delay, if all publishers with confirms send on without waiting for them. For publishes
+//     without confirms, redeclarePace.begin may set it.
+//   - Early lets the submission take effect before its fsync, if each of its publishes and settlements may.
+//
+// A flush for Connection.AwaitStored sets submitter.promises, which rules out MayLinger, Early and redeclarePace.
+//
+// Two flags say what happens if no leader applies the submission in time. The gateway may drop it only if nacks tell
+// the client of the loss, and it must never drop settlements:
+//
+//	contents                                  NoTimeout   WantsConfirm   after the timeout
+//	publishes with confirms                   false       true           nacked, and dropped
+//	publishes with confirms, and settlements  true        true           nacked, but kept
+//	no confirms, or a patient publish         true        false          kept, without a nack
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
 	// A submission with acks for a relocated queue completes only after the queue's new group has those acks too. The
@@ -128,10 +148,7 @@ func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
 	var relocated []relocatedAcks // the acks that must follow their queue to another group
 	var ackers []*Channel         // the channels whose close must wait for this submission
-	// Acks may linger, because no client waits for them. The exception is a flush for Connection.AwaitStored, which
-	// sets submitter.promises. Requeues must not linger, because a requeued message must be redelivered promptly.
 	mayLinger := b.published == 0 && !b.submitter.promises
-	// The submission may take effect before its fsync only if each of its publishes and settlements may.
 	allEarly := b.early == b.published && !b.submitter.promises
 	for _, s := range b.settled {
 		s.listed = false
@@ -150,15 +167,10 @@ func (b *groupBuffer) flush() {
 		return
 	}
 	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
-	// A submission that times out is normally dropped. So it may time out only if it has publishes with confirms,
-	// whose nacks tell the client of the loss. Settlements must not be lost, so a submission that also has those is
-	// kept (NoTimeout). Its publishes are still nacked after the timeout (WantsConfirm).
 	timesOut := len(confirms) > 0 && !b.patient
 	unproved := b.unproved
 	b.delays, b.patient, b.unproved = false, false, routing.UnprovedRoutes{}
 	b.ops, b.published, b.early, b.confirms, b.quorum = nil, 0, 0, nil, replicate.QuorumMajority
-	// Two flags let the submission linger. MayLinger is for acks alone. MayWait is for publishes whose publishers
-	// send on without waiting for confirms.
 	s := &submission{confirms: confirms, unproved: unproved, relocated: relocated, ackers: ackers, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || !timesOut, WantsConfirm: timesOut,

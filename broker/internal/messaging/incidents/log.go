@@ -43,7 +43,9 @@ func (r *recurrence) add(now time.Time) {
 	r.interval, r.last = now.Sub(r.last), now
 }
 
-// goesOn reports whether the incident is recent enough to be reported.
+// goesOn reports whether the incident is recent enough to be reported. For example, a job makes an unroutable publish
+// every 3 minutes. The first one is reported for shortestQuiet, 1 minute. From the second on, each is reported for
+// 6 minutes, so the case doesn't come and go.
 func (r *recurrence) goesOn(now time.Time) bool {
 	return now.Sub(r.last) < max(shortestQuiet, 2*r.interval)
 }
@@ -59,6 +61,18 @@ type unrouted struct {
 // loop is the record of a queue's deliveries that have returned many times. A series of different messages that each
 // return a few times and then leave is no loop. So the record follows one of these messages, the witness, to see
 // whether that one keeps returning.
+//
+// Example, with a look every 5 s. Message 7 is the first to have returned ManyReturns times, so it is the witness:
+//
+//	look   delivered since the last look   effect
+//	0 s    7                               witnessSince is 0 s
+//	5 s    7 and 9                         5 s is less than loopTime, so nothing is reported
+//	10 s   7                               the loop is proven, and reported
+//	15 s   9                               it is still reported, because any such delivery keeps a loop going
+//	75 s   nothing since 15 s              the report ends, and another one needs a new proof
+//
+// The witness may leave the queue. So from witnessTime after witnessSince on, another message takes its place, if
+// that message is the first such delivery after a look.
 type loop struct {
 	recurrence
 	latest       apitypes.Case
@@ -78,8 +92,10 @@ type Log struct {
 	}
 }
 
-// AddUnroutable notes the first unroutable publish to an exchange since the last look. The counter
-// identifies the exchange. The caller counts such publishes in it, and each look resets it.
+// AddUnroutable notes the first unroutable publish to an exchange since the last look. The argument "of" is the
+// exchange's counter of such publishes, and its address identifies the exchange. The caller adds 1 for each publish,
+// and calls AddUnroutable only if the result is 1, so the other publishes take no lock. Each look adds the counter to
+// the case's total, and resets it to 0.
 func (in *Log) AddUnroutable(of *atomic.Uint64, latest apitypes.Case) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -117,7 +133,7 @@ func (in *Log) AddReturned(q entry.QueueID, message entry.MessageID, describe fu
 	}
 	if !l.delivered {
 		l.latest, l.delivered = describe(), true
-		// The witness may have left the queue, so another message takes its place after witnessTime.
+		// This method reads no clock, so l.last, the last look that found a delivery, serves as the time.
 		if message != l.witness && l.last.Sub(l.witnessSince) >= witnessTime {
 			l.witness, l.witnessSince = message, time.Time{}
 		}
@@ -144,7 +160,8 @@ func (in *Log) Unroutable(now time.Time) (cases []apitypes.Case) {
 	return cases
 }
 
-// Loops is a look. It returns the queues that have a redelivery loop.
+// Loops is a look. It returns the queues that have a redelivery loop: see the example at the type loop. It clears each
+// record's flags "delivered" and "witnessed" for the next look.
 func (in *Log) Loops(now time.Time) (cases []apitypes.Case) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

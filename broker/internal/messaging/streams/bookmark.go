@@ -18,11 +18,19 @@ import (
 // let the client store its offset with a publish. But an alarm would block that publish, and the user would need the
 // right to write.
 //
-// The stored offset names the last handled message, as with the stream protocol's clients. A reader that begins
-// at offset 0 has handled none, so it stores 0 minus 1, which wraps around to the largest uint64.
+// The stored offset names the last handled message, as with the stream protocol's clients. A reader that has acked the
+// message at offset 41 stores 41, and begins at 42 the next time. A mark at the position 42 has the id 41, so its ack
+// stores the same. A reader that begins at offset 0 has handled no message, so it stores 0 minus 1, which wraps around
+// to the largest uint64.
 //
 // The stream keeps an epoch for each name. The epoch rises when an operator sets the name's offset, or when a single
-// active consumer of that name begins its turn. The stream's fields and ops call the epoch "Turn".
+// active consumer of that name begins its turn. The stream's fields and ops call the epoch "Turn". It protects the
+// operator's offset in two ways:
+//
+//   - Each offset that a reader stores carries the epoch at which the reader began. The stream ignores the offset if
+//     the name has a later epoch.
+//   - The marks tell the client the epoch, and a client that reconnects sends it back in x-stream-reconnect. If the
+//     name has a later epoch by then, the stored offset wins over the client's own position.
 
 // Bookmark is the state of a named reader, which is a consumer with x-stream-reader. A nil value stands for a reader
 // without a name.
@@ -54,13 +62,17 @@ func BookmarkFor(q *topology.Queue, arguments amqp.Table) (*Bookmark, error) {
 	return &Bookmark{name: name, reconnects: reconnects, formerEpoch: epoch}, nil
 }
 
-// Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve.
-// A reconnecting reader keeps its own start, unless the name has a stored offset and a later epoch than the reader
-// knows. Any other reader begins after the name's stored offset.
+// Begin decides where a named reader begins, and updates the start, which is a result of Source.Resolve:
 //
-// If the name has no stored offset, a reader that doesn't reconnect begins at its own start, and Begin stores that at
-// once. Without that, a reader that begins at "next" could skip its first message: if it failed before it acked that
-// message, it would restart at a later "next".
+//	the reader     the name has                             the reader begins
+//	reconnects     a stored offset, and a later epoch       after the stored offset
+//	reconnects     no stored offset, or no later epoch      at its own start, which Begin leaves as it is
+//	starts anew    a stored offset                          after the stored offset
+//	starts anew    no stored offset                         at its own start, which Begin stores at once
+//
+// Without the store in the last case, a reader that begins at "next" could skip its first message: if it failed before
+// it acked that message, it would restart at a later "next". Except in the second case, Begin refuses a start beyond
+// the stream's end.
 func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *queueargs.StreamStart) error {
 	if b == nil {
 		return nil
@@ -71,10 +83,7 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	}
 	// With the flag Own, the stream ignores all of this reader's offsets once the name has a later epoch.
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
-	// The marks tell the client the epoch, and the client sends it back in x-stream-reconnect.
 	marks.turn = new(int64(info.Turn))
-	// An operator may have set the offset while the reader was disconnected, which begins a new epoch. That offset
-	// then wins over the reader's own.
 	wasSet := info.HasOffset && int64(info.Turn) > b.formerEpoch
 	if b.reconnects && !wasSet {
 		return nil

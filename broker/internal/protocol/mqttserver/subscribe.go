@@ -16,10 +16,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
-// This file handles SUBSCRIBE and UNSUBSCRIBE. A shared subscription gets its messages from a queue that all its
-// members consume. Any other subscription gets them from one of its session's own queues. But a clean session has no
-// queues of its own: the hub passes it messages from one queue that serves the vhost's clean sessions on this broker.
-// Changes to the stored session collect in c.batch, until connection.commit saves them.
+// This file handles SUBSCRIBE and UNSUBSCRIBE. There are three kinds of subscription:
+//
+//	kind                      its messages come from                          started by   saved in the session
+//	shared                    one queue that all its members consume          share        yes
+//	of a persistent session   one of the session's two queues, chosen by QoS  bind         yes
+//	of a clean session        the hub, which serves a vhost on this broker    joinHub      no
+//
+// The method unbind ends all three. To "list" a subscription is to put it into c.subscriptions, from which the session
+// is saved. Changes to the stored session collect in c.batch, until connection.commit saves them.
 
 const (
 	// maxSubscriptions bounds the subscriptions of a session.
@@ -73,8 +78,17 @@ func (c *connection) commitEnded(ctx context.Context, ended ...*subscription) er
 	return err
 }
 
-// subscribe handles SUBSCRIBE. It pauses the sender meanwhile, so that SUBACK and the retained messages precede
-// newer messages.
+// subscribe handles SUBSCRIBE, in these steps:
+//
+//  1. Pause the sender, so that SUBACK and the retained messages precede newer messages.
+//  2. Start each subscription (replace), and note its result for SUBACK.
+//  3. Commit the session. If retained messages are wanted, catchesUp forces a commit even for an empty batch. That
+//     brings this broker's topology up to date, which may lack a message that was retained before step 2.
+//  4. Collect the retained messages. A message that is published after SUBACK must not also come as a retained one.
+//  5. Send SUBACK, and resume the sender with the retained messages.
+//
+// A bad filter or an exceeded limit in step 2 only fails that subscription. A missing right also ends the connection,
+// as in RabbitMQ, but only after SUBACK. Any other error ends it at once.
 func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subscription) (refusal error) {
 	c.sender.pause()
 	results := make([]mqtt.Reason, len(list))
@@ -92,7 +106,7 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 				if results[i] != mqtt.NotAuthorized {
 					return err
 				}
-				refusal = err // It ends the connection, but only after SUBACK.
+				refusal = err
 				continue
 			}
 			results[i] = mqtt.Reason(s.Options.QoS()) // The code for success is the granted QoS.
@@ -101,14 +115,10 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 			}
 		}
 	}
-	// This broker's topology may lag, and lack a message that was retained before the subscriptions began. A commit
-	// brings it up to date, so catchesUp forces one, even if the batch is empty.
 	c.batch.catchesUp = len(wantRetained) > 0
 	if err := c.commit(ctx); err != nil {
 		return err
 	}
-	// Collect the retained messages before SUBACK. A message that is published after SUBACK must not also come as a
-	// retained one.
 	var retained []outgoing
 	size := 0
 	for _, s := range wantRetained {
@@ -122,11 +132,14 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
 	c.divideSharedIDs()
 	c.sender.resume(retained)
-	return refusal // As in RabbitMQ, a client without the right is disconnected.
+	return refusal
 }
 
 // replace starts the subscription s. It then ends "old", the client's former subscription with the same filter,
-// unless that is nil.
+// unless that is nil. With this order, the filter has a binding at all times. For example, a persistent session raises
+// the QoS of a/b from 0 to 1: its second queue is bound before its queue for QoS 0 is unbound.
+//
+// A shared subscription keeps its queue and its consumer, so "old" needs no end: s just takes its place in the channel.
 func (c *connection) replace(ctx context.Context, old, s *subscription) error {
 	if err := c.Access().May(s.queue(), users.Configure, users.Write, users.Read); err != nil {
 		return err
@@ -258,9 +271,12 @@ func (c *connection) qosOfQueue(name string) byte {
 	return 2
 }
 
-// consume returns the consumer of a queue. It declares a missing queue for a subscription. s is nil when a
-// reconnected client resumes its session's queue. consume then declares nothing, because a new queue would lack the
-// bindings.
+// consume returns the channel that consumes a queue. The connection has one for each queue (c.consumers), which serves
+// all subscriptions of that queue. If there is none yet, consume opens it, declares the queue if it is missing, and
+// starts the consumer. It waits up to consumeTime while another consumer excludes this one.
+//
+// s is nil when a reconnected client resumes its session's queue. consume then declares nothing, because a new queue
+// would lack the bindings.
 func (c *connection) consume(ctx context.Context, name string, s *subscription) (ch *channel, err error) {
 	ch, isShared := c.consumers[name], s != nil && s.isShared
 	isNew := ch == nil

@@ -13,6 +13,9 @@ import (
 // back acks that closely follow an earlier one, and sends them together. Before the Client sends any other message,
 // it sends the held acks, so the leader gets everything in the original order.
 //
+// Example: an ack at 0 ms is sent at once. Acks at 1 ms and 3 ms are held, and a timer sends both at 5 ms. That begins
+// another period of holding, until 10 ms. If the next ack comes at 12 ms, it is sent at once.
+//
 // Until the leader has an ack, the acked message counts against its consumer's prefetch. So acks are
 // held only while at least half of that prefetch is free.
 const (
@@ -62,22 +65,31 @@ func (c *Client) hold(s *Submission) bool {
 }
 
 // needsAck reports whether the leader needs a settlement at once, because the consumer's prefetch may soon be used
-// up. In doubt, it returns true. REQUIRES: the settlement's messages still count as unacked.
+// up. The leader counts both the unacked messages and those of the held acks against the prefetch. Together they may
+// fill half of it, and at most maxHeld. With a prefetch of 20 and 3 held acks, the settlement is held if the channel
+// has up to 7 unacked messages from the queue, including the settlement's own. h.messages covers the held acks of all
+// consumers, which errs towards sending.
+//
+// That calculation needs one known consumer with a prefetch of its own. So needsAck returns true in these cases:
+//
+//   - The channel is unknown.
+//   - The channel's consumers share a prefetch, which also counts the messages of other queues.
+//   - The messages came from basic.get, or their consumer is gone (f is nil).
+//   - The consumer is a no-ack consumer, which has no prefetch.
+//   - The channel's unacked messages from this queue went to several receivers (ch.others).
+//
+// REQUIRES: the settlement's messages still count as unacked.
 func (h *heldAcks) needsAck(n Settlement, channels channelTable, consumers *consumerTable) bool {
 	ch := channels[n.Channel]
-	// A prefetch that a channel's consumers share also counts messages of other queues, which this check doesn't see.
 	if ch == nil || ch.prefetch > 0 {
 		return true
 	}
-	// f is the consumer that received the channel's unacked messages from this queue, or nil for basic.get. If
-	// ch.others has the queue, several consumers received them, so the ack may belong to any of those.
+	// f is the consumer that received the channel's unacked messages from this queue.
 	f := consumers.all[ch.by[n.Queue]]
-	// The calculation below needs one known consumer with a prefetch, and a no-ack consumer has no prefetch.
 	if f == nil || f.NoAck || ch.others[n.Queue] != nil {
 		return true
 	}
-	// The leader counts both the unacked messages and those of the held acks against the prefetch. Together they may
-	// fill half of it, and at most maxHeld. A prefetch of 0 means no limit.
+	// A prefetch of 0 means no limit.
 	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), h.messages
 	return held >= most || ch.unacked[n.Queue].Exceeds(most-held)
 }

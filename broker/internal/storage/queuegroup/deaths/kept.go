@@ -57,7 +57,8 @@ func (d *Tracker) planRetry(q entry.QueueID, l *deadLetterJobs, pause time.Durat
 }
 
 // retryKept adds jobs for one batch of kept messages, from the given index on. A job has only one cause of death, so
-// the batch is split where the cause changes. The last job's callback chooses the next retry.
+// the batch is split where the cause changes: two expired messages, a rejected one and another expired one make three
+// jobs. When the last job has ended, goOnRetrying chooses the next retry.
 func (d *Tracker) retryKept(q entry.QueueID, l *deadLetterJobs, from int) {
 	if d.queues[q] != l {
 		return // The queue is gone, or the term has ended.
@@ -91,7 +92,20 @@ func (d *Tracker) addRetry(q entry.QueueID, l *deadLetterJobs, why queue.Cause, 
 
 // goOnRetrying chooses the next retry, after kept.messages[from:to] were retried. The oldest messages come first, so
 // that most arrive in order. If none of them leaves, one later batch is tried. Without that step, a few messages
-// that have no route would hold up all others.
+// that have no route would hold up all others. The first case that fits applies:
+//
+//  1. No kept message is left: stop.
+//  2. Some messages have left, and others have moved up to the index "from": retry from there at once.
+//  3. The oldest batch is stuck, and later ones exist: retry the batch at laterBatch at once.
+//  4. Otherwise: note in laterBatch where this batch ended, pause, and then begin with the oldest batch.
+//
+// Example: 100 messages are kept, and none leaves. The later batches take turns, and the pause doubles:
+//
+//	after a pause of   the indexes that are retried
+//	0.5 s              0 to 31, then 32 to 63
+//	1 s                0 to 31, then 64 to 95
+//	2 s                0 to 31, then 96 to 99
+//	4 s                0 to 31, then 32 to 63
 func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int) {
 	kept := &l.kept
 	anySettled := d.forgetSettled(q, kept, from, to)
@@ -104,17 +118,13 @@ func (d *Tracker) goOnRetrying(q entry.QueueID, l *deadLetterJobs, from, to int)
 			d.replica.Loop.Logger().Info("a queue has no kept dead letters left", "vhost", record.Vhost, "queue", record.Name)
 		}
 		*kept = keptMessages{}
-	// The retry has made progress, so go on at once. The following messages have moved up to the same index.
 	case anySettled && from < length:
 		d.retryKept(q, l, from)
-	// The oldest batch is stuck. Try the next of the later batches; after the last one, begin with the first of
-	// them.
 	case from == 0 && to < length:
 		if kept.laterBatch < to || kept.laterBatch >= length {
 			kept.laterBatch = to
 		}
 		d.retryKept(q, l, kept.laterBatch)
-	// The batch is stuck, or was the last one. Note where it ended, pause, and then begin with the oldest batch.
 	default:
 		kept.laterBatch = to
 		d.planRetry(q, l, keptBackoff.After(kept.pause))
@@ -128,7 +138,8 @@ func (d *Tracker) forgetSettled(q entry.QueueID, kept *keptMessages, from, to in
 		return !there
 	})
 	// Close the gap by moving the messages before it towards the end, and then cut off the front. For the oldest
-	// batch, that moves no message outside the batch.
+	// batch, that moves no message outside the batch. If the list is "ab cde f", and d has left the batch "cde",
+	// the next lines make it "ab cce f", then "aa bce f", and then "a bce f".
 	gone := to - from - len(staying)
 	copy(kept.messages[from+gone:], staying)
 	copy(kept.messages[gone:], kept.messages[:from])
